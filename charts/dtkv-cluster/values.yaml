@@ -26,8 +26,8 @@ annotations: {}
 #     nodePriorities: {"3": 0}           # none on node 3, unless no other node can lead
 #   tls: {mode: Required}                # clients must use TLS
 #   access: {mode: Enforce}              # and may do only what DtKvKeyspace and DtKvAccess objects allow
-#   bootstrap:                           # only at the installation: begin with the data of a backup
-#     backup: {from: {url: "s3://bucket/orders", credentialsSecretName: bucket}, id: latest}
+#   bootstrap:                           # a new cluster restores the newest backup, or starts empty if there is none
+#     backup: {from: {url: "s3://bucket/orders", credentialsSecretName: bucket}, id: latest, optional: true}
 spec:
   # Version of DtKV. Defaults to that of the chart.
   version: ""

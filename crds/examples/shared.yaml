@@ -4,9 +4,9 @@ kind: DtKvCluster
 metadata: {name: orders}
 spec:
   version: 0.24.0
-  groups: {count: 1}
   tls: {mode: Required}
   access: {mode: Enforce}
   keyspaces:
+    - {namespace: dtkv}    # as in minimal.yaml
     - {namespace: shop, quota: 2Gi, shards: 32}
     - {namespace: bank, quota: 1Gi, shards: 4}

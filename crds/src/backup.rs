@@ -1,6 +1,7 @@
 //! `DtKvBackup`: one backup of a cluster, and the places that backups go to and come from.
 
 use crate::cluster::Metadata;
+use crate::condition::Condition;
 use crate::node::ClusterRef;
 use crate::rules;
 use k8s_openapi::api::core::v1::ResourceRequirements;
@@ -129,10 +130,13 @@ pub enum BackupPhase {
 }
 
 /// The observed state of the backup.
-#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct DtKvBackupStatus {
+    /// Generation of the specification that this status describes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
     /// Current phase.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub phase: Option<BackupPhase>,
@@ -169,6 +173,11 @@ pub struct DtKvBackupStatus {
     /// When it passed a restore test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Time>,
+    /// Conditions: Ready and Stalled.
+    #[schemars(length(max = 16))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
 }
 
 impl DtKvBackup {

@@ -16,7 +16,9 @@ pub use parts::{
     RebalanceMode, Recovery, ReplaceLostNodes, Retention, Storage, Upgrade, UpgradeStrategy,
 };
 pub use security::{Access, AccessMode, IssuerRef, KeyType, Tls, TlsMode, TlsStage};
-pub use status::{DtKvClusterStatus, FailedNodes, GroupsStatus, Layout, LayoutNode, Move, Operation};
+pub use status::{
+    DtKvClusterStatus, FailedNodes, GroupsStatus, Layout, LayoutNode, Move, Operation, WorkProgress,
+};
 
 use crate::{Allowance, rules};
 use k8s_openapi::api::core::v1::{LocalObjectReference, ResourceRequirements};
@@ -219,7 +221,8 @@ pub struct DtKvClusterSpec {
     pub keyspaces: Vec<Allowance>,
 
     /// The first data of a new cluster; without it, the cluster begins empty. It has no effect on volumes that already
-    /// have data. It cannot be added or changed later, and can be removed after the restore. Requires version 0.20.0.
+    /// have data. It cannot change until the cluster has its groups; then it can be removed, or set to an optional
+    /// backup. Requires version 0.20.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
     /// Additions to the pods of the nodes.

@@ -38,6 +38,8 @@ pub const WITHIN_QUOTA: &str = "WithinQuota";
 
 /// A node serves; a cluster serves and matches its specification.
 pub const READY: &str = "Ready";
+/// The object will not become ready unless its cause is removed. Helm and Flux stop waiting when it is true.
+pub const STALLED: &str = "Stalled";
 /// The node has served at least once.
 pub const SERVED: &str = "Served";
 /// The node leads no group, as requested.
@@ -104,6 +106,31 @@ pub fn set(
     conditions.retain(|old| old.type_ != kind);
     conditions.push(condition);
     conditions.sort_by(|a, b| a.type_.cmp(&b.type_));
+}
+
+/// What a tool that waits for an object should make of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outlook {
+    /// The object has what it specifies.
+    Ready,
+    /// It may still get there.
+    Waiting,
+    /// It has failed.
+    Stalled,
+}
+
+/// Sets [`READY`] and [`STALLED`], as [`set`] does.
+pub fn set_outlook(
+    conditions: &mut Vec<Condition>,
+    outlook: Outlook,
+    reason: &str,
+    message: &str,
+    generation: Option<i64>,
+    now: Timestamp,
+) {
+    set(conditions, READY, (outlook == Outlook::Ready).into(), reason, message, generation, now);
+    set(conditions, STALLED, (outlook == Outlook::Stalled).into(), reason, message, generation, now);
 }
 
 /// The condition of this type.

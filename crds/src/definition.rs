@@ -21,6 +21,9 @@ impl Definition {
         let file = format!("{}_{}.yaml", definition.spec.group, definition.spec.names.plural);
         let mut value = serde_json::to_value(definition)?;
         tidy(&mut value);
+        // Helm and Flux take an object without a status for ready. This generation makes them wait for the operator.
+        let status = &mut value["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
+        status["default"] = json!({"observedGeneration": -1});
         Ok(Definition { file, value })
     }
 

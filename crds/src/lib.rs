@@ -33,7 +33,9 @@ pub use cluster::{
     PodTemplate, PullPolicy, Rebalance, RebalanceMode, Recovery, ReplaceLostNodes, Retention, Storage,
     Upgrade, UpgradeStrategy,
 };
-pub use cluster::{DtKvClusterStatus, FailedNodes, GroupsStatus, Layout, LayoutNode, Move, Operation};
+pub use cluster::{
+    DtKvClusterStatus, FailedNodes, GroupsStatus, Layout, LayoutNode, Move, Operation, WorkProgress,
+};
 pub use cluster::{External, ExternalStatus, ExternalType, TrafficPolicy};
 pub use definition::{Definition, chart_values, definitions};
 pub use keyspace::{

@@ -1,5 +1,6 @@
 //! `DtKvUnsafeRecovery`: the way back for groups that have lost their quorum for good.
 
+use crate::condition::Condition;
 use crate::node::ClusterRef;
 use crate::rules;
 use kube::core::Rule;
@@ -93,7 +94,7 @@ pub struct GroupRevival {
 }
 
 /// The observed state of the recovery.
-#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct DtKvUnsafeRecoveryStatus {
@@ -109,6 +110,11 @@ pub struct DtKvUnsafeRecoveryStatus {
     /// What would be given up. After the approval it stays as a record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proposal: Option<RecoveryProposal>,
+    /// Conditions: Ready and Stalled.
+    #[schemars(length(max = 16))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
 }
 
 fn begun_stays() -> Rule {

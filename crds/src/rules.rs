@@ -30,13 +30,15 @@ pub(crate) fn name_fits(kind: &str, length_max: usize) -> Rule {
     .message(message.as_str())
 }
 
-/// A cluster must not begin with parts of two backups, or empty in the place of one.
+/// A cluster must not begin with parts of two backups, or empty in the place of one. Once it has groups, a backup has no
+/// effect, so only an optional one can be added or changed.
 pub(crate) fn bootstrap_stays() -> Rule {
     Rule::new(
-        "has(self.spec.bootstrap) ? (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) : \
-         (!has(oldSelf.spec.bootstrap) || (has(oldSelf.status) && has(oldSelf.status.bootstrappedAt)))",
+        "(has(self.spec.bootstrap) ? (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) : \
+         !has(oldSelf.spec.bootstrap)) || (has(oldSelf.status) && has(oldSelf.status.bootstrappedAt) && \
+         (!has(self.spec.bootstrap) || (has(self.spec.bootstrap.backup.optional) && self.spec.bootstrap.backup.optional)))",
     )
-    .message("spec.bootstrap cannot be added or changed, and can be removed only after the restore; create a new cluster")
+    .message("spec.bootstrap cannot change until the cluster has its groups, and then only to none or an optional backup; create a new cluster")
 }
 
 /// A status field that never changes once it is set.

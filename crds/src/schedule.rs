@@ -1,6 +1,7 @@
 //! `DtKvBackupSchedule`: regular backups of a cluster, and tests that they can be restored.
 
 use crate::backup::{BackupLocation, Keep, RATE};
+use crate::condition::Condition;
 use crate::node::ClusterRef;
 use crate::rules;
 use k8s_openapi::api::core::v1::ResourceRequirements;
@@ -96,7 +97,7 @@ pub enum RestoreTestResult {
 }
 
 /// The observed state of the schedule.
-#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct DtKvBackupScheduleStatus {
@@ -137,6 +138,11 @@ pub struct DtKvBackupScheduleStatus {
     /// When a restore test last passed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Time>,
+    /// Conditions: Ready, Stalled and Degraded.
+    #[schemars(length(max = 16))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
 }
 
 fn is_cron() -> Rule {

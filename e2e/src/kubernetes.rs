@@ -25,6 +25,7 @@ mod forward;
 mod guard;
 mod init;
 mod layout;
+mod lived;
 mod local;
 mod machine_objects;
 pub mod managed;

@@ -12,6 +12,7 @@ mod cluster {
     mod backups {
         pub mod command;
         mod create;
+        mod last_copies;
         mod object_store;
         mod restore;
         mod revive;
@@ -82,7 +83,9 @@ mod cluster {
         mod catalog;
         mod client;
         mod commands;
+        mod growth;
         mod limits;
+        mod lost_shards;
         mod plain;
         mod rights;
     }

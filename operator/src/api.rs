@@ -1,11 +1,16 @@
 //! All calls to the API server. Each has a timeout, and writes are counted.
 
+mod lean;
+
+pub use lean::{Lean, Named};
+
 use crate::failure::{Failure, already_exists, is_not_found};
 use crate::metrics::Metrics;
 use dtkv_crds::names;
+use futures::AsyncReadExt;
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::{DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
-use kube::core::Request;
+use kube::core::{ObjectList, Request};
 use kube::{Api, Client, Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -16,6 +21,28 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Objects per page of a list.
 const PAGE: u32 = 500;
+/// A larger page is requested again with fewer objects, so that large objects cannot exhaust the memory.
+const PAGE_BYTES_MAX: u64 = 2 << 20;
+
+/// The position in a list.
+pub struct Cursor {
+    /// Objects per page.
+    limit: u32,
+    /// The token of the next page.
+    next: Option<String>,
+}
+
+impl Cursor {
+    /// The start of a list whose pages have at most `limit` objects.
+    pub fn new(limit: u32) -> Cursor {
+        Cursor { limit, next: None }
+    }
+
+    /// Whether the page that was just read is the last.
+    pub fn has_ended(&self) -> bool {
+        self.next.is_none()
+    }
+}
 
 /// Access to the objects of one namespace.
 #[derive(Clone)]
@@ -77,31 +104,68 @@ impl Namespaced {
     /// # Errors
     /// When the API server refuses or does not answer.
     pub async fn list<K: Kind>(&self, labels: &str) -> Result<Vec<K>, Failure> {
-        let (mut all, mut next) = (Vec::new(), None);
+        self.list_as(labels, Some).await
+    }
+
+    /// Reads all objects of a kind that users create, as [`Lean`] ones. Leaves out those that are invalid, that are being
+    /// deleted, or that are not wanted.
+    ///
+    /// # Errors
+    /// When the API server refuses or does not answer.
+    pub async fn list_lean<K: Kind>(&self, is_wanted: impl Fn(&K) -> bool) -> Result<Vec<K>, Failure> {
+        let is_kept = |object: &K| object.meta().deletion_timestamp.is_none() && is_wanted(object);
+        self.list_as("", |object: Lean<K>| object.parse().filter(is_kept)).await
+    }
+
+    async fn list_as<K: Kind, T>(
+        &self,
+        labels: &str,
+        keep: impl Fn(K) -> Option<T>,
+    ) -> Result<Vec<T>, Failure> {
+        let mut all = Vec::new();
+        let mut cursor = Cursor::new(PAGE);
         loop {
-            all.extend(self.page(labels, PAGE, &mut next).await?);
-            if next.is_none() {
+            let page = self.page(labels, &mut cursor).await?;
+            all.extend(page.into_iter().filter_map(&keep));
+            if cursor.has_ended() {
                 return Ok(all);
             }
         }
     }
 
-    /// Reads the page at `next`, or the first, and sets `next` to the following one. An empty namespace means all.
+    /// Reads the page at the cursor, and advances it. An empty namespace means all.
     ///
     /// # Errors
     /// When the API server refuses or does not answer.
-    pub async fn page<K: Kind>(
+    pub async fn page<K: Kind>(&self, labels: &str, cursor: &mut Cursor) -> Result<Vec<K>, Failure> {
+        let doing = doing::<K>("list", labels);
+        loop {
+            if let Some(page) = timed(&doing, self.small_page::<K>(labels, cursor)).await? {
+                cursor.next = page.metadata.continue_.filter(|token| !token.is_empty());
+                return Ok(page.items);
+            }
+            cursor.limit = cursor.limit.div_ceil(8);
+        }
+    }
+
+    /// `None` if the page is too large. One object never is, because the API server limits its size.
+    async fn small_page<K: Kind>(
         &self,
         labels: &str,
-        limit: u32,
-        next: &mut Option<String>,
-    ) -> Result<Vec<K>, Failure> {
-        let params =
-            ListParams { continue_token: next.take(), ..ListParams::default() }.labels(labels).limit(limit);
-        let api = if self.namespace.is_empty() { Api::all(self.client.clone()) } else { self.api::<K>() };
-        let page = timed(&doing::<K>("list", labels), api.list(&params)).await?;
-        *next = page.metadata.continue_.filter(|token| !token.is_empty());
-        Ok(page.items)
+        cursor: &Cursor,
+    ) -> kube::Result<Option<ObjectList<K>>> {
+        let params = ListParams { continue_token: cursor.next.clone(), ..ListParams::default() };
+        let namespace = Some(self.namespace.as_str()).filter(|namespace| !namespace.is_empty());
+        let request =
+            Request::new(K::url_path(&(), namespace)).list(&params.labels(labels).limit(cursor.limit));
+        let body = self.client.request_stream(request.map_err(kube::Error::BuildRequest)?).await?;
+        let bytes_max = if cursor.limit > 1 { PAGE_BYTES_MAX } else { u64::MAX };
+        let mut text = Vec::new();
+        Box::pin(body).take(bytes_max).read_to_end(&mut text).await.map_err(kube::Error::ReadEvents)?;
+        if text.len() as u64 == bytes_max {
+            return Ok(None);
+        }
+        serde_json::from_slice(&text).map(Some).map_err(kube::Error::SerdeError)
     }
 
     /// Creates an object; `None` if the name exists already.

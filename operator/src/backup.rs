@@ -3,33 +3,40 @@
 
 pub mod controllers;
 pub mod restore;
+pub(crate) mod run;
+pub(crate) mod schedule;
 
 mod access;
 mod cron;
 mod outcome;
 mod pod;
 mod restore_test;
-mod run;
-mod schedule;
 
 use crate::api::Namespaced;
 use crate::failure::Failure;
 use dtkv_crds::DtKvBackup;
 use jiff::Timestamp;
-use kube::core::DeserializeGuard;
 use kube::{Resource, ResourceExt};
 
 /// The first version of the nodes with backups.
 pub const SINCE: (u64, u64) = (0, 20);
 
-/// In the message of a completed backup, which its schedule then shows too.
+/// Warnings in the message of a completed backup, which its schedule then shows too.
 const NOT_PRUNED: &str = "older backups could not be removed";
+const NOT_WHOLE: &str = "the backup is not whole";
+
+/// Whether a backup has completed with this warning.
+fn warns(backup: &DtKvBackup, warning: &str) -> bool {
+    backup.status.as_ref().and_then(|status| status.message.as_ref()).is_some_and(|it| it.contains(warning))
+}
+
+fn has_warning(backup: &DtKvBackup) -> bool {
+    warns(backup, NOT_PRUNED) || warns(backup, NOT_WHOLE)
+}
 
 /// The backups of a cluster, the oldest first.
 async fn of_cluster(api: &Namespaced, cluster: &str) -> Result<Vec<DtKvBackup>, Failure> {
-    let all =
-        api.list::<DeserializeGuard<DtKvBackup>>("").await?.into_iter().filter_map(|guard| guard.0.ok());
-    let mut ours: Vec<DtKvBackup> = all.filter(|backup| backup.spec.cluster_ref.name == cluster).collect();
+    let mut ours = api.list_lean(|backup: &DtKvBackup| backup.spec.cluster_ref.name == cluster).await?;
     ours.sort_by_key(|backup| (created(backup), backup.name_any()));
     Ok(ours)
 }

@@ -6,6 +6,7 @@ use crate::cluster::events::Events;
 use crate::cluster::execute::failpoint::Failpoints;
 use crate::cluster::keyspaces::report::Reported;
 use crate::cluster::problems::api_server::Refusals;
+use crate::cluster::security::Issuance;
 use crate::machines::Machines;
 use crate::metrics::Metrics;
 use crate::process::http::Readiness;
@@ -78,6 +79,8 @@ pub struct Remembered {
     pub keyspaces: Reported,
     /// The CAs of the certificates in Secrets.
     pub authorities: BTreeSet<String>,
+    /// The state of the work with cert-manager.
+    pub issuance: Issuance,
     /// The issuer of ServiceAccount tokens, with the time when it was read.
     pub token_issuer: Option<(Seconds, Issuer)>,
 }

@@ -2,9 +2,8 @@
 
 mod namespace_permission;
 
-use crate::api::Namespaced;
-use crate::cluster::keyspaces;
-use crate::cluster::reconcile::{Guarded, after_failure, reconcile};
+use crate::api::{Named, Namespaced};
+use crate::cluster::reconcile::{Watched, after_failure, reconcile};
 use crate::cluster::security::orphans;
 use crate::context::Context;
 use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvKeyspace, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery, names};
@@ -12,7 +11,6 @@ use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
-use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::utils::Backoff;
 use kube::runtime::{Config, Controller, controller, watcher};
@@ -28,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 const WATCH_RETRY: Range<f64> = 1.0..2.0;
 /// Interval between log lines about failed watches.
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(30);
+/// Objects per request when a watch begins. Each can have a megabyte, and all watches begin together.
+const WATCH_PAGE: u32 = 4;
 const DEBOUNCE: Duration = Duration::from_millis(200);
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between checks for our kinds while they are missing, and while they are served.
@@ -64,21 +64,21 @@ async fn watch(
     stop: CancellationToken,
 ) {
     let client = context.client.clone();
-    let ours = watcher::Config::default().labels(names::LABEL_CLUSTER);
-    let clusters: Api<Guarded> = api(&client, namespace);
+    let ours = watched().labels(names::LABEL_CLUSTER);
+    let clusters: Api<Watched> = api(&client, namespace);
     let shared = context.clone();
     let config = Config::default().concurrency(concurrency).debounce(DEBOUNCE);
     let mut complained: Option<Instant> = None;
-    let mut controller = Controller::new(clusters, watcher::Config::default());
+    let mut controller = Controller::new(clusters, watched());
     // Older definitions and roles lack these kinds, and a failing watch would delay all others. Without the watch, the
     // periodic reconcile finds changes.
-    let grants = api::<DeserializeGuard<DtKvAccess>>(&client, namespace);
+    let grants = api::<Named<DtKvAccess>>(&client, namespace);
     if is_served(&grants).await {
-        controller = controller.watches(grants, watcher::Config::default(), of_access);
+        controller = controller.watches(grants, watched(), by_reference);
     }
-    let recoveries = api::<DeserializeGuard<DtKvUnsafeRecovery>>(&client, namespace);
+    let recoveries = api::<Named<DtKvUnsafeRecovery>>(&client, namespace);
     if is_served(&recoveries).await {
-        controller = controller.watches(recoveries, watcher::Config::default(), of_recovery);
+        controller = controller.watches(recoveries, watched(), by_reference);
     }
     with_keyspaces(controller, &client, namespace)
         .await
@@ -86,14 +86,10 @@ async fn watch(
         .trigger_backoff(Constant)
         // These streams are not filtered by generation, because a deletion does not change it. An object that loses its
         // label appears as deleted, and its name still leads to the cluster.
-        .watches(api::<DeserializeGuard<DtKvNode>>(&client, namespace), ours.clone(), of_node)
-        .watches(api::<Pod>(&client, namespace), ours.clone(), of_node)
-        .watches(api::<PersistentVolumeClaim>(&client, namespace), ours, of_volume)
-        .watches(
-            api::<DeserializeGuard<DtKvRebalance>>(&client, namespace),
-            watcher::Config::default(),
-            by_reference,
-        )
+        .watches(api::<Named<DtKvNode>>(&client, namespace), ours.clone(), of_node)
+        .watches(api::<Named<Pod>>(&client, namespace), ours.clone(), of_node)
+        .watches(api::<Named<PersistentVolumeClaim>>(&client, namespace), ours, of_volume)
+        .watches(api::<Named<DtKvRebalance>>(&client, namespace), watched(), by_reference)
         // A lost machine may have pods or volumes of any cluster, and no other event reports it.
         .reconcile_all_on(context.machines.losses())
         .graceful_shutdown_on(stop.cancelled_owned())
@@ -129,17 +125,15 @@ async fn watch(
 
 /// Adds a watch for the keyspaces of the clusters in `namespace`: in all namespaces if the operator may, or else in that.
 async fn with_keyspaces(
-    controller: Controller<Guarded>,
+    controller: Controller<Watched>,
     client: &Client,
     namespace: Option<&str>,
-) -> Controller<Guarded> {
+) -> Controller<Watched> {
     let clusters = controller.store();
     for scope in [None, namespace] {
-        let objects = api::<DeserializeGuard<DtKvKeyspace>>(client, scope);
+        let objects = api::<Named<DtKvKeyspace>>(client, scope);
         if is_served(&objects).await {
-            let config = watcher::Config::default().page_size(keyspaces::PAGE);
-            return controller
-                .watches(objects, config, move |object| of_keyspace(&object.0.ok()?, &clusters));
+            return controller.watches(objects, watched(), move |object| of_keyspace(&object, &clusters));
         }
     }
     tracing::info!(namespace, "cannot watch DtKvKeyspace objects; the periodic reconcile looks for them");
@@ -147,12 +141,19 @@ async fn with_keyspaces(
 }
 
 /// Objects without an allowance cause no reconcile.
-fn of_keyspace(object: &DtKvKeyspace, clusters: &Store<Guarded>) -> Option<ObjectRef<Guarded>> {
-    let ((namespace, name), own) = (object.cluster(), object.namespace()?);
-    let cluster = ObjectRef::new(&name).within(&namespace);
+fn of_keyspace(object: &Named<DtKvKeyspace>, clusters: &Store<Watched>) -> Option<ObjectRef<Watched>> {
+    let own = object.namespace()?;
+    let reference = &object.spec.cluster_ref;
+    let namespace = reference.namespace.as_ref().unwrap_or(&own);
+    let cluster = ObjectRef::new(reference.name.as_ref()?).within(namespace);
     let is_allowed =
-        clusters.get(&cluster)?.0.as_ref().ok()?.spec.keyspaces.iter().any(|it| it.namespace == own);
+        clusters.get(&cluster)?.spec.keyspaces.iter().any(|it| it.namespace.as_ref() == Some(&own));
     is_allowed.then_some(cluster)
+}
+
+/// The configuration of all watches.
+pub(crate) fn watched() -> watcher::Config {
+    watcher::Config::default().page_size(WATCH_PAGE)
 }
 
 /// The back-off of the watches.
@@ -186,30 +187,18 @@ where
     }
 }
 
-fn of_node<K: Resource>(object: K) -> Option<ObjectRef<Guarded>> {
+fn of_node<K: Resource>(object: K) -> Option<ObjectRef<Watched>> {
     let cluster = names::cluster_of_node(object.meta().name.as_deref()?)?;
     Some(ObjectRef::new(cluster).within(&object.namespace()?))
 }
 
-fn of_volume(claim: PersistentVolumeClaim) -> Option<ObjectRef<Guarded>> {
-    let cluster = names::cluster_of_volume(claim.metadata.name.as_deref()?)?;
+fn of_volume(claim: Named<PersistentVolumeClaim>) -> Option<ObjectRef<Watched>> {
+    let cluster = names::cluster_of_volume(claim.meta().name.as_deref()?)?;
     Some(ObjectRef::new(cluster).within(&claim.namespace()?))
 }
 
-fn of_access(object: DeserializeGuard<DtKvAccess>) -> Option<ObjectRef<Guarded>> {
-    let access = object.0.ok()?;
-    Some(ObjectRef::new(&access.spec.cluster_ref.name).within(&access.namespace()?))
-}
-
-fn of_recovery(object: DeserializeGuard<DtKvUnsafeRecovery>) -> Option<ObjectRef<Guarded>> {
-    let recovery = object.0.ok()?;
-    Some(ObjectRef::new(&recovery.spec.cluster_ref.name).within(&recovery.namespace()?))
-}
-
-fn by_reference(object: DeserializeGuard<DtKvRebalance>) -> Option<ObjectRef<Guarded>> {
-    let namespace = object.namespace()?;
-    let rebalance = object.0.ok()?;
-    Some(ObjectRef::new(&rebalance.spec.cluster_ref.name).within(&namespace))
+fn by_reference<K: Resource>(object: Named<K>) -> Option<ObjectRef<Watched>> {
+    Some(ObjectRef::new(object.spec.cluster_ref.name.as_ref()?).within(&object.namespace()?))
 }
 
 /// Waits until the API server serves our kinds. Meanwhile `/readyz` and metrics report that they are missing.

@@ -29,6 +29,7 @@ pub struct Metrics {
     pub schedules: schedules::Schedules,
     failures: IntCounterVec,
     last_success: IntGaugeVec,
+    renewal_failing: IntGaugeVec,
     api_writes: IntCounterVec,
     store_calls: IntCounterVec,
     steps: IntCounterVec,
@@ -79,6 +80,12 @@ impl Default for Metrics {
                 r,
                 "dtkv_operator_last_success_timestamp_seconds",
                 "When a cluster was last reconciled successfully.",
+                &CLUSTER,
+            ),
+            renewal_failing: gauges(
+                r,
+                "dtkv_operator_certificate_renewal_failing",
+                "1 while a certificate of a node, of a client or of the operator cannot be issued or renewed.",
                 &CLUSTER,
             ),
             api_writes: counters(
@@ -198,6 +205,11 @@ impl Metrics {
         self.condition.with_label_values(&[namespace, cluster, condition]).set(value);
     }
 
+    /// Reports whether some certificate of a cluster cannot be issued or renewed.
+    pub fn renewal(&self, namespace: &str, cluster: &str, is_failing: bool) {
+        self.renewal_failing.with_label_values(&[namespace, cluster]).set(is_failing.into());
+    }
+
     /// Stops reporting a condition that a cluster no longer has.
     pub fn remove_condition(&self, namespace: &str, cluster: &str, condition: &str) {
         let _ = self.condition.remove_label_values(&[namespace, cluster, condition]);
@@ -216,6 +228,7 @@ impl Metrics {
     /// Removes the metrics of a deleted cluster.
     pub fn forget(&self, namespace: &str, cluster: &str) {
         let _ = self.last_success.remove_label_values(&[namespace, cluster]);
+        let _ = self.renewal_failing.remove_label_values(&[namespace, cluster]);
         for family in [&self.condition, &self.groups, &self.nodes] {
             for value in values_of(family, namespace, cluster) {
                 let _ = family.remove_label_values(&[namespace, cluster, &value]);

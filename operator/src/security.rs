@@ -3,6 +3,7 @@
 
 pub mod issuers;
 pub mod leaf;
+pub mod offer;
 pub mod stage;
 pub mod token;
 pub mod trust;

@@ -90,7 +90,9 @@ impl Stores {
             Some(epoch) => admin.with_epoch(epoch).with_timeout(CHANGE_TIMEOUT).with_pin(Duration::ZERO),
             None => admin.with_timeout(ASK_TIMEOUT),
         };
-        Ok(admin.node(endpoint.as_str()))
+        let calls = admin.node(endpoint.as_str());
+        // Without TLS, another pod may have the address by now. A round of questions includes the node's identity.
+        Ok(if epoch.is_some() { calls.expecting(node) } else { calls })
     }
 
     /// With TLS, the endpoint is the node's identity, so that no other pod can answer at its address. It is never

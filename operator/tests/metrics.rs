@@ -16,13 +16,19 @@ fn the_operator_has_the_metrics_that_it_had() {
     all.stepped("step", true);
     all.refused("invariant");
     all.condition("namespace", "cluster", "type", "True");
+    all.renewal("namespace", "cluster", true);
     all.groups("namespace", "cluster", "state", 1);
     all.nodes("namespace", "cluster", "state", 1);
     all.schedules.set("namespace", "schedule", &Default::default());
     let text = String::from_utf8(all.render()).expect("text");
     check("operator-metrics", &metrics(&text), |_| false).expect("the released metrics");
-    let clusters =
-        ["dtkv_operator_condition", "dtkv_operator_groups", "dtkv_operator_nodes", "dtkv_operator_last_"];
+    let clusters = [
+        "dtkv_operator_certificate_",
+        "dtkv_operator_condition",
+        "dtkv_operator_groups",
+        "dtkv_operator_nodes",
+        "dtkv_operator_last_",
+    ];
     let backups = ["dtkv_operator_backup_", "dtkv_operator_restore_"];
     let tables = reference::metrics(
         &text,

@@ -210,6 +210,14 @@ groups:
           description: Clients retry later. Add nodes to spread the load.
   - name: dtkv-security
     rules:
+      - alert: DtkvCertificateRenewalFailing
+        expr: max by (namespace, cluster) (dtkv_operator_certificate_renewal_failing) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate of {{ $labels.namespace }}/{{ $labels.cluster }} cannot be issued or renewed
+          description: >-
+            Those in use work until they expire. The condition TlsReady of the DtKvCluster has the reason.
       - alert: DtkvCertificateOverdue
         # Certificates are renewed with 20 days left.
         expr: (dtkv_tls_not_after_timestamp_seconds > 0) - time() < 15 * 86400
@@ -299,6 +307,16 @@ groups:
         annotations:
           summary: The schedule {{ $labels.namespace }}/{{ $labels.schedule }} has missed two backups
           description: A restore would lose all writes since the last one. kubectl get dtkvbs,dtkvb shows the reason.
+      - alert: DtkvNoRecentBackup
+        # Where a schedule knows the planned times, DtkvBackupOld applies instead.
+        expr: >-
+          time() - max by (namespace, cluster, job) (dtkv_backup_newest_timestamp_seconds > 0) > 2 * 86400
+          unless on (namespace) dtkv_operator_backup_overdue_timestamp_seconds
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The newest whole backup of the nodes in {{ $labels.job }} is more than two days old
+          description: A restore would lose all writes since then. The output of dtkv backup create has the reason.
       - alert: DtkvRestoreTestFailed
         expr: max by (namespace, schedule) (dtkv_operator_restore_test_failed) == 1
         labels: {severity: warning}

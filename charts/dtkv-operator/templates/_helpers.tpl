@@ -61,7 +61,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
   verbs: [get, list, watch, create, delete]
 - apiGroups: [dtkv.dev]
-  resources: [dtkvaccesses]
+  resources: [dtkvaccesses, dtkvbackups]
   verbs: [patch]
 {{ include "dtkv-operator.keyspaceRules" false }}
 - apiGroups: [dtkv.dev]

@@ -113,6 +113,30 @@ tests:
         eval_time: 35m
         exp_samples: [{labels: '{schedule="bad"}', value: 3}]
 
+  - name: a renewal that keeps failing raises an alert, and a slow one does not
+    interval: 1m
+    input_series:
+      - {series: 'dtkv_operator_certificate_renewal_failing{namespace="n",cluster="failing"}', values: 0 1x20}
+      - {series: 'dtkv_operator_certificate_renewal_failing{namespace="n",cluster="slow"}', values: 0x12 1x8}
+    promql_expr_test:
+      - expr: sum by (cluster) (ALERTS{alertname="DtkvCertificateRenewalFailing", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{cluster="failing"}', value: 1}]
+
+  - name: without a schedule, the node that knows the newest backup decides whether it is old
+    interval: 1h
+    input_series:
+      - {series: 'dtkv_backup_newest_timestamp_seconds{job="old"}', values: 1x60}
+      - {series: 'dtkv_backup_newest_timestamp_seconds{job="new",instance="a"}', values: 1x60}
+      - {series: 'dtkv_backup_newest_timestamp_seconds{job="new",instance="b"}', values: 0+3600x60}
+      - {series: 'dtkv_backup_newest_timestamp_seconds{job="none"}', values: 0x60}
+      - {series: 'dtkv_backup_newest_timestamp_seconds{job="weekly",namespace="a"}', values: 1x60}
+      - {series: 'dtkv_operator_backup_overdue_timestamp_seconds{namespace="a"}', values: 999999x60}
+    promql_expr_test:
+      - expr: sum by (job) (ALERTS{alertname="DtkvNoRecentBackup"})
+        eval_time: 49h
+        exp_samples: [{labels: '{job="old"}', value: 1}]
+
   - name: a keyspace raises one alert near its quota and another at it, and a shard counts once
     interval: 1m
     input_series:

@@ -68,7 +68,8 @@ pub struct Storage {
     #[schemars(length(min = 1, max = 253))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage_class_name: Option<String>,
-    /// What happens to the volume of a removed node, once its groups have moved away: Retain or Delete.
+    /// What happens to the volume of a removed node, once its groups have moved away: Retain or Delete. That of a node
+    /// that was removed because it was lost or down is always kept.
     pub when_scaled: Retention,
     /// What happens to all volumes when the cluster is deleted: Retain or Delete. A new cluster with the same name
     /// continues with retained volumes.

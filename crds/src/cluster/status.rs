@@ -10,11 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// The observed state. No field is required, because two field managers write it: one writes the fields that are set
 /// once or only grow, the other the rest.
-// Tools that wait for a cluster (Helm, Flux) treat an object without a status as ready. The generation -1 makes them
-// wait for the operator.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[schemars(extend("default" = {"observedGeneration": -1}))]
 pub struct DtKvClusterStatus {
     /// Unique id of the store. Written once.
     #[schemars(length(max = 64))]
@@ -105,6 +102,9 @@ pub struct DtKvClusterStatus {
     /// Current operation of the operator.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
+    /// When unfinished work last made progress. It counts as stalled ten minutes later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress: Option<WorkProgress>,
     /// Replicas that are being moved.
     #[schemars(length(max = 32))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["group".into()]))]
@@ -180,7 +180,7 @@ pub struct GroupsStatus {
     /// Number of groups.
     #[schemars(with = "i32")]
     pub total: u32,
-    /// Groups whose replicas are all up to date.
+    /// Groups that have as many replicas as specified, all of them up to date.
     #[schemars(with = "i32")]
     pub healthy: u32,
     /// Groups that serve with fewer replicas than specified.
@@ -220,6 +220,16 @@ pub struct Operation {
     /// Start time of this step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
+}
+
+/// The last progress of unfinished work.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct WorkProgress {
+    /// Hash of the state that the work has reached.
+    #[schemars(length(max = 16))]
+    pub state: String,
+    /// When it reached this state.
+    pub since: Time,
 }
 
 /// A replica that is being moved.

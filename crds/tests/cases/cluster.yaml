@@ -158,6 +158,12 @@ cases:
 - {name: another backup, old: {spec: *restore}, new: {spec: {bootstrap: {backup: {id: c/latest}}}}, refused: spec.bootstrap cannot}
 - {name: no restore after all, old: {spec: *restore}, new: {spec: {bootstrap: null}}, refused: spec.bootstrap cannot}
 - {name: the restore is over, old: {spec: *restore, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {bootstrap: null}}}
+- {name: an optional backup, new: {spec: &optional {bootstrap: {backup: {from: {url: "s3://b"}, id: latest, optional: true}}}}}
+- {name: an optional backup by its id, new: {spec: {bootstrap: {backup: {from: {url: "s3://b"}, id: c/latest, optional: true}}}}, refused: optional requires}
+- {name: an optional backup for a running cluster, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: *optional}}
+- {name: a required backup for a running cluster, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: *restore}, refused: spec.bootstrap cannot}
+- {name: an optional backup that moves, old: {spec: *optional, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {bootstrap: {backup: {from: {url: "s3://c"}}}}}}
+- {name: a backup that becomes optional during its restore, old: {spec: *restore}, new: {spec: *optional}, refused: spec.bootstrap cannot}
 - {name: a backup without its cluster, new: {spec: {bootstrap: {backup: {from: {url: "s3://b"}, id: b1}}}}, refused: must be latest}
 - {name: a backup in a directory, new: {spec: {bootstrap: {backup: {from: {url: /b}, id: latest}}}}, refused: url must be like}
 - {name: a backup without TLS, new: {spec: {bootstrap: {backup: {from: {url: "s3://b", endpoint: "http://s3"}, id: latest}}}}, refused: allowHttp}

@@ -83,10 +83,8 @@ fn no_status_field_is_required_and_every_list_has_an_end() {
             &definition.value["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
         assert!(status["required"].is_null(), "{}: {}", definition.file, status["required"]);
         // Only what lets tools wait for the operator: a default never hides what was not seen.
-        let default = &status["default"];
-        let is_cluster = definition.value["spec"]["names"]["kind"] == "DtKvCluster";
-        let expected = if is_cluster { json!({ "observedGeneration": -1 }) } else { Value::Null };
-        assert_eq!(*default, expected, "{}", definition.file);
+        assert_eq!(status["default"], json!({ "observedGeneration": -1 }), "{}", definition.file);
+        assert!(status["properties"]["conditions"].is_object(), "{}", definition.file);
         let mut endless = Vec::new();
         walk("status", status, &mut endless);
         assert!(endless.is_empty(), "{}: {endless:?}", definition.file);

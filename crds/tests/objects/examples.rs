@@ -49,6 +49,14 @@ fn every_example_is_accepted() {
     accept(examples());
 }
 
+/// The README creates the first, and `keyspace.yaml` sends its reader to the second.
+#[test]
+fn the_shared_cluster_can_replace_the_minimal_one() {
+    let definition = definition("DtKvCluster");
+    let old = store(schema(&definition), None, &example("minimal.yaml")).expect("accepted");
+    store(schema(&definition), Some(&old), &example("shared.yaml")).expect("accepted as a change");
+}
+
 fn accept(objects: Vec<(String, Value)>) {
     for (name, object) in objects {
         let kind = object["kind"].as_str().expect("kind");

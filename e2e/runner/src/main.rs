@@ -13,7 +13,7 @@ mod workspace;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use program::{Program, Test};
+use program::Program;
 use report::Report;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -55,9 +55,22 @@ struct Arguments {
     /// Build the tests, but do not run them
     #[arg(long)]
     no_run: bool,
+    /// Also run the tests in modules named `long`. A filter that contains `long::` selects them too
+    #[arg(long)]
+    long: bool,
     /// Multiply the number of seeds in randomized tests by this factor
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     seeds: u32,
+}
+
+impl Arguments {
+    fn selects(&self, test: &str) -> bool {
+        let is_allowed = |filter: &str| self.long || !test.contains("::long::") || filter.contains("long::");
+        if self.filters.is_empty() {
+            return is_allowed("");
+        }
+        self.filters.iter().any(|filter| test.contains(filter.as_str()) && is_allowed(filter))
+    }
 }
 
 fn main() -> ExitCode {
@@ -112,11 +125,7 @@ async fn run(arguments: &Arguments, programs: Vec<Program>, workspace: &Workspac
     for program in programs {
         tests.extend(program::tests(&Arc::new(program))?);
     }
-    let is_wanted = |test: &Test| {
-        let name = test.full_name();
-        arguments.filters.is_empty() || arguments.filters.iter().any(|filter| name.contains(filter.as_str()))
-    };
-    tests.retain(is_wanted);
+    tests.retain(|test| arguments.selects(&test.full_name()));
     anyhow::ensure!(!tests.is_empty(), "no test has a name that contains one of {:?}", arguments.filters);
     // A long run starts this program several times, and needs the logs of all. `e2e/test` removes those of earlier runs.
     let logs = workspace.target.join(format!("tmp/test-logs/{}", std::process::id()));
@@ -132,4 +141,16 @@ async fn run(arguments: &Arguments, programs: Vec<Program>, workspace: &Workspac
     let report = schedule::run(&tests, &setup).await?;
     durations::save(&report.runs, &times)?;
     Ok(report)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_tests_run_only_on_request() {
+        let selects = |line: &str| Arguments::parse_from(line.split(' ')).selects("cluster::long::six_nodes");
+        assert!(!selects("run") && !selects("run six") && !selects("run --long other"));
+        assert!(selects("run --long") && selects("run --long six") && selects("run long::six"));
+    }
 }

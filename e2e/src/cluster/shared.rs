@@ -68,12 +68,13 @@ impl Cluster {
             credentials,
         };
         for &group in &cluster.groups {
-            cluster
-                .client
-                .admin()
-                .group_create(group, NODES as usize)
-                .await
-                .context("create a group for this test")?;
+            // At index 0, like the groups of a cluster that a test starts itself. The leader comes last.
+            let leader = u64::from(group) % NODES + 1;
+            for node in (1..=NODES).filter(|node| *node != leader).chain([leader]) {
+                let (admin, members) = (cluster.admin(node), Vec::from_iter(1..=NODES));
+                let created = admin.bootstrap(&cluster.cluster_id, group, members, "shared", Some(leader));
+                created.await.context("create a group for this test")?;
+            }
         }
         cluster.wait_ready().await?;
         Ok(cluster)

@@ -104,13 +104,17 @@ fn commands_are_accepted() -> Result<()> {
 }
 
 #[test]
-fn the_systemd_unit_starts_a_node() -> Result<()> {
-    let unit = include_str!("../../../node/docs/dtkv-node.service");
-    let line =
-        unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/")).expect("ExecStart");
-    let words = commands(line).concat();
-    let (program, arguments) = call(&words).expect("a program of ours");
-    assert_eq!((program, fault(program, arguments)?), ("dtkv-node", None));
+fn the_systemd_units_start_a_node_and_a_backup() -> Result<()> {
+    for (unit, expected) in [
+        (include_str!("../../../node/docs/dtkv-node.service"), "dtkv-node"),
+        (include_str!("../../../node/docs/dtkv-backup.service"), "dtkv"),
+    ] {
+        let line =
+            unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/")).expect("ExecStart");
+        let words = commands(&line.replace("${BACKUP_ROOT}", "backups")).concat();
+        let (program, arguments) = call(&words).expect("a program of ours");
+        assert_eq!((program, fault(program, arguments)?), (expected, None));
+    }
     Ok(())
 }
 

@@ -19,6 +19,7 @@ async fn a_changed_setting_rolls_through_all_nodes_and_a_bad_one_stops_at_the_fi
     let managed = Managed::install(Namespace::create("rollout").await?, "store", &[]).await?;
     managed.create(managed.spec(3, 4)).await?;
     managed.wait_settled().await?;
+    managed.live_in().await?;
     managed.start_writer().await?;
 
     let before = uids(&managed).await?;
@@ -45,6 +46,7 @@ async fn a_changed_setting_rolls_through_all_nodes_and_a_bad_one_stops_at_the_fi
     managed.edit(|spec| spec.image = Some(good.clone())).await?;
     managed.wait_settled().await?;
     managed.verify().await?;
+    managed.verify_past().await?;
     managed.namespace.finish().await
 }
 

@@ -1,5 +1,7 @@
 //! Creates a cluster, and changes its size while a service writes.
 
+mod long;
+
 use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvNode, names};
@@ -20,7 +22,7 @@ const AVAILABLE_WITHIN: Duration = Duration::from_secs(60);
 async fn spread_over_zones(managed: &Managed) -> Result<()> {
     let ask = async || {
         let zones = zones_of_groups(managed).await?;
-        ensure!(zones.len() == 16, "{zones:?}");
+        ensure!(zones.len() == 16 + Managed::LIVED_GROUPS as usize, "{zones:?}");
         for (group, zones) in zones {
             let distinct: BTreeSet<&String> = zones.iter().collect();
             ensure!(zones.len() == 3 && distinct.len() == 3, "replicas of group {group} are in {zones:?}");
@@ -119,6 +121,7 @@ async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grow
     println!("three nodes and 16 groups, from nothing to Available: {:.1} s", took.as_secs_f64());
     ensure!(took < AVAILABLE_WITHIN, "three nodes and 16 groups were available after {took:?} only");
     managed.wait_settled().await?;
+    managed.live_in().await?;
 
     spread_over_zones(&managed).await?;
     managed.start_writer().await?;
@@ -133,7 +136,7 @@ async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grow
     spread_over_zones(&managed).await?;
     for node in managed.nodes().await? {
         let voters = node.status.as_ref().and_then(|status| status.hosted_voters);
-        ensure!(voters >= Some(7), "of 48 replicas on 5 nodes, {voters:?} are on node {}", node.spec.node_id);
+        ensure!(voters >= Some(7), "of 57 replicas on 5 nodes, {voters:?} are on node {}", node.spec.node_id);
     }
 
     let cancel = async || {
@@ -173,5 +176,6 @@ async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grow
 
     plain_grpc_outlives_a_leader(&managed).await?;
     managed.verify().await?;
+    managed.verify_past().await?;
     managed.namespace.finish().await
 }

@@ -1,6 +1,7 @@
 //! TLS and access rules in clusters that the operator manages.
 
 mod company_ca;
+mod long;
 mod migration;
 mod neighbour;
 mod readme;

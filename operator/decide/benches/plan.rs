@@ -79,7 +79,14 @@ fn picture(old: u64, nodes: u64, groups: u32, zones: u64) -> Picture {
         let voters = group.members.into_iter().collect();
         (
             group.group_id,
-            Placed { voters, leader: Some(group.preferred_leader), bytes, movable: true, keyspace: None },
+            Placed {
+                voters,
+                leader: Some(group.preferred_leader),
+                bytes,
+                memory: bytes,
+                movable: true,
+                keyspace: None,
+            },
         )
     });
     let site = |node| Site {

@@ -48,8 +48,8 @@ fn is_silent(draft: &Draft) -> bool {
 
 fn available(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts) -> Condition {
     let says = |status, reason, message: String| condition("Available", status, reason, message);
-    if draft.problems.contains_key(&ProblemKind::AllVolumesLost) {
-        return says(Truth::False, "AllVolumesLost", "every node has lost its volume".into());
+    if let Some(why) = draft.problems.get(&ProblemKind::AllVolumesLost) {
+        return says(Truth::False, "AllVolumesLost", why.clone());
     }
     if let Some((reason, message)) = restore(draft, operation) {
         return says(Truth::False, reason, message);
@@ -91,16 +91,18 @@ fn progressing(draft: &Draft, operation: Option<&Operation>) -> Condition {
     if let Some(why) = draft.problems.get(&ProblemKind::RolloutStalled) {
         return says(Truth::False, "RolloutStalled", why.clone());
     }
-    match operation {
-        Some(operation) if operation.kind == OperationKind::Frozen => {
+    match (operation, draft.problems.get(&ProblemKind::Stalled)) {
+        (Some(operation), _) if operation.kind == OperationKind::Frozen => {
             says(Truth::False, operation.kind.reason(), describe(operation))
         }
-        Some(operation) => says(Truth::True, operation.kind.reason(), describe(operation)),
-        None => says(Truth::False, "Stable", "there is nothing to do".into()),
+        (_, Some(why)) => says(Truth::False, ProblemKind::Stalled.reason(), why.clone()),
+        (Some(operation), None) => says(Truth::True, operation.kind.reason(), describe(operation)),
+        (None, None) => says(Truth::False, "Stable", "there is nothing to do".into()),
     }
 }
 
-fn describe(operation: &Operation) -> String {
+/// The step of an operation, and what it waits for.
+pub fn describe(operation: &Operation) -> String {
     if operation.waiting_for.is_empty() {
         return operation.step.clone();
     }
@@ -114,6 +116,9 @@ fn degraded(draft: &Draft, counts: &GroupCounts) -> Condition {
     if let Some(conflict) = problem(ProblemKind::ConflictingIdentities) {
         return says(Truth::True, "ConflictingIdentities", conflict);
     }
+    if let Some(advice) = problem(ProblemKind::VolumesDeleted) {
+        return says(Truth::True, "VolumesDeleted", advice);
+    }
     if draft.cluster().identity.bootstrapped && is_silent(draft) {
         return says(Truth::Unknown, "StoreUnreachable", "no node answers the operator".into());
     }
@@ -125,19 +130,30 @@ fn degraded(draft: &Draft, counts: &GroupCounts) -> Condition {
         ("NodesNeverServed", problem(ProblemKind::NodesNeverServed)),
         ("ReplacementHeld", problem(ProblemKind::ReplacementHeld)),
         ("DrainStalled", problem(ProblemKind::DrainStalled)),
-        (
-            "GroupsUnderReplicated",
-            (sick > 0).then(|| format!("groups {} have unhealthy replicas", list(&counts.unhealthy))),
-        ),
+        ("GroupsUnderReplicated", (sick > 0).then(|| under_replicated(draft))),
         ("NodeDown", (!down.is_empty()).then(|| format!("{} down", nodes(down)))),
         ("RolloutStalled", problem(ProblemKind::RolloutStalled)),
         ("VolumeResizeFailed", problem(ProblemKind::VolumeCannotGrow)),
+        ("Stalled", problem(ProblemKind::Stalled)),
+        ("ForeignVolumes", problem(ProblemKind::ForeignVolumes)),
     ];
     let found = first.into_iter().find_map(|(reason, message)| message.map(|message| (reason, message)));
     match found {
         Some((reason, message)) => says(Truth::True, reason, message),
         None => says(Truth::False, "AsExpected", String::new()),
     }
+}
+
+fn under_replicated(draft: &Draft) -> String {
+    let (groups, replicas) = (&draft.facts.groups, draft.cluster().policy.replicas);
+    let sick = groups.iter().filter(|(_, group)| group.health != Health::Healthy);
+    let small = groups.iter().filter(|(_, group)| group.has_fewer_voters(replicas));
+    let parts = [
+        (list(sick.map(|(id, _)| id)), "unhealthy replicas".to_owned()),
+        (list(small.map(|(id, _)| id)), format!("fewer than {replicas} voters")),
+    ];
+    let found = parts.iter().filter(|(ids, _)| !ids.is_empty());
+    found.map(|(ids, what)| format!("groups {ids} have {what}")).collect::<Vec<_>>().join("; ")
 }
 
 fn balanced(draft: &Draft, operation: Option<&Operation>) -> Condition {

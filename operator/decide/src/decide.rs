@@ -1,6 +1,8 @@
 //! The operations of a reconcile, in their order.
 
+mod budget;
 mod phase;
+pub(crate) mod progress;
 mod report;
 
 use crate::decision::Decision;

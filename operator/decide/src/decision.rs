@@ -118,6 +118,8 @@ pub enum ProblemKind {
     ConflictingIdentities,
     /// A node still has replicas that cannot be moved.
     DrainStalled,
+    /// Volumes belong to an earlier store with the same id.
+    ForeignVolumes,
     /// Several new nodes never served, so no more are created.
     NodesNeverServed,
     /// A lost node is not replaced.
@@ -128,8 +130,12 @@ pub enum ProblemKind {
     RolloutStalled,
     /// Nodes cannot be removed or drained.
     ScaleInBlocked,
+    /// Work has made no progress for ten minutes.
+    Stalled,
     /// The storage class does not let a volume grow.
     VolumeCannotGrow,
+    /// All volume claims are being deleted, but pods still use them.
+    VolumesDeleted,
 }
 
 impl ProblemKind {
@@ -140,12 +146,15 @@ impl ProblemKind {
             ProblemKind::CannotPlaceGroups => "CannotPlaceGroups",
             ProblemKind::ConflictingIdentities => "ConflictingIdentities",
             ProblemKind::DrainStalled => "DrainStalled",
+            ProblemKind::ForeignVolumes => "ForeignVolumes",
             ProblemKind::NodesNeverServed => "NodesNeverServed",
             ProblemKind::ReplacementHeld => "ReplacementHeld",
             ProblemKind::RestoreFailed => "RestoreFailed",
             ProblemKind::RolloutStalled => "RolloutStalled",
             ProblemKind::ScaleInBlocked => "ScaleInBlocked",
+            ProblemKind::Stalled => "Stalled",
             ProblemKind::VolumeCannotGrow => "VolumeCannotGrow",
+            ProblemKind::VolumesDeleted => "VolumesDeleted",
         }
     }
 }
@@ -251,14 +260,14 @@ pub enum NodeState {
 pub struct GroupCounts {
     /// All specified groups, the catalog and the shards.
     pub total: u32,
-    /// With all voters healthy.
+    /// With the specified number of voters, all of them healthy.
     pub healthy: u32,
-    /// With a quorum, but not with all voters healthy.
+    /// With a quorum, but with too few voters or an unhealthy one.
     pub under_replicated: u32,
     /// Without a quorum.
     pub without_quorum: u32,
     /// With zones that break the placement rule.
     pub misplaced: u32,
-    /// Ids of the unhealthy ones, at most 32.
+    /// Ids of those that are not fully replicated, at most 32.
     pub unhealthy: Vec<GroupId>,
 }

@@ -34,6 +34,8 @@ pub struct Draft<'a> {
     pub recoveries: BTreeMap<String, RecoveryStatus>,
     /// Why a keyspace is not yet ready or destroyed, by name.
     pub keyspaces: BTreeMap<String, String>,
+    /// The first work that is due, but that no operation can begin, and why.
+    pub postponed: Option<String>,
     activity: Option<Activity>,
     is_busy: bool,
 }
@@ -56,6 +58,7 @@ impl<'a> Draft<'a> {
             rebalances: BTreeMap::new(),
             recoveries: BTreeMap::new(),
             keyspaces: BTreeMap::new(),
+            postponed: None,
             activity: None,
             is_busy: false,
         }
@@ -141,6 +144,11 @@ impl<'a> Draft<'a> {
     pub fn raise(&mut self, problem: ProblemKind, text: String) {
         self.warn(problem.reason(), text.clone());
         self.problems.entry(problem).or_insert(text);
+    }
+
+    /// Notes work that is due but cannot begin. It holds up nothing, and is reported only if that lasts.
+    pub fn postpone(&mut self, work: impl Into<String>, waiting_for: &str) {
+        self.postponed.get_or_insert_with(|| format!("{}; waiting for {waiting_for}", work.into()));
     }
 
     /// Notes what a keyspace waits for.

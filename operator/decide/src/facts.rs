@@ -87,7 +87,11 @@ impl<'a> Facts<'a> {
             let leader = group.leader.map(|leader| leader.node);
             let bytes = group.leader.map_or(0, |leader| rounded(leader.bytes));
             let movable = group.health == Health::Healthy && group.is_at_rest();
-            (id, Placed { voters, leader, bytes, movable, keyspace: self.cluster.keyspace_number(id) })
+            let memory = group.leader.map_or(0, |leader| leader.tree_bytes);
+            (
+                id,
+                Placed { voters, leader, bytes, memory, movable, keyspace: self.cluster.keyspace_number(id) },
+            )
         };
         Picture {
             sites,
@@ -118,6 +122,8 @@ impl<'a> Facts<'a> {
             is_place_unknown: self.is_place_unknown(id),
             capacity,
             used: free.map_or(0, |free| capacity.saturating_sub(free)),
+            memory_room: store
+                .and_then(|store| if store.memory_low { Some(0) } else { store.footprint.room() }),
             keeps,
             open: keeps && takes && facts.serving && !facts.cordoned,
             leads: keeps && facts.serving && !facts.cordoned && !evicting && !gets_snapshot && !has_resigned,
@@ -237,9 +243,12 @@ impl<'a> Facts<'a> {
     pub fn settled(&self, memory: &Memory) -> Picture {
         let mut picture = self.picture.clone();
         for (id, note) in &memory.moves {
-            if let Some(group) = picture.groups.get_mut(id) {
-                settle(group, note);
+            let Some(group) = picture.groups.get_mut(id) else { continue };
+            // The new replica may not have loaded anything yet.
+            if let Some(site) = picture.sites.get_mut(&note.add) {
+                site.memory_room = site.memory_room.map(|room| room.saturating_sub(group.memory));
             }
+            settle(group, note);
         }
         picture
     }
@@ -301,7 +310,7 @@ fn is_known_to_others(cluster: &Cluster, id: NodeId) -> bool {
 fn is_volume_lost(node: &Node) -> bool {
     let recorded = node.object.as_ref().and_then(|object| object.recorded.volume.as_ref());
     match (&node.volume, recorded) {
-        (None, recorded) => recorded.is_some(),
+        (None, recorded) => recorded.is_some() || node.object.as_ref().is_some_and(|object| object.adopted),
         (Some(volume), recorded) => {
             volume.lost || volume.terminating || recorded.is_some_and(|recorded| *recorded != volume.uid)
         }

@@ -26,6 +26,16 @@ impl Footprint {
         self.limit.map(|limit| limit.saturating_sub(self.used))
     }
 
+    /// How much more data it can load and still accept writes; `None` without a limit. Caches shrink as the data grows,
+    /// and the pages of removed keys are used again, so what it uses besides its data counts only up to a point.
+    pub fn room(&self) -> Option<u64> {
+        let limit = self.limit?;
+        let loaded = self.used.min(self.data + self.data / 4 + PROCESS_BYTES.max(limit / 4));
+        let reserve = (limit / 8).max(RESERVE_BYTES).min(limit / 8 * 3);
+        // A node that was full accepts writes again when it has an eighth more than its reserve.
+        Some(limit.saturating_sub(loaded + reserve + reserve / 8) / 5 * 4)
+    }
+
     /// The lowest limit under which it still accepts writes. Buffers and caches shrink with the limit, so the data
     /// counts, with a quarter for the allocator. A node keeps a reserve: an eighth of its limit, or up to three
     /// eighths of a small one.
@@ -74,6 +84,13 @@ mod tests {
         let why = too_low(512 * MIB, &nodes).expect("it is too low");
         assert!(why.contains("of 512Mi") && why.contains("at least 832Mi"), "{why}");
         assert_eq!(too_low(832 * MIB, &nodes), None);
+    }
+
+    #[test]
+    fn the_room_for_data_leaves_the_reserve_and_returns_when_keys_are_removed() {
+        let room = |used, data| node(used, data, 256)[&1].room().map(|bytes| bytes / MIB);
+        assert_eq!([room(176, 88), room(250, 150), room(176, 0)], [Some(7), Some(0), Some(95)]);
+        assert_eq!(Footprint::default().room(), None);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The invariants of every step, by number. A draft accepts no step that breaks one. The checks read the raw
 //! observation and share only types and limits with the operations, so that they do not repeat a mistake made there.
 
+mod copies;
 mod failures;
 mod groups;
 mod keyspaces;
@@ -16,7 +17,7 @@ use std::fmt;
 pub type Check = fn(&Cluster, &[Step], &Step) -> Result<(), Violation>;
 
 /// All checks, by number.
-pub const CHECKS: [(Invariant, Check); 20] = [
+pub const CHECKS: [(Invariant, Check); 21] = [
     (Invariant::I1, groups::one_change_at_a_time),
     (Invariant::I2, groups::majority_stays),
     (Invariant::I3, nodes::one_node_down),
@@ -37,6 +38,7 @@ pub const CHECKS: [(Invariant, Check); 20] = [
     (Invariant::I18, origins::revived_as_approved),
     (Invariant::I19, keyspaces::destroyed_on_request),
     (Invariant::I20, keyspaces::created_once),
+    (Invariant::I21, copies::last_copy_stays),
 ];
 
 /// Runs all checks.
@@ -119,6 +121,9 @@ pub enum Invariant {
     I19,
     /// There is one catalog, and no empty catalog or keyspace takes the place of an existing one or of a backup.
     I20,
+    /// Nothing removes or hides what may be the last copy of a group: no empty group takes the place of one on a volume
+    /// that does not answer, and neither a lost volume nor a replica of another generation is deleted.
+    I21,
 }
 
 impl fmt::Display for Invariant {

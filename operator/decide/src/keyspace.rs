@@ -155,8 +155,11 @@ impl Cluster {
     /// shards that may have keys. The rest need no leader, so a keyspace that is half created or half destroyed holds
     /// up nothing else.
     pub(crate) fn maintained(&self) -> BTreeSet<GroupId> {
+        if !self.identity.bootstrapped {
+            return BTreeSet::new();
+        }
         let mut ids: BTreeSet<GroupId> = (1..=self.identity.groups).collect();
-        if self.catalog == Catalog::Absent || !self.identity.bootstrapped {
+        if self.catalog == Catalog::Absent {
             return ids;
         }
         ids.insert(CATALOG_GROUP);

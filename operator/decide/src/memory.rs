@@ -21,6 +21,8 @@ pub struct Memory {
     pub drains: BTreeMap<NodeId, (u32, Seconds)>,
     /// The current operation with its step, and when they last changed.
     pub waiting: Option<(String, Seconds)>,
+    /// The progress of unfinished work; `None` without any.
+    pub progress: Option<Progress>,
     /// When a node or group was last unhealthy.
     pub last_fault: Option<Seconds>,
     /// How often the operator tried to record a node's zone, and when it last did.
@@ -31,6 +33,15 @@ pub struct Memory {
     pub unplaced: BTreeMap<NodeId, Tries>,
     /// When the leadership of a group was last handed over for balance.
     pub transfers: BTreeMap<GroupId, Seconds>,
+}
+
+/// When unfinished work last made progress. The status has a copy, so that a new operator does not begin again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// Hashes of the last states that the work has reached, the newest last.
+    pub reached: Vec<u64>,
+    /// When it reached the newest.
+    pub since: Seconds,
 }
 
 /// Zones that were tried for a pod that finds no machine.

@@ -90,7 +90,7 @@ pub struct Identity {
     pub bootstrapped: bool,
     /// The lowest id that no node has had.
     pub next_node_id: NodeId,
-    /// Groups `1..=groups` exist and are never bootstrapped again.
+    /// Groups `1..=groups` exist and are never bootstrapped again. Before `bootstrapped`, volumes have noted them.
     pub groups: u32,
     /// The layout whose groups are being created now.
     pub layout: Option<LayoutRecord>,
@@ -162,7 +162,7 @@ pub struct NodeObject {
     pub evict_leaders: bool,
     /// The lost node that this one replaces.
     pub replaces: Option<NodeId>,
-    /// It was made for a volume that was found, so the node may have replicas that no status records.
+    /// It was found, or made for a volume that was found, so the node may have replicas that no status records.
     pub adopted: bool,
     /// An annotation asks to drain the node and to keep it in the cluster.
     pub drain_requested: bool,
@@ -304,6 +304,8 @@ pub struct Store {
     pub version: String,
     /// The data format that it writes.
     pub data_format: u32,
+    /// Where a new shard may begin; 0 for an earlier release.
+    pub next_first_index: u64,
     /// The highest operator epoch that it has seen.
     pub epoch: u64,
     /// It takes no new replicas.
@@ -365,9 +367,9 @@ impl Group {
         all.filter(move |(node, _)| config.is_some_and(|config| config.names(*node)))
     }
 
-    /// Whether its members differ without a majority that agrees.
+    /// Whether its members differ without a majority that agrees, or it has replicas of several generations.
     pub fn is_disputed(&self) -> bool {
-        self.members().any(|(_, replica)| replica.doubt == Some(Doubt::Disputed))
+        self.has_rivals() || self.members().any(|(_, replica)| replica.doubt == Some(Doubt::Disputed))
     }
 
     /// Whether the replica on a node does not fit into memory.
@@ -425,6 +427,19 @@ pub struct Leader {
     pub is_pinned: bool,
     /// Bytes of the tree and of the log.
     pub bytes: u64,
+    /// Bytes of the tree, which every replica keeps in memory.
+    pub tree_bytes: u64,
+    /// Keys and directories.
+    pub keys: u64,
+}
+
+impl Leader {
+    /// The index that a member needs to count as caught up. A few entries can hold all the data, so a voter must have
+    /// begun, and a learner needs everything up to the entry that added it.
+    pub fn index_needed_by(&self, node: NodeId) -> u64 {
+        let least = if self.config.learners.contains(&node) { self.config.index } else { self.commit.min(1) };
+        least.max(self.commit.saturating_sub(CAUGHT_UP_ENTRIES))
+    }
 }
 
 /// Another member, as the leader sees it.
@@ -461,6 +476,13 @@ pub struct Replica {
     pub origin: Origin,
     /// Bytes of the tree and of the log.
     pub bytes: u64,
+}
+
+impl Replica {
+    /// Whether it has neither members nor an entry, as after a failed attempt to add it to its group.
+    pub fn is_blank(&self) -> bool {
+        self.config.voters.is_empty() && self.end.index == 0
+    }
 }
 
 /// The result of a check of a replica's state.

@@ -46,6 +46,10 @@ pub enum Mistake {
     NameFreedEarly,
     /// A keyspace is destroyed when its object is deleted.
     DestroyedWithItsObject,
+    /// Lost volumes count as empty when the status of their cluster is gone.
+    LostVolumesForgotten,
+    /// Replicas of another generation count as those of the group.
+    GenerationsMixed,
 }
 
 pub use plot::has;

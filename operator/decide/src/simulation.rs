@@ -7,6 +7,8 @@ mod execute;
 mod faults;
 mod integrity;
 mod keyspaces;
+mod lived;
+mod losses;
 mod machines;
 mod mistakes;
 mod operator;
@@ -17,6 +19,7 @@ mod watch;
 mod world;
 
 pub use faults::Event;
+pub use lived::lived;
 pub use operator::*;
 pub use places::Disks;
 pub use world::{World, policy};

@@ -19,6 +19,8 @@ pub enum Step {
     RecordClusterId {
         /// An id that was found on volumes or nodes; otherwise a random one is made.
         adopt: Option<String>,
+        /// The groups that those volumes note. They are recorded with the id, so they are never created again.
+        groups: u32,
     },
     /// Raises the next node id of the status, which never decreases.
     RecordNextNodeId {

@@ -2,7 +2,7 @@
 
 use super::{created, owns};
 use crate::api::Namespaced;
-use crate::cluster::keyspaces;
+use crate::cluster::{apply, keyspaces};
 use crate::failure::Failure;
 use dtkv_crds::{DtKvAccess, DtKvCluster, TlsStage, condition, names};
 use jiff::{SignedDuration, Timestamp};
@@ -52,8 +52,9 @@ pub async fn grant(api: &Namespaced, cluster: &DtKvCluster, purpose: Purpose) ->
     }
     let name = purpose.access(cluster);
     let waiting = |why: &str| Err(Failure::Waiting(format!("DtKvAccess {name}: {why}")));
+    let owner = cluster.controller_owner_ref(&());
     let Some(live) = api.get::<DtKvAccess>(&name).await? else {
-        let (labels, owner) = (names::cluster_labels(&cluster.name_any()), cluster.controller_owner_ref(&()));
+        let labels = names::cluster_labels(&cluster.name_any());
         let object = json!({
             "apiVersion": DtKvAccess::api_version(&()),
             "kind": DtKvAccess::kind(&()),
@@ -63,6 +64,13 @@ pub async fn grant(api: &Namespaced, cluster: &DtKvCluster, purpose: Purpose) ->
         api.create_from::<DtKvAccess>(&object).await?;
         return waiting("not loaded yet");
     };
+    let has_label = live.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name_any());
+    if has_label && apply::controller(&live).is_none() {
+        // Tools like Velero restore objects without their owners.
+        let change = json!({"metadata": {"ownerReferences": [owner]}, "spec": purpose.spec(cluster)});
+        api.merge::<DtKvAccess>(&name, &change).await?;
+        return waiting("not loaded yet");
+    }
     if !owns(cluster, &live) {
         return Err(Failure::Foreign(format!("the operator needs the name of DtKvAccess {name}; delete it")));
     }

@@ -2,16 +2,15 @@
 //! reports a missing cluster, and no repair waits for a backup.
 
 use super::{run, schedule};
-use crate::api::{Kind, Namespaced};
+use crate::api::{Kind, Named, Namespaced};
 use crate::context::Context;
-use crate::controller::{Constant, api, is_served};
+use crate::controller::{Constant, api, is_served, watched};
 use crate::failure::Failure;
 use dtkv_crds::{DtKvBackup, DtKvBackupSchedule};
 use futures::StreamExt;
-use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Error};
 use kube::runtime::reflector::ObjectRef;
-use kube::runtime::{Config, Controller, watcher};
+use kube::runtime::{Config, Controller};
 use kube::{Resource, ResourceExt};
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,13 +46,13 @@ async fn control<
     reconcile: fn(Namespaced, Arc<Context>, K) -> F,
     forget: impl Fn(ObjectRef<kube::api::DynamicObject>),
 ) {
-    let objects = api::<DeserializeGuard<K>>(&context.client, namespace);
+    let objects = api::<Named<K>>(&context.client, namespace);
     while !is_served(&objects).await {
         if stop.run_until_cancelled(tokio::time::sleep(RETRY)).await.is_none() {
             return;
         }
     }
-    let afresh = move |seen: Arc<DeserializeGuard<K>>, context: Arc<Context>| async move {
+    let afresh = move |seen: Arc<Named<K>>, context: Arc<Context>| async move {
         let namespace = seen.namespace().unwrap_or_default();
         let api = Namespaced::new(context.client.clone(), &namespace, context.metrics.clone());
         let outcome =
@@ -67,13 +66,13 @@ async fn control<
         }
         outcome
     };
-    let after_failure = |seen: Arc<DeserializeGuard<K>>, failure: &Failure, context: Arc<Context>| {
+    let after_failure = |seen: Arc<Named<K>>, failure: &Failure, context: Arc<Context>| {
         let (name, namespace) = (seen.name_any(), seen.namespace());
         tracing::warn!(kind = %K::kind(&()), name, namespace, %failure, "the reconcile failed");
         context.metrics.failed(failure.reason());
         Action::requeue(RETRY)
     };
-    Controller::new(objects, watcher::Config::default())
+    Controller::new(objects, watched())
         .with_config(Config::default().concurrency(1))
         .trigger_backoff(Constant)
         .graceful_shutdown_on(stop.clone().cancelled_owned())

@@ -2,44 +2,74 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use std::collections::BTreeSet;
 
-pub struct Cron(jiff_cron::Schedule, TimeZone);
+const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+
+/// Fires whenever one of its schedules does.
+pub struct Cron(Vec<jiff_cron::Schedule>, TimeZone);
 
 impl Cron {
     pub fn parse(text: &str, zone: Option<&str>) -> Result<Cron, String> {
         let unknown = |_| "spec.timeZone is unknown; use a name like Europe/Berlin".to_owned();
         let zone = zone.map_or(Ok(TimeZone::UTC), TimeZone::get).map_err(unknown)?;
-        let is_any = |field| matches!(field, "*" | "?");
-        let line = match text.split_whitespace().collect::<Vec<_>>()[..] {
-            [minute, hour, day, month, weekday] if is_any(day) || is_any(weekday) => {
-                format!("0 {minute} {hour} {day} {month} {}", from_one(weekday))
-            }
-            // Cron would take either of them, and the library both.
-            [_, _, _, _, _] => {
-                return Err("spec.schedule can name days of the month or weekdays, not both".to_owned());
-            }
-            _ => text.to_owned(),
-        };
-        let cron = line.parse().ok().map(|schedule| Cron(schedule, zone));
+        let schedules = lines(text).and_then(|lines| lines.iter().map(|line| line.parse().ok()).collect());
+        let cron = schedules.map(|schedules| Cron(schedules, zone));
         cron.filter(|cron| cron.after(Timestamp::UNIX_EPOCH).is_some()).ok_or_else(|| {
-            "spec.schedule names no valid time; its fields are minute, hour, day, month and weekday (0 to 6)".to_owned()
+            "spec.schedule names no valid time; its fields are minute, hour, day, month and weekday (0 to 7)".to_owned()
         })
     }
 
     /// The first planned time after this one.
     pub fn after(&self, time: Timestamp) -> Option<Timestamp> {
-        self.0.after(time.to_zoned(self.1.clone())).map(|next| next.timestamp()).find(|next| *next > time)
+        let next = |schedule: &jiff_cron::Schedule| {
+            schedule
+                .after(time.to_zoned(self.1.clone()))
+                .map(|next| next.timestamp())
+                .find(|next| *next > time)
+        };
+        self.0.iter().filter_map(next).min()
     }
 }
 
-/// Sunday is 0 for cron, and 1 for the library.
-fn from_one(weekdays: &str) -> String {
-    let shift = |day: &str| day.parse::<u8>().map_or(day.to_owned(), |day| day.saturating_add(1).to_string());
-    let item = |item: &str| {
-        let (range, step) = item.split_at(item.find('/').unwrap_or(item.len()));
-        range.split('-').map(shift).collect::<Vec<_>>().join("-") + step
+/// The text in the format of the library.
+fn lines(text: &str) -> Option<Vec<String>> {
+    let [minute, hour, day, month, weekday] = text.split_whitespace().collect::<Vec<_>>()[..] else {
+        return Some(vec![text.to_owned()]);
     };
-    weekdays.split(',').map(item).collect::<Vec<_>>().join(",")
+    let is_any = |field| matches!(field, "*" | "?");
+    let line = |day: &str, weekdays: &str| format!("0 {minute} {hour} {day} {month} {weekdays}");
+    let weekdays = weekdays(weekday)?;
+    if is_any(day) || is_any(weekday) {
+        return Some(vec![line(day, &weekdays)]);
+    }
+    // Cron takes the days that match either field, and the library those that match both.
+    Some(vec![line(day, "*"), line("*", &weekdays)])
+}
+
+/// Lists the days one by one. Sunday is 0 or 7 for cron, and 1 for the library.
+fn weekdays(field: &str) -> Option<String> {
+    let mut days = BTreeSet::new();
+    for item in field.split(',') {
+        let (range, step) = item.split_once('/').unwrap_or((item, "1"));
+        let step = step.parse().ok().filter(|step| *step > 0)?;
+        let (first, last) = match range.split_once('-') {
+            _ if matches!(range, "*" | "?") => (0, 6),
+            Some((first, last)) => (weekday(first)?, weekday(last)?),
+            None if item.contains('/') => (weekday(range)?, 6),
+            None => (weekday(range)?, weekday(range)?),
+        };
+        // A range like Fri-Sun continues in the next week.
+        let last = if last < first { last + 7 } else { last };
+        days.extend((first..=last).step_by(step).map(|day| (day % 7 + 1).to_string()));
+    }
+    Some(Vec::from_iter(days).join(","))
+}
+
+fn weekday(text: &str) -> Option<usize> {
+    let name = text.to_ascii_lowercase();
+    let by_name = WEEKDAYS.iter().position(|day| name.starts_with(day));
+    by_name.or(text.parse().ok()).filter(|day| *day <= 7)
 }
 
 #[cfg(test)]
@@ -58,6 +88,11 @@ mod tests {
             ("0 0 * * 0", None, "03-28T00:00"),
             ("0 0 * * 1-5", None, "03-29T00:00"),
             ("0 0 * * Fri,2-6/2", None, "03-30T00:00"),
+            ("0 3 * * 7", None, "03-28T03:00"),
+            ("0 3 * * 1-7", None, "03-28T03:00"),
+            ("0 3 * * 5-0", None, "03-28T03:00"),
+            ("0 0 1 * 1", None, "03-29T00:00"),
+            ("0 0 28 * Tuesday", None, "03-28T00:00"),
             ("0 0 1 * *", None, "04-01T00:00"),
             ("@hourly", None, "03-27T04:00"),
         ] {
@@ -77,7 +112,7 @@ mod tests {
 
     #[test]
     fn what_would_run_never_or_at_other_times_is_refused() {
-        for text in ["", "61 * * * *", "0 0 30 2 *", "0 0 1 * 1", "0 0 * * 0-7", "*/0 * * * *"] {
+        for text in ["", "61 * * * *", "0 0 30 2 *", "0 0 * * 8", "0 0 * * 1/0", "*/0 * * * *"] {
             assert!(Cron::parse(text, None).is_err(), "{text}");
         }
         assert!(Cron::parse("@daily", Some("Mars/Olympus")).is_err());

@@ -8,6 +8,8 @@ use serde_json::Value;
 
 /// Attempts after which a failure that may pass is reported like one that will not.
 pub const ATTEMPTS: u32 = 4;
+/// The exit code after a backup that is not whole, or could not prune. Another attempt would only add another backup.
+const WITH_WARNING: i32 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -35,7 +37,9 @@ impl Outcome {
         let ContainerStatus { state, last_state, restart_count, .. } = ours.unwrap_or_default();
         let (state, last) = (state.unwrap_or_default(), last_state.unwrap_or_default());
         match state.terminated.or(last.terminated).filter(|_| state.running.is_none()) {
-            Some(end) if end.exit_code == 0 => Outcome::Succeeded(end.message.unwrap_or_default()),
+            Some(end) if matches!(end.exit_code, 0 | WITH_WARNING) => {
+                Outcome::Succeeded(end.message.unwrap_or_default())
+            }
             _ if pod.metadata.deletion_timestamp.is_some() => deleted(),
             end if status.phase.as_deref() == Some("Failed")
                 && (end.is_none() || status.reason.is_some()) =>
@@ -87,6 +91,7 @@ mod tests {
         assert_eq!(of(json!({}), json!({"lastState": ended(3), "restartCount": 3})), failed(true));
         assert_eq!(of(json!({}), json!({"lastState": ended(1), "state": {"running": {}}})), Outcome::Running);
         assert!(matches!(of(json!({"phase": "Running"}), json!({"state": ended(0)})), Outcome::Succeeded(_)));
+        assert!(matches!(of(json!({"phase": "Failed"}), json!({"state": ended(5)})), Outcome::Succeeded(_)));
         let evicted = json!({"phase": "Failed", "reason": "Evicted"});
         assert!(matches!(of(evicted, json!({"state": ended(137)})), Outcome::Gone(_)));
     }

@@ -55,8 +55,11 @@ impl Pods<'_> {
     pub fn restore(&self, source: &BackupSource) -> Value {
         let url = format!("{}/{}", source.from.url.trim_end_matches('/'), source.id);
         let count = option("group-count", Some(self.cluster.spec.groups.count));
-        let arguments =
-            arguments("restore", &url, [flag("seeds-only", true), flag("copy", source.copy), count]);
+        let arguments = arguments(
+            "restore",
+            &url,
+            [flag("seeds-only", true), flag("copy", source.copy), flag("if-exists", source.optional), count],
+        );
         let mut pod =
             self.pod(&name(self.cluster, "restore"), self.cluster, Purpose::Restore, &source.from, arguments);
         pod["spec"]["restartPolicy"] = json!("OnFailure");

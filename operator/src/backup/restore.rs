@@ -28,12 +28,18 @@ pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Rest
     let has_ended = pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Failed"));
     Ok(Some(match Outcome::of(Some(&pod), Timestamp::now()) {
         Outcome::Running => Restore::Running(None),
+        Outcome::Succeeded(result) if has_found_none(&result) => Restore::NoBackup,
         Outcome::Succeeded(_) | Outcome::Gone(_) => Restore::Idle,
         _ if has_ended || is_outdated(&pod, cluster) => Restore::Idle,
         Outcome::Starting(why) => Restore::Running(why.map(|why| format!("pod {name}: {why}"))),
         Outcome::Failed { why, is_final: false } => Restore::Running(Some(format!("another attempt: {why}"))),
         Outcome::Failed { why, is_final: true } => Restore::Failing(why),
     }))
+}
+
+/// Whether `dtkv backup restore --if-exists` has read that the location is empty.
+fn has_found_none(result: &str) -> bool {
+    serde_json::from_str::<serde_json::Value>(result).is_ok_and(|result| result["no_backup"] == true)
 }
 
 /// Annotation on the pod with the generation of the cluster that it was made for.

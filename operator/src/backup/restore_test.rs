@@ -58,6 +58,10 @@ pub async fn advance(
 
 async fn begin(api: &Namespaced, test: &DtKvCluster) -> Result<(), Failure> {
     let name = test.name_any();
+    // Long names of schedules are cut, so two of them may have to take turns.
+    if api.get::<DtKvCluster>(&name).await?.is_some_and(|other| other.is_restore_test()) {
+        return Err(Failure::Waiting(format!("another schedule tests its backup in the cluster {name}")));
+    }
     // The test would adopt the retained volumes of a user's cluster, pass with their data, and delete them.
     let volumes = api.list::<PersistentVolumeClaim>(&format!("{}={name}", names::LABEL_CLUSTER)).await?;
     if volumes.iter().any(|volume| volume.metadata.deletion_timestamp.is_some()) {

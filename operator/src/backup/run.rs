@@ -1,6 +1,7 @@
 //! One reconcile of a `DtKvBackup`. A pod is created before the status names it, and its name follows from the status,
 //! so an operator that dies between the two leaves no second pod.
 
+pub mod copies;
 mod progress;
 
 use super::access::{self, Purpose};
@@ -8,26 +9,33 @@ use super::controllers::BUSY;
 use super::outcome::Outcome;
 use super::pod::{self, Pods};
 use crate::api::Namespaced;
+use crate::cluster::status::write_declared;
 use crate::context::Context;
 use crate::failure::Failure;
-use dtkv_crds::{BackupPhase, DtKvBackup, DtKvCluster, names};
+use dtkv_crds::{BackupPhase, DtKvBackup, DtKvCluster};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use kube::Resource;
 use kube::runtime::controller::Action;
-use kube::{Resource, ResourceExt};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub async fn reconcile(
     api: Namespaced,
     context: Arc<Context>,
     backup: DtKvBackup,
 ) -> Result<Action, Failure> {
+    if copies::mark(&api, &backup).await? {
+        return Ok(Action::requeue(Duration::ZERO));
+    }
     if backup.has_ended() {
         return Ok(Action::await_change());
     }
     let (now, mut status) = (super::now(), backup.status.clone().unwrap_or_default());
     let mut useless_pod = None;
-    if let Some(name) = status.pod.clone().filter(|_| backup.phase() == BackupPhase::Running) {
+    if status.phase.is_none() && copies::is_copy(&backup) {
+        progress::end(&mut status, BackupPhase::Failed, copies::NOT_RUN, now);
+    } else if let Some(name) = status.pod.clone().filter(|_| backup.phase() == BackupPhase::Running) {
         let outcome = Outcome::of(api.get::<Pod>(&name).await?.as_ref(), now);
         // A pod that has failed stays for its log.
         useless_pod = Some(name).filter(|_| !matches!(outcome, Outcome::Failed { .. }));
@@ -41,18 +49,15 @@ pub async fn reconcile(
             }
         }
     }
+    progress::set_conditions(&mut status, backup.metadata.generation, now);
     if backup.status.as_ref() == Some(&status) {
         return Ok(Action::requeue(BUSY));
     }
-    let version = backup.resource_version();
-    let written: DtKvBackup =
-        api.apply_status(&backup.name_any(), names::MANAGER_STATUS, version.as_deref(), &status).await?;
+    let written = write_declared(&api, &backup, &status).await?;
     if written.has_ended() {
         let (reason, note) = (format!("Backup{:?}", written.phase()), status.message.unwrap_or_default());
-        context
-            .events
-            .publish(&backup.object_ref(&()), written.phase() == BackupPhase::Failed, &reason, &note)
-            .await;
+        let is_warning = written.phase() == BackupPhase::Failed || super::has_warning(&written);
+        context.events.publish(&backup.object_ref(&()), is_warning, &reason, &note).await;
     }
     if let Some(name) = useless_pod.filter(|_| written.phase() != BackupPhase::Running) {
         api.delete::<Pod>(&name, None).await?;

@@ -6,11 +6,10 @@ use super::controllers::BUSY;
 use super::cron::Cron;
 use super::{created, owns, restore_test};
 use crate::api::Namespaced;
+use crate::cluster::status::write_declared;
 use crate::context::Context;
 use crate::failure::Failure;
-use dtkv_crds::{
-    DtKvBackup, DtKvBackupSchedule, DtKvBackupScheduleStatus, RestoreTestResult, names, shortened,
-};
+use dtkv_crds::{DtKvBackup, DtKvBackupSchedule, DtKvBackupScheduleStatus, RestoreTestResult, shortened};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
@@ -44,13 +43,14 @@ pub async fn reconcile(
         context.failpoints.pass("after", "ScheduleBackup");
         (status.active, status.last_scheduled_at) = (backup.metadata.name, Some(Time(now)));
     }
-    (status.next_at, status.observed_generation) = (next(&status).map(Time), schedule.metadata.generation);
+    status.observed_generation = schedule.metadata.generation;
+    status.next_at = next(&status).map(Time);
     let untested = tested.err().map(|failure| format!("restore test: {failure}"));
+    let is_valid = cron.is_ok();
     status.message = cron.err().or(plan::trouble(&backups)).or(untested).map(shortened);
+    plan::set_conditions(&schedule, &mut status, is_valid, now);
     if schedule.status.as_ref() != Some(&status) {
-        let (name, version) = (schedule.name_any(), schedule.resource_version());
-        api.apply_status::<DtKvBackupSchedule>(&name, names::MANAGER_STATUS, version.as_deref(), &status)
-            .await?;
+        write_declared(&api, &schedule, &status).await?;
     }
     for old in plan::expired(spec.keep, &backups, now).into_iter().filter(|_| status.testing.is_none()) {
         api.delete::<DtKvBackup>(&old.name_any(), old.uid().as_deref()).await?;

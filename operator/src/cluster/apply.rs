@@ -8,6 +8,8 @@ pub mod optional;
 mod owned;
 pub mod volume_requests;
 
+pub use metadata::retain_volumes;
+
 use super::build::Blueprint;
 use super::objects::Objects;
 use super::observe::configs_in_use;

@@ -198,8 +198,9 @@ impl<'a> Blueprint<'a> {
 
     fn config(&self) -> String {
         let (spec, mut settings) = (&self.cluster.spec, self.cluster.spec.settings.clone());
-        // It is not part of the revision: it is there from the first pod on, and has no effect after the restore.
-        if spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.backup.copy) {
+        // It is not part of the revision: it is there from the first pod on, and only until the cluster has groups.
+        let is_new = self.cluster.status.as_ref().is_none_or(|status| status.bootstrapped_at.is_none());
+        if is_new && spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.backup.copy) {
             settings.insert("node.awaits_restore".to_owned(), "true".to_owned());
         }
         // In a pod, the rights of Kubernetes guard loopback. All versions with TLS know this setting.

@@ -2,7 +2,7 @@
 
 use dtkv_crds::{Approval, DtKvRebalance, Enforcement, RebalanceKind, RebalancePhase, condition};
 use dtkv_operator_decide::decision::{MovePhase, MoveStatus, NodeState, Operation};
-use dtkv_operator_decide::memory::MoveReason;
+use dtkv_operator_decide::memory::{MoveReason, Progress};
 use dtkv_operator_decide::observed::{LayoutNode, LayoutRecord, Seconds};
 use dtkv_operator_decide::policy::ZoneRule;
 use dtkv_operator_decide::rebalance::{Phase, Planned, Proposal, Rebalance, RebalanceStatus, Scope};
@@ -129,6 +129,12 @@ pub fn rebalance_object(
     let reason = format!("{:?}", status.phase);
     let message = status.message.clone();
     condition::set(&mut conditions, condition::PROGRESSING, is_running, &reason, message, generation, now);
+    let outlook = match status.phase {
+        Phase::Completed | Phase::Stopped => condition::Outlook::Ready,
+        Phase::Failed => condition::Outlook::Stalled,
+        Phase::Pending | Phase::ProposalReady | Phase::Running => condition::Outlook::Waiting,
+    };
+    condition::set_outlook(&mut conditions, outlook, &reason, &status.message, generation, now);
     let figure = |value: f64| format!("{value:.3}");
     let planned = |one: &Planned| dtkv_crds::PlannedMove {
         group: one.group,
@@ -197,6 +203,21 @@ pub fn operation_object(operation: &Operation) -> dtkv_crds::Operation {
         waiting_for: some(&operation.waiting_for),
         since: time(operation.since),
     }
+}
+
+/// Converts the progress of work.
+pub fn progress_object(progress: &Progress) -> Option<dtkv_crds::WorkProgress> {
+    Some(dtkv_crds::WorkProgress {
+        state: format!("{:016x}", progress.reached.last()?),
+        since: time(progress.since)?,
+    })
+}
+
+/// Reads the progress of work from the status of a cluster.
+pub fn progress(cluster: &dtkv_crds::DtKvCluster) -> Option<Progress> {
+    let progress = cluster.status.as_ref()?.progress.as_ref()?;
+    let reached = vec![u64::from_str_radix(&progress.state, 16).ok()?];
+    Some(Progress { reached, since: Seconds::try_from(progress.since.0.as_second()).ok()? })
 }
 
 /// Converts the state of a node.

@@ -130,7 +130,9 @@ impl<'a> Executor<'a> {
     /// Carries out a step that changes Kubernetes objects; `None` for a step that changes the store.
     async fn kubernetes(&self, step: &Step, cluster: &mut DtKvCluster) -> Option<Result<(), Failure>> {
         Some(match step {
-            Step::RecordClusterId { adopt } => self.record_cluster_id(adopt.as_deref(), cluster).await,
+            Step::RecordClusterId { adopt, groups } => {
+                self.record_cluster_id(adopt.as_deref(), *groups, cluster).await
+            }
             Step::RecordNextNodeId { next } => {
                 let record = |kept: &mut identity::Kept| {
                     kept.record_next_node_id(*next);

@@ -7,7 +7,7 @@ mod status;
 pub mod strays;
 
 use super::specification::validate::{is_at_least, is_version_at_least};
-use crate::api::Namespaced;
+use crate::api::{Cursor, Lean, Namespaced};
 use crate::failure::{Failure, is_not_found};
 use dtkv_client::v1::GroupStatus;
 use dtkv_crds::{Allowance, DtKvCluster, DtKvKeyspace, condition};
@@ -15,17 +15,15 @@ use dtkv_operator_decide::decision::{Condition, Truth};
 use dtkv_operator_decide::draft::list;
 use dtkv_operator_decide::keyspace::{Catalog, Wanted};
 use futures::{StreamExt, stream};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
-use kube::core::DeserializeGuard;
 use std::collections::BTreeMap;
 
 /// The first version of the nodes with keyspaces. Earlier ones refuse an access file that names one.
 pub const SINCE: (u64, u64) = (0, 22);
 /// The message for objects that need later nodes.
 pub const TOO_OLD: &str = "keyspaces require 0.22.0 or later on all nodes; raise spec.version of the cluster";
-/// Objects per request. The metadata of each can have a megabyte.
-pub const PAGE: u32 = 16;
+/// Objects per request.
+const PAGE: u32 = 64;
 /// Most objects in one namespace.
 const OBJECTS_MAX: usize = 256;
 /// Namespaces to read at the same time.
@@ -115,33 +113,25 @@ impl Keyspaces {
 }
 
 async fn objects_in(api: Namespaced, cluster: &(String, String)) -> Result<Vec<DtKvKeyspace>, Failure> {
-    let (mut ours, mut count, mut next) = (Vec::new(), 0, None);
+    let mut ours = Vec::new();
+    let mut count = 0;
+    let mut cursor = Cursor::new(PAGE);
     loop {
-        let page = api.page::<DeserializeGuard<DtKvKeyspace>>("", PAGE, &mut next).await?;
+        let page = api.page::<Lean<DtKvKeyspace>>("", &mut cursor).await?;
         count += page.len();
         if count > OBJECTS_MAX {
             return Err(Failure::Unusable(format!(
                 "a namespace can have {OBJECTS_MAX} DtKvKeyspace objects; delete some"
             )));
         }
-        let readable = page.into_iter().filter_map(|guard| guard.0.ok());
+        let readable = page.into_iter().filter_map(Lean::parse);
         ours.extend(
-            readable
-                .filter(|it| it.cluster() == *cluster && it.metadata.deletion_timestamp.is_none())
-                .map(trimmed),
+            readable.filter(|it| it.cluster() == *cluster && it.metadata.deletion_timestamp.is_none()),
         );
-        if next.is_none() {
+        if cursor.has_ended() {
             return Ok(ours);
         }
     }
-}
-
-/// Drops the metadata whose size the definition cannot limit.
-fn trimmed(object: DtKvKeyspace) -> DtKvKeyspace {
-    let ObjectMeta { name, namespace, uid, generation, creation_timestamp, .. } = object.metadata;
-    let metadata =
-        ObjectMeta { name, namespace, uid, generation, creation_timestamp, ..ObjectMeta::default() };
-    DtKvKeyspace { metadata, ..object }
 }
 
 /// A size for people.

@@ -58,7 +58,7 @@ impl Objects {
             api.list::<DeserializeGuard<DtKvNode>>(&labels),
             api.list::<Pod>(&labels),
             api.list::<PersistentVolumeClaim>(&labels),
-            api.list::<DeserializeGuard<DtKvRebalance>>(""),
+            api.list_lean(|it: &DtKvRebalance| it.spec.cluster_ref.name == name),
             api.get::<Service>(&service),
             super::recoveries::list(api, &name),
             crate::backup::restore::read(api, &cluster),
@@ -69,7 +69,7 @@ impl Objects {
             nodes,
             pods: by_id(pods, |id| names::node(&name, id)),
             volumes: by_id(volumes, |id| names::volume(&name, id)),
-            rebalances: of_cluster(&name, rebalances),
+            rebalances: rebalances.into_iter().map(|it| (it.name_any(), it)).collect(),
             keyspaces,
             recoveries,
             restore,
@@ -145,6 +145,11 @@ impl Objects {
         id.is_some() && claim.annotations().get(names::ANNOTATION_CLUSTER_ID) == id
     }
 
+    /// Whether any volume claim is in use. Then a node without an owner, as restored by a tool, may have had data.
+    pub fn has_volumes(&self) -> bool {
+        self.volumes.values().any(|claim| !claim.annotations().contains_key(names::ANNOTATION_RETIRED))
+    }
+
     /// Whether IPv6 is the first IP family of the Kubernetes cluster.
     pub fn is_ipv6(&self) -> bool {
         let spec = self.service.as_ref().and_then(|service| service.spec.as_ref());
@@ -207,13 +212,6 @@ fn by_id<K: Resource>(objects: Vec<K>, name: impl Fn(NodeId) -> String) -> BTree
         (id > 0 && object.meta().name.as_deref() == Some(name(id).as_str())).then_some(id)
     };
     objects.into_iter().filter_map(|object| Some((id(&object)?, object))).collect()
-}
-
-/// The rebalances of one cluster. Ignores those that cannot be parsed, because nothing depends on them.
-fn of_cluster(name: &str, all: Vec<DeserializeGuard<DtKvRebalance>>) -> BTreeMap<String, DtKvRebalance> {
-    let readable = all.into_iter().filter_map(|guard| guard.0.ok());
-    let ours = readable.filter(|object| object.spec.cluster_ref.name == name);
-    ours.map(|object| (object.name_any(), object)).collect()
 }
 
 #[cfg(test)]

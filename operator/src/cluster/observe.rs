@@ -6,6 +6,7 @@ mod process;
 mod schedulable_zones;
 mod volume;
 
+use super::apply::controller;
 use super::build::Blueprint;
 use super::objects::Objects;
 use super::{convert, identity, never_served, recoveries};
@@ -13,7 +14,7 @@ use crate::context::{Context, Remembered};
 use crate::machines::Machines;
 use crate::store;
 use ask::{Answers, ask};
-use dtkv_crds::{DtKvCluster, DtKvNode, names};
+use dtkv_crds::{DtKvNode, names};
 use dtkv_operator_decide::observed::{
     Cluster, Group, GroupId, Identity, Node, NodeId, NodeObject, Reach, Recorded, Seconds, Volume,
 };
@@ -44,6 +45,8 @@ pub async fn observe(
         .recoveries
         .iter()
         .map(|it| (it.name_any(), recoveries::observe(it, &cluster_id, &answers.replicas)));
+    let mut memory = remembered.memory.clone();
+    memory.progress = memory.progress.or_else(|| convert::progress(&objects.cluster));
     Cluster {
         name: objects.cluster.name_any(),
         deleting: objects.cluster.metadata.deletion_timestamp.is_some(),
@@ -62,7 +65,7 @@ pub async fn observe(
         catalog: answers.catalog,
         keyspaces,
         restore: objects.restore.clone(),
-        memory: remembered.memory.clone(),
+        memory,
         now: seconds_now(),
         policy,
     }
@@ -104,7 +107,7 @@ fn nodes(
     let ids: BTreeSet<NodeId> =
         objects.nodes.keys().chain(objects.pods.keys()).chain(objects.volumes.keys()).copied().collect();
     let node = |id: NodeId| Node {
-        object: objects.nodes.get(&id).map(|node| node_object(node, &objects.cluster)),
+        object: objects.nodes.get(&id).map(|node| node_object(node, objects)),
         pod: objects.pods.get(&id).map(|pod| pod::view(pod, machines, topology_key)),
         volume: volumes.remove(&id),
         store: stores.remove(&id).unwrap_or_default(),
@@ -112,7 +115,7 @@ fn nodes(
     ids.iter().copied().zip(ids.iter().copied().map(node)).collect()
 }
 
-fn node_object(object: &DtKvNode, cluster: &DtKvCluster) -> NodeObject {
+fn node_object(object: &DtKvNode, objects: &Objects) -> NodeObject {
     let status = object.status.clone().unwrap_or_default();
     let is_set = |annotation: &str| {
         object
@@ -125,10 +128,10 @@ fn node_object(object: &DtKvNode, cluster: &DtKvCluster) -> NodeObject {
         offline: object.spec.offline,
         evict_leaders: object.spec.evict_leaders,
         replaces: object.spec.replaces,
-        adopted: is_set(names::ANNOTATION_ADOPTED),
+        adopted: is_set(names::ANNOTATION_ADOPTED) || objects.has_volumes() && controller(object).is_none(),
         drain_requested: is_set(names::ANNOTATION_DRAIN),
         remove_first: is_set(names::ANNOTATION_REMOVE_FIRST),
-        never_served: never_served::failed_for(object, cluster).is_some(),
+        never_served: never_served::failed_for(object, &objects.cluster).is_some(),
         deleting: object.metadata.deletion_timestamp.is_some(),
         recorded: Recorded { volume: status.volume_uid, incarnation: status.incarnation },
     }

@@ -16,7 +16,7 @@ use super::security::report::Report;
 use super::security::{self, Security};
 use super::specification::{Wanted, wanted};
 use super::{external, identity, problems};
-use crate::api::Namespaced;
+use crate::api::{Named, Namespaced};
 use crate::context::Context;
 use crate::failure::Failure;
 use dtkv_crds::DtKvCluster;
@@ -40,14 +40,14 @@ const IDLE: Duration = Duration::from_secs(15);
 /// Delay after a successful step, because its effects are visible immediately or soon.
 const STEPPED: Duration = Duration::from_millis(300);
 
-/// A cluster from the watch, which may not be parseable.
-pub type Guarded = DeserializeGuard<DtKvCluster>;
+/// A cluster from the watch. Each reconcile reads the whole object.
+pub type Watched = Named<DtKvCluster>;
 
 /// Reconciles a cluster and returns when to do so again.
 ///
 /// # Errors
 /// If the reconcile failed. It is retried with a growing delay.
-pub async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Action, Failure> {
+pub async fn reconcile(object: Arc<Watched>, context: Arc<Context>) -> Result<Action, Failure> {
     let begun = Instant::now();
     let name = object.name_any();
     let namespace = object.namespace().unwrap_or_default();
@@ -71,7 +71,7 @@ pub async fn reconcile(object: Arc<Guarded>, context: Arc<Context>) -> Result<Ac
 }
 
 /// When to try again after a failure.
-pub fn after_failure(object: Arc<Guarded>, failure: &Failure, context: Arc<Context>) -> Action {
+pub fn after_failure(object: Arc<Watched>, failure: &Failure, context: Arc<Context>) -> Action {
     let (cluster, namespace) = (object.name_any(), object.namespace().unwrap_or_default());
     if failure.is_harmless() {
         tracing::info!(cluster, namespace, %failure, "reconciling again soon");
@@ -103,7 +103,7 @@ struct Reconcile<'a> {
 
 impl Reconcile<'_> {
     async fn run(&self) -> Result<Action, Failure> {
-        let live = match self.api.get::<Guarded>(self.name).await? {
+        let live = match self.api.get::<DeserializeGuard<DtKvCluster>>(self.name).await? {
             Some(DeserializeGuard(Ok(live))) => live,
             Some(DeserializeGuard(Err(invalid))) => return self.unreadable(&invalid).await,
             None => return Ok(self.gone()),
@@ -132,12 +132,17 @@ impl Reconcile<'_> {
     async fn look(&self, live: DtKvCluster) -> Result<Assessment, Failure> {
         let mut wanted = wanted(&self.api, live, self.context).await?;
         let mut objects = Objects::read(&self.api, wanted.cluster.clone()).await?;
+        let retained = apply::retain_volumes(&self.api, &mut objects).await;
         self.check_owners(&objects)?;
         let mut policy = Policy { grace_limit: self.context.grace_limit, ..wanted.policy.clone() };
         let refusals = self.context.remembered(objects.uid()).refusals;
         let mut refusals = if policy.paused { refusals.while_paused() } else { refusals };
         let security =
             security::keep(&self.api, self.context, &mut objects, &mut refusals, policy.paused).await?;
+        // The status must not show `Retain` as observed while the volumes would go. Unless the cluster is paused, `apply`
+        // reports a refusal, and repairs continue.
+        retained
+            .or_else(|failure| if failure.is_refusal() && !policy.paused { Ok(()) } else { Err(failure) })?;
         // The TLS stage may have changed, and with it the revision.
         wanted.cluster.status.clone_from(&objects.cluster.status);
         let blueprint = Blueprint::new(&wanted.cluster, &self.context.node_image);

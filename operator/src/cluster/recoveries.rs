@@ -3,28 +3,22 @@
 use crate::api::Namespaced;
 use crate::failure::{Failure, is_not_found};
 use dtkv_client::v1::GroupStatus;
-use dtkv_crds::{
-    DtKvUnsafeRecovery, DtKvUnsafeRecoveryStatus, GroupRevival, RecoveryPhase, names, shortened,
-};
+use dtkv_crds::condition::{self, Outlook};
+use dtkv_crds::{DtKvUnsafeRecovery, DtKvUnsafeRecoveryStatus, GroupRevival, RecoveryPhase, shortened};
 use dtkv_operator_decide::observed::LogEnd;
 use dtkv_operator_decide::recovery::{Phase, Proposal, Recovery, RecoveryStatus, Revival, Source};
-use kube::ResourceExt;
-use kube::core::DeserializeGuard;
+use jiff::Timestamp;
 
 /// The objects of a cluster. There are none with older definitions or an older role.
 ///
 /// # Errors
 /// When the API server fails.
 pub async fn list(api: &Namespaced, cluster: &str) -> Result<Vec<DtKvUnsafeRecovery>, Failure> {
-    let all = match api.list::<DeserializeGuard<DtKvUnsafeRecovery>>("").await {
-        Err(Failure::Api { error, .. }) if is_not_found(&error) => Vec::new(),
-        Err(failure) if failure.is_denial() => Vec::new(),
-        all => all?,
-    };
-    let readable = all.into_iter().filter_map(|guard| guard.0.ok());
-    Ok(readable
-        .filter(|it| it.spec.cluster_ref.name == cluster && it.metadata.deletion_timestamp.is_none())
-        .collect())
+    match api.list_lean(|it: &DtKvUnsafeRecovery| it.spec.cluster_ref.name == cluster).await {
+        Err(Failure::Api { error, .. }) if is_not_found(&error) => Ok(Vec::new()),
+        Err(failure) if failure.is_denial() => Ok(Vec::new()),
+        all => all,
+    }
 }
 
 /// An object, with the proposal for the replicas that the nodes have just reported.
@@ -73,15 +67,25 @@ pub async fn write(
         Phase::Running => RecoveryPhase::Running,
         Phase::Completed => RecoveryPhase::Completed,
     });
+    status.conditions = object.status.as_ref().map(|live| live.conditions.clone()).unwrap_or_default();
+    let outlook = if decided.phase == Phase::Completed { Outlook::Ready } else { Outlook::Waiting };
+    let reason = format!("{:?}", decided.phase);
+    let generation = object.metadata.generation;
+    condition::set_outlook(
+        &mut status.conditions,
+        outlook,
+        &reason,
+        &decided.message,
+        generation,
+        Timestamp::now(),
+    );
     if decided.phase != Phase::Pending {
         let proposal = status.proposal.get_or_insert_default();
         proposal.hash.clone_from(&decided.proposal.hash);
         proposal.groups = decided.proposal.revivals.iter().map(group).collect();
     }
     if object.status.as_ref() != Some(&status) {
-        let (name, version) = (object.name_any(), object.resource_version());
-        api.apply_status::<DtKvUnsafeRecovery>(&name, names::MANAGER_STATUS, version.as_deref(), &status)
-            .await?;
+        super::status::write_declared(api, object, &status).await?;
     }
     Ok(())
 }

@@ -9,12 +9,15 @@ mod certificates;
 pub mod check;
 mod grant;
 mod holder;
+mod issued;
 mod issuer;
 mod keeper;
 mod keyspace_rules;
 mod migration;
+mod offer;
 pub mod orphans;
 pub mod report;
+mod reserve;
 mod retention;
 mod rules;
 mod secret;
@@ -24,6 +27,7 @@ mod warnings;
 
 #[cfg(test)]
 pub(super) use cert_manager::Certificate;
+pub use keeper::Issuance;
 
 use super::identity::Kept;
 use super::objects::Objects;
@@ -55,6 +59,24 @@ pub struct Security {
 }
 
 impl Security {
+    /// Why certificates of clients are not up to date.
+    fn unrenewed(&self) -> impl Iterator<Item = &Failure> {
+        self.rules.grants.iter().filter_map(|grant| grant.unrenewed.as_ref())
+    }
+
+    /// Whether every certificate is up to date.
+    fn is_complete(&self) -> bool {
+        self.certificates.failure.is_none()
+            && self.rules.failure.is_none()
+            && self.unrenewed().next().is_none()
+    }
+
+    /// The failure that `TlsReady` reports. That of a client stops nothing else, and counts once it needs a person.
+    fn reported(&self) -> Option<&Failure> {
+        let mut all = self.failure().into_iter().chain(self.unrenewed());
+        all.find(|failure| !failure.is_harmless()).or(self.failure())
+    }
+
     /// Why pods with TLS may lack files, or keep outdated ones.
     fn failure(&self) -> Option<&Failure> {
         self.certificates.failure.as_ref().or(self
@@ -85,11 +107,17 @@ pub async fn keep(
         security.certificates = certificates::keep(&keeper).await;
         security.rules = access::keep(&keeper, &security.certificates).await;
         if security.certificates.operator.is_some() {
-            security.unretained = retention::keep(&keeper).await.err().filter(Failure::is_denial);
+            let is_reserve = keeper.tls.issuer_ref.is_some() && security.certificates.authorities.is_none();
+            security.unretained = retention::keep(&keeper, is_reserve).await.err().filter(Failure::is_denial);
         }
         let of_nodes = security.certificates.leaves.values().map(|leaf| leaf.issuer.clone());
         let in_secrets = of_nodes.chain(security.rules.authorities.clone()).collect();
         context.remember(objects.uid(), |remembered| remembered.authorities = in_secrets);
+        keeper.issuance(|known| {
+            known.admits_nobody = security.rules.admits_nobody;
+            known.is_released =
+                keeper.tls.issuer_ref.is_none() && (known.is_released || security.is_complete());
+        });
         let _ = refusals.attempt(ApiRequest::Refresh, refresh(&keeper, &security)).await;
     } else {
         security.rules = access::without_tls(&keeper).await;

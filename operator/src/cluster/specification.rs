@@ -10,7 +10,7 @@ use super::{apply, external, security};
 use crate::api::Namespaced;
 use crate::context::Context;
 use crate::failure::Failure;
-use dtkv_crds::{DtKvCluster, DtKvClusterSpec, names};
+use dtkv_crds::{DtKvCluster, DtKvClusterSpec, Retention, names};
 use dtkv_operator_decide::policy::Policy;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt;
@@ -72,16 +72,22 @@ fn policy(cluster: &DtKvCluster, node_image: &str) -> Result<Policy, Vec<String>
     }
 }
 
-/// The object with the last valid specification, which is stored in the ConfigMap. `paused` and the allowances always
-/// come from the user's.
+/// The object with the last valid specification, which is stored in the ConfigMap. `paused`, the allowances and a
+/// `Retain` always come from the user's.
 async fn last_valid(api: &Namespaced, live: &DtKvCluster) -> Result<Option<DtKvCluster>, Failure> {
     let config = api.get::<ConfigMap>(&names::config(&live.name_any())).await?;
     let ours = config.filter(|config| apply::controller(config) == live.metadata.uid.as_deref());
     let text = ours.and_then(|config| config.data?.remove(SPECIFICATION));
     let spec: Option<DtKvClusterSpec> = text.and_then(|text| serde_json::from_str(&text).ok());
-    let with = |spec| DtKvCluster {
-        spec: DtKvClusterSpec { paused: live.spec.paused, keyspaces: live.spec.keyspaces.clone(), ..spec },
-        ..live.clone()
+    let with = |mut spec: DtKvClusterSpec| {
+        (spec.paused, spec.keyspaces) = (live.spec.paused, live.spec.keyspaces.clone());
+        if live.spec.storage.when_deleted == Retention::Retain {
+            spec.storage.when_deleted = Retention::Retain;
+        }
+        if live.spec.storage.when_scaled == Retention::Retain {
+            spec.storage.when_scaled = Retention::Retain;
+        }
+        DtKvCluster { spec, ..live.clone() }
     };
     Ok(spec.map(with))
 }

@@ -116,6 +116,29 @@ pub(super) fn undeclared(answer: &str) -> Vec<&str> {
     refused.filter_map(|rest| rest.split([':', '.', '[']).next()).collect()
 }
 
+/// Writes the status of an object that still has this version. Leaves out the fields that older definitions lack.
+///
+/// # Errors
+/// When the API server refuses or does not answer.
+pub async fn write_declared<K: crate::api::Kind>(
+    api: &Namespaced,
+    object: &K,
+    status: &impl serde::Serialize,
+) -> Result<K, Failure> {
+    let name = object.name_any();
+    let version = object.resource_version();
+    let failure = match api.apply_status(&name, names::MANAGER_STATUS, version.as_deref(), status).await {
+        Ok(written) => return Ok(written),
+        Err(failure) => failure,
+    };
+    let answer = failure.to_string();
+    let lacking = undeclared(&answer);
+    if lacking.is_empty() {
+        return Err(failure);
+    }
+    api.apply_status(&name, names::MANAGER_STATUS, version.as_deref(), &without(status, &lacking)).await
+}
+
 pub(super) async fn write<K: crate::api::Kind>(
     api: &Namespaced,
     name: &str,
@@ -199,6 +222,7 @@ pub fn cluster_status(
         disk_free: disk_free.map(|free| quantity::steady(live.disk_free.as_deref(), free)),
         memory_free: memory_free.map(|free| quantity::steady(live.memory_free.as_deref(), free)),
         operation: decision.operation.as_ref().map(convert::operation_object),
+        progress: decision.memory.progress.as_ref().and_then(convert::progress_object),
         moves: bounded(decision.moves.iter().map(convert::move_object)),
         conditions: conditions(live.conditions, decision, &valid(observed, spec_error), generation, now),
         ..DtKvClusterStatus::default()

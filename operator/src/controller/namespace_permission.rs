@@ -2,7 +2,7 @@
 //! with a deleted namespace, the kinds with their definitions. No event reports that they are back, and the delay
 //! between failed reconciles grows.
 
-use crate::cluster::reconcile::Guarded;
+use crate::cluster::reconcile::Watched;
 use crate::metrics::Metrics;
 use kube::Api;
 use kube::api::ListParams;
@@ -15,7 +15,7 @@ const POLL: Duration = Duration::from_secs(3);
 
 /// Checks whether one controller may read its clusters.
 pub struct PermissionCheck {
-    clusters: Api<Guarded>,
+    clusters: Api<Watched>,
     /// Empty for all namespaces.
     namespace: String,
     metrics: Metrics,
@@ -31,7 +31,7 @@ enum Permission {
 
 impl PermissionCheck {
     /// Starts with the assumption that clusters can be read.
-    pub fn new(clusters: Api<Guarded>, namespace: &str, metrics: &Metrics) -> PermissionCheck {
+    pub fn new(clusters: Api<Watched>, namespace: &str, metrics: &Metrics) -> PermissionCheck {
         metrics.refused_namespace(namespace, false);
         let (namespace, metrics) = (namespace.to_owned(), metrics.clone());
         PermissionCheck { clusters, namespace, metrics, doubts: Notify::new() }

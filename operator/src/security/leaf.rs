@@ -9,7 +9,7 @@ pub const LIFETIME: Seconds = 30 * DAY;
 /// It is renewed with this much left, so that a failure is noticed long before it matters.
 pub const RENEW_BEFORE: Seconds = 20 * DAY;
 /// With this much left, it does not wait for everybody to trust a new CA.
-const URGENT: Seconds = 3 * DAY;
+pub const URGENT: Seconds = 3 * DAY;
 
 /// A certificate that is valid, trusted and fits its key.
 #[derive(Clone, Debug)]

@@ -42,7 +42,7 @@ pub fn advance(trusted: &Phases, situation: &Situation<'_>) -> Phases {
     let all_nodes = |test: &dyn Fn(&Loaded) -> bool| nodes.iter().all(|node| node.as_ref().is_some_and(test));
     let old = || trusted.iter().filter(|(ca, _)| !wanted.contains(*ca));
     let of_wanted = |ca: &String| match trusted.get(ca) {
-        _ if old().next().is_none() => Phase::Signing,
+        _ if trusted.keys().all(|other| other == ca) => Phase::Signing,
         Some(Phase::Announced(since))
             if now >= since.saturating_add(overlap) && all_nodes(&|node| node.authorities.contains(ca)) =>
         {
@@ -99,6 +99,14 @@ mod tests {
             history.push((signer, trusted.len()));
         }
         assert_eq!(history, [&[("old", 2); 3][..], &[("new", 2); 4], &[("new", 1)]].concat());
+    }
+
+    #[test]
+    fn a_second_ca_is_announced_although_the_first_is_still_wanted() {
+        let trusted = Phases::from([("old".to_owned(), Phase::Signing)]);
+        let (wanted, in_secrets) = (&["old", "new"].map(str::to_owned).into(), &BTreeSet::new());
+        let next = advance(&trusted, &Situation { wanted, in_secrets, nodes: &[], now: 7, overlap: OVERLAP });
+        assert_eq!((next["old"], next["new"]), (Phase::Signing, Phase::Announced(7)));
     }
 
     proptest! {

@@ -172,3 +172,40 @@ async fn a_cluster_that_is_deleted_with_its_volumes_comes_back_from_its_backups(
     Box::pin(everything_is_lost_and_restored(&managed, &manual)).await?;
     managed.namespace.finish().await
 }
+
+mod long {
+    use super::*;
+    use dtkv_crds::{Retention, Tls, TlsMode};
+
+    #[tokio::test]
+    async fn one_manifest_starts_empty_and_later_restores() -> Result<()> {
+        if Kubernetes::skips("it runs an S3 server").await? {
+            return Ok(());
+        }
+        let managed =
+            Managed::install(Namespace::create("optional").await?, "orders", &["--set", VALUES]).await?;
+        let (namespace, bucket) = (&managed.namespace, Bucket::start(managed.namespace.cluster())?);
+        let manual = Manual::open(namespace, Some(&bucket))?;
+        manual.run(&manual.steps::<1>("Back up every night")?[0]).await?;
+        let mut spec = managed.spec(1, 2);
+        (spec.groups.replicas, spec.tls) = (1, Some(Tls::new(TlsMode::Disabled)));
+        spec.storage.when_deleted = Retention::Delete;
+        let source = &mut spec.bootstrap.get_or_insert_default().backup;
+        source.from = namespace.get::<DtKvBackupSchedule>("nightly").await?.spec.to;
+        (source.id, source.optional) = ("latest".into(), true);
+
+        managed.create(spec.clone()).await?;
+        let first = managed.wait_settled().await?.status.and_then(|status| status.cluster_id);
+        namespace.wait_gone::<DtKvAccess>("orders-dtkv-restore", LONG).await?;
+        dtkv(&managed, "orders-1", "put k precious").await?;
+        manual.run("kubectl dtkv backup create last --wait").await?;
+        managed.delete().await?;
+        namespace.wait_gone::<PersistentVolumeClaim>("data-orders-1", LONG).await?;
+
+        managed.create(spec).await?;
+        let second = managed.wait_settled().await?.status.and_then(|status| status.cluster_id);
+        promise!(first != second, "the restored cluster has the id {first:?}");
+        promise!(dtkv(&managed, "orders-1", "get k").await?.contains("precious"), "the key is lost");
+        managed.namespace.finish().await
+    }
+}

@@ -4,6 +4,7 @@ use super::{condition, is_silent};
 use crate::decision::{Condition, Truth};
 use crate::draft::{Draft, list, nodes};
 use crate::observed::{Doubt, Group, GroupId, NodeId, Replica};
+use std::collections::BTreeMap;
 
 /// A reason and a message.
 type Found = (&'static str, String);
@@ -28,6 +29,14 @@ pub(super) fn fault(draft: &Draft) -> Option<Found> {
         (!ids.is_empty()).then(|| format!("group{} {}", if ids.len() == 1 { "" } else { "s" }, list(ids)))
     };
     let dtkv = dtkv(draft);
+    if let Some(named) = named(Group::has_rivals) {
+        let message = format!(
+            "replicas of {named} have different origins, and each may be the last copy of its data: {}; none is \
+             moved or destroyed; delete the volume claims and pods of the nodes whose data you give up",
+            rivals(draft)
+        );
+        return Some(("RivalReplicas", message));
+    }
     if let Some(named) = named(has_only_damage) {
         let message = format!(
             "every replica of {named} that answers is damaged; bring the others back, or choose the state to keep: \
@@ -50,6 +59,16 @@ pub(super) fn fault(draft: &Draft) -> Option<Found> {
          free disk space or remove states with dtkv set-aside rm; node {node} reports: {why}"
     );
     Some(("ReplicasDamaged", message))
+}
+
+/// The nodes of each generation of the first group that has several.
+fn rivals(draft: &Draft) -> String {
+    let group = draft.cluster().groups.values().find(|group| group.has_rivals());
+    let mut sides: BTreeMap<u64, Vec<NodeId>> = BTreeMap::new();
+    for (node, replica) in group.into_iter().flat_map(|group| &group.replicas) {
+        sides.entry(replica.end.generation).or_default().push(*node);
+    }
+    Vec::from_iter(sides.into_values().map(nodes)).join(" against ")
 }
 
 fn damage(replica: &Replica) -> Option<&str> {

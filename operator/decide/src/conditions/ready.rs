@@ -20,7 +20,8 @@ pub(super) fn ready(draft: &Draft, available: &Condition) -> Condition {
         not_serving(draft).into_iter().partition(|id| draft.cluster().nodes[id].is_unheard());
     let missing =
         (!away.is_empty()).then(|| ("NodesNotReady", format!("waiting for {} to be ready", nodes(away))));
-    let unfinished = missing
+    let unfinished = problem(draft, ProblemKind::VolumesDeleted)
+        .or(missing)
         .or_else(|| size(draft))
         .or_else(|| groups(draft))
         .or_else(|| pods(draft))

@@ -1,8 +1,6 @@
 //! Facts about one group.
 
-use crate::observed::{
-    CAUGHT_UP_ENTRIES, CONTACT_MS, Cluster, Config, Group, GroupId, Leader, NodeId, Reach,
-};
+use crate::observed::{CONTACT_MS, Cluster, Config, Group, GroupId, Leader, NodeId, Reach};
 use std::collections::BTreeSet;
 
 /// An observed group and its facts.
@@ -53,6 +51,21 @@ impl<'a> GroupFacts<'a> {
     /// The members, as far as they are known.
     pub fn believed(&self) -> Option<&'a Config> {
         self.group?.config()
+    }
+
+    /// Whether it has fewer voters than this, as after a restore or a revival.
+    pub fn has_fewer_voters(&self, replicas: u32) -> bool {
+        self.leader.is_some_and(|leader| leader.config.voters.len() < replicas as usize)
+    }
+
+    /// Whether it has this many voters or more, and all are healthy.
+    pub fn is_fully_replicated(&self, replicas: u32) -> bool {
+        self.health == Health::Healthy && !self.has_fewer_voters(replicas)
+    }
+
+    /// Whether it is known to have no keys.
+    pub fn is_empty(&self) -> bool {
+        self.leader.is_some_and(|leader| leader.keys == 0)
     }
 
     /// Whether its members are not changing.
@@ -118,9 +131,7 @@ fn is_healthy(cluster: &Cluster, group: &Group, leader: &Leader, node: NodeId) -
 /// Whether a member is in contact with the leader and has nearly all of its log.
 pub fn keeps_up(leader: &Leader, node: NodeId) -> bool {
     leader.peers.get(&node).is_some_and(|peer| {
-        peer.contact_ms <= CONTACT_MS
-            && !peer.gets_snapshot
-            && peer.matched + CAUGHT_UP_ENTRIES >= leader.commit
+        peer.contact_ms <= CONTACT_MS && !peer.gets_snapshot && peer.matched >= leader.index_needed_by(node)
     })
 }
 

@@ -2,7 +2,7 @@
 
 use super::nodes::may_serve;
 use super::{Invariant, Violation, ensure, leaders};
-use crate::observed::{CAUGHT_UP_ENTRIES, CONTACT_MS, Cluster, Group, GroupId, Leader, NodeId, Reach};
+use crate::observed::{CONTACT_MS, Cluster, Group, GroupId, Leader, NodeId, Reach};
 use crate::step::{PodDeletion, Step};
 use std::collections::BTreeSet;
 
@@ -17,9 +17,7 @@ fn majority(count: usize) -> usize {
 
 fn follows(leader: &Leader, node: NodeId) -> bool {
     let peer = leader.peers.get(&node);
-    peer.is_some_and(|peer| {
-        peer.contact_ms <= CONTACT_MS && peer.matched + CAUGHT_UP_ENTRIES >= leader.commit
-    })
+    peer.is_some_and(|peer| peer.contact_ms <= CONTACT_MS && peer.matched >= leader.index_needed_by(node))
 }
 
 /// Members that are in contact with the leader, have nearly all of its log, and report neither a failure nor a state that
@@ -78,7 +76,9 @@ pub fn one_change_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) -> 
             let learned =
                 voters.difference(&leader.config.voters).all(|node| leader.config.learners.contains(node));
             says(comes <= 1 && goes <= 1, "more than one voter comes or goes")?;
-            says(learned, "the new voter was not a learner before")
+            says(learned, "the new voter was not a learner before")?;
+            let has_log = voters.difference(&leader.config.voters).all(|node| follows(leader, *node));
+            says(has_log, "the new voter has not caught up")
         }
         _ => Ok(()),
     }

@@ -6,6 +6,7 @@ use crate::keyspace::Catalog;
 use crate::observed::{Cluster, GroupId, Replica};
 use crate::step::Step;
 use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::placement::first_index;
 use dtkv_client::v1::{Keyspace, keyspace::State};
 use std::collections::BTreeSet;
 
@@ -60,11 +61,12 @@ pub fn created_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Vi
                 .is_some_and(|group| group.replicas.contains_key(preferred_leader));
             says(is_first || continues, "there may be another catalog")?;
         }
-        Step::Bootstrap { group, members, .. } if *group > CATALOG_GROUP => {
+        Step::Bootstrap { group, members, layout_hash, .. } if *group > CATALOG_GROUP => {
             let entry = entry_of(cluster, *group).filter(|entry| is_new(entry));
             let first = entry.and_then(|entry| entry.first_members.get((group - entry.group_id(0)) as usize));
             says(
-                first.is_some_and(|first| BTreeSet::from_iter(first.nodes.clone()) == *members),
+                first.is_some_and(|first| BTreeSet::from_iter(first.nodes.clone()) == *members)
+                    && entry.is_some_and(|entry| entry.first_index == first_index::of(layout_hash)),
                 "not as recorded",
             )?;
         }

@@ -29,7 +29,7 @@ fn has_lost_its_disk(node: &Node) -> bool {
         _ => false,
     };
     let gone = match (&node.volume, &recorded.volume) {
-        (None, recorded) => recorded.is_some(),
+        (None, recorded) => recorded.is_some() || object.adopted,
         (Some(volume), Some(recorded)) => volume.lost || volume.terminating || *recorded != volume.uid,
         (Some(volume), None) => volume.lost || volume.terminating,
     };

@@ -59,7 +59,8 @@ fn disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Vio
         Step::CreateVolume { .. } => {
             let never =
                 recorded.is_some_and(|recorded| recorded.volume.is_none() && recorded.incarnation.is_none());
-            says(never && node.volume.is_none(), "the node had a disk before")
+            let is_found = node.object.as_ref().is_some_and(|object| object.adopted);
+            says(never && !is_found && node.volume.is_none(), "the node had a disk before")
         }
         Step::RecordVolume { uid, .. } => {
             let known = recorded.and_then(|recorded| recorded.volume.as_ref());
@@ -98,7 +99,7 @@ pub fn bootstrapped_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(
     let says = |holds, why: &str| ensure(holds, Invariant::I6, || format!("{step}: {why}"));
     let identity = &cluster.identity;
     match step {
-        Step::RecordClusterId { adopt } => {
+        Step::RecordClusterId { adopt, .. } => {
             let volumes = cluster.nodes.values().filter_map(|node| node.volume.as_ref());
             let ids =
                 volumes.filter(|volume| !volume.retired).filter_map(|volume| volume.cluster_id.as_ref());
@@ -215,10 +216,13 @@ pub fn only_by_the_operator_in_charge(cluster: &Cluster, _: &[Step], step: &Step
 }
 
 /// I14.
-pub fn store_can_refuse(_: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
+pub fn store_can_refuse(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let guarded = match step {
-        // Every index is a guard: the first configuration of a group has index 0.
-        Step::DestroyReplica { removed_at, .. } => *removed_at > 0,
+        // The first configuration of a group has index 0. With that guard, a node destroys only a blank replica.
+        Step::DestroyReplica { node, group, removed_at } => {
+            let replica = cluster.groups.get(group).and_then(|group| group.replicas.get(node));
+            *removed_at > 0 || replica.is_some_and(|replica| replica.is_blank())
+        }
         Step::Bootstrap { layout_hash, .. } => !layout_hash.is_empty(),
         _ => true,
     };

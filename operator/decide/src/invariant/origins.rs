@@ -1,7 +1,7 @@
 //! Checks of steps that decide which data a group begins or continues with.
 
 use super::{Invariant, Violation, ensure, has_tombstone};
-use crate::observed::{Cluster, NodeId, Origin, Replica};
+use crate::observed::{Cluster, NodeId, Origin, Replica, Restore};
 use crate::recovery::{Phase, Recovery};
 use crate::step::Step;
 use dtkv_client::keyspace::CATALOG_GROUP;
@@ -13,7 +13,10 @@ pub fn restored_whole(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), 
         let groups =
             cluster.groups.iter().filter(|(id, _)| **id != CATALOG_GROUP || cluster.is_numbered(**id));
         let mut replicas = groups.flat_map(|(_, group)| group.replicas.values());
-        cluster.restore.is_some() && !cluster.identity.bootstrapped && replicas.all(Replica::is_seed)
+        let identity = &cluster.identity;
+        let is_new = !identity.bootstrapped && identity.groups == 0 && identity.layout.is_none();
+        let has_backup = cluster.restore.as_ref().is_some_and(|restore| *restore != Restore::NoBackup);
+        has_backup && is_new && replicas.all(Replica::is_seed)
     };
     match step {
         Step::StartRestore => says(is_awaited(), "the cluster has other data"),

@@ -1,6 +1,7 @@
 //! Where the data of groups comes from, if they did not begin empty.
 
 use super::{Doubt, Group, Replica};
+use crate::planted::{Mistake, has};
 
 /// Each election adds an entry to the log of an unused group. A longer log than this may have writes.
 const ELECTIONS_MAX: u64 = 64;
@@ -35,11 +36,21 @@ pub enum Restore {
     Idle,
     /// It runs, or waits for this.
     Running(Option<String>),
+    /// The backup is optional, and the pod has read that its location is empty.
+    NoBackup,
     /// It has failed for this reason, and tries again after a pause.
     Failing(String),
 }
 
 impl Group {
+    /// Whether it has replicas of several generations, none of which has replaced the other. Each may be the last copy
+    /// of its data.
+    pub fn has_rivals(&self) -> bool {
+        let mut known = self.replicas.values().map(|it| it.end.generation).filter(|it| *it != 0);
+        let first = known.next();
+        known.any(|other| Some(other) != first) && !has(Mistake::GenerationsMixed)
+    }
+
     /// Moves the replicas of replaced generations out of `replicas`, so that nothing counts on them.
     pub fn set_replaced_apart(&mut self) {
         let origins: Vec<Origin> = self.replicas.values().map(|replica| replica.origin.clone()).collect();

@@ -3,6 +3,7 @@
 pub mod capacity;
 pub mod catalog;
 pub mod failures;
+pub mod found;
 pub mod groups;
 pub mod members;
 pub mod moves;

@@ -21,6 +21,8 @@ pub struct Site {
     pub capacity: u64,
     /// Bytes of its disk in use; 0 while unknown.
     pub used: u64,
+    /// Bytes of data that still fit into its memory; `None` without a limit, or while unknown.
+    pub memory_room: Option<u64>,
     /// It is to have replicas, even if it is down.
     pub keeps: bool,
     /// It can take replicas now.
@@ -40,6 +42,8 @@ pub struct Placed {
     pub leader: Option<NodeId>,
     /// Bytes of a replica.
     pub bytes: u64,
+    /// The part of that which is in memory.
+    pub memory: u64,
     /// The number of its keyspace, if it is a shard.
     pub keyspace: Option<u32>,
     /// Its replicas may move now.
@@ -71,6 +75,7 @@ pub(super) struct Slot {
     pub open: bool,
     capacity: f64,
     used: f64,
+    memory_room: f64,
     pub count: f64,
     pub bytes: f64,
     /// Indexes of the groups that have a voter here.
@@ -85,6 +90,7 @@ pub(super) struct Card {
     /// Index of its keyspace.
     pub family: Option<usize>,
     pub bytes: f64,
+    memory: f64,
     pub movable: bool,
 }
 
@@ -157,6 +163,7 @@ impl Board {
                 open: site.open && site.keeps,
                 capacity: site.capacity as f64,
                 used: site.used as f64,
+                memory_room: site.memory_room.map_or(f64::INFINITY, |room| room as f64),
                 count: 0.0,
                 bytes: 0.0,
                 groups: Vec::new(),
@@ -183,6 +190,7 @@ impl Board {
             family,
             leader: placed.leader.and_then(|id| self.positions.get(&id).copied()),
             bytes: placed.bytes as f64,
+            memory: placed.memory as f64,
             movable: placed.movable,
         });
     }
@@ -304,9 +312,14 @@ impl Board {
         slot.capacity == 0.0 || slot.used + bytes <= slot.capacity * FULL
     }
 
+    /// Whether a node can load a replica, and still accept writes.
+    pub(super) fn has_memory(&self, slot: usize, card: usize) -> bool {
+        self.cards[card].memory <= self.slots[slot].memory_room
+    }
+
     /// Removes a voter, adds one, or both.
     pub(super) fn shift(&mut self, card: usize, from: Option<usize>, to: Option<usize>) {
-        let bytes = self.cards[card].bytes;
+        let (bytes, memory) = (self.cards[card].bytes, self.cards[card].memory);
         if let Some(family) = self.cards[card].family.map(|family| &mut self.families[family]) {
             from.into_iter().for_each(|from| family.counts[from] = family.counts[from].saturating_sub(1));
             to.into_iter().for_each(|to| family.counts[to] += 1);
@@ -318,6 +331,7 @@ impl Board {
             slot.count -= 1.0;
             slot.bytes -= bytes;
             slot.used = (slot.used - bytes).max(0.0);
+            slot.memory_room += memory;
             if self.cards[card].leader == Some(from) {
                 self.cards[card].leader = None;
             }
@@ -330,6 +344,7 @@ impl Board {
             slot.count += 1.0;
             slot.bytes += bytes;
             slot.used += bytes;
+            slot.memory_room -= memory;
         }
     }
 

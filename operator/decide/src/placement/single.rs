@@ -8,7 +8,9 @@ impl Board {
     /// Whether a node may replace a voter, or be an additional one: it takes replicas, has none of this group, has
     /// room, and its zone does not get too many.
     pub(super) fn is_legal(&self, card: usize, from: Option<usize>, to: usize) -> bool {
-        self.is_possible(card, to) && self.zone_after(card, from, to) <= self.zone_cap
+        self.is_possible(card, to)
+            && self.has_memory(to, card)
+            && self.zone_after(card, from, to) <= self.zone_cap
     }
 
     fn is_possible(&self, card: usize, to: usize) -> bool {
@@ -34,10 +36,32 @@ impl Board {
         refused: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
         let card = self.card(group)?;
+        self.choose(card, from, |to| self.has_memory(to, card) && !refused(self.slots[to].id))
+    }
+
+    /// Like [`Board::best_target`], for a group that lacks a replica. If no node seems to have the memory, it takes
+    /// one that is not full yet: refused writes do less harm than a missing copy.
+    pub fn repair_target(
+        &self,
+        group: GroupId,
+        from: Option<NodeId>,
+        refused: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
+        match self.best_target(group, from, |_| false) {
+            Some(_) => self.best_target(group, from, refused),
+            None => self.choose(self.card(group)?, from, |to| !refused(self.slots[to].id)),
+        }
+    }
+
+    fn choose(
+        &self,
+        card: usize,
+        from: Option<NodeId>,
+        is_allowed: impl Fn(usize) -> bool,
+    ) -> Option<NodeId> {
         let from = from.and_then(|id| self.position(id));
-        let possible: Vec<usize> = (0..self.slots.len())
-            .filter(|to| self.is_possible(card, *to) && !refused(self.slots[*to].id))
-            .collect();
+        let possible: Vec<usize> =
+            (0..self.slots.len()).filter(|to| self.is_possible(card, *to) && is_allowed(*to)).collect();
         let rank =
             |to: &usize| ((self.zone_after(card, from, *to).max(self.zone_cap), self.kin(card, *to)), *to);
         let best = possible.into_iter().min_by(|left, right| {
@@ -45,7 +69,7 @@ impl Board {
             let pressure = self.pressure(left.1).total_cmp(&self.pressure(right.1));
             left.0.cmp(&right.0).then(pressure).then(left.1.cmp(&right.1))
         })?;
-        let legal = self.is_legal(card, from, best) || self.rule == ZoneRule::Preferred;
+        let legal = self.zone_after(card, from, best) <= self.zone_cap || self.rule == ZoneRule::Preferred;
         legal.then(|| self.slots[best].id)
     }
 

@@ -13,6 +13,7 @@ fn picture(nodes: u64, used: &[NodeId], groups: u32, replicas: u32, zones: u64, 
         voters: group.members.iter().copied().collect(),
         leader: Some(group.preferred_leader),
         bytes: 1 << 20,
+        memory: 1 << 20,
         keyspace: None,
         movable: true,
     };
@@ -125,6 +126,7 @@ fn leaders_are_handed_along_a_chain() {
         voters: voters.into(),
         leader: Some(leader),
         bytes: 0,
+        memory: 0,
         keyspace: None,
         movable: true,
     };

@@ -10,7 +10,7 @@ use crate::recovery::{Proposal, Recovery, Source};
 use dtkv_client::v1::{GroupOrigin, GroupStatus};
 use std::collections::BTreeMap;
 
-/// The backup that a cluster is to begin with.
+/// The backup that a cluster is to begin with. One without groups and shards is optional, and does not exist.
 #[derive(Clone, Debug)]
 pub struct Backup {
     pub groups: u32,
@@ -30,13 +30,17 @@ impl DiskReplica {
 impl World {
     /// The pod restores one group in each tick, and finally marks the nodes.
     pub fn run_restore(&mut self) {
-        let Some(mut backup) = self.backup.clone().filter(|backup| backup.pod != Restore::Idle) else {
+        let Some(mut backup) =
+            self.backup.clone().filter(|it| !matches!(it.pod, Restore::Idle | Restore::NoBackup))
+        else {
             return;
         };
         let nodes: Vec<NodeId> = self.objects.keys().copied().collect();
         let next = self.groups.len() as u32 + 1;
         backup.pod = if nodes.is_empty() || !nodes.iter().all(|node| self.lives(*node)) {
             Restore::Failing("a node does not answer".into())
+        } else if backup.groups == 0 && backup.shards == 0 && backup.damaged.is_none() {
+            Restore::NoBackup
         } else if backup.damaged == Some(next) {
             Restore::Failing("the backup is damaged".into())
         } else if next <= backup.groups {

@@ -15,7 +15,7 @@ impl World {
             if failed.contains(&step.subject()) || failed.contains(&Subject::Cluster) {
                 continue;
             }
-            if self.carry_out(step, epoch).is_err() {
+            if self.judge_copies(step, |world| world.carry_out(step, epoch)).is_err() {
                 failed.insert(step.subject());
             }
         }
@@ -70,9 +70,10 @@ impl World {
     fn record(&mut self, step: &Step) -> StepResult {
         let identity = &mut self.identity;
         match step {
-            Step::RecordClusterId { adopt } if identity.cluster_id.is_none() => {
+            Step::RecordClusterId { adopt, groups } if identity.cluster_id.is_none() => {
                 let made = format!("cluster-{}", self.serial);
                 identity.cluster_id = Some(adopt.clone().unwrap_or(made));
+                identity.groups = *groups;
                 self.serial += 1;
             }
             Step::RecordNextNodeId { next } if *next > identity.next_node_id => identity.next_node_id = *next,

@@ -37,7 +37,12 @@ pub enum Event {
     DeleteObject(u8),
     OperatorDies(u8),
     StaleOperator,
+    /// The cluster's object is deleted and applied again.
     Recreate,
+    /// All objects are deleted, and a tool restores them without their status.
+    Reimport,
+    /// Some machines are away for a time with their disks; all of them for an even number.
+    Away(u8, u8),
     Nodes(u8),
     Replicas(u8),
     MoreGroups(u8),
@@ -57,6 +62,8 @@ pub enum Event {
     /// Only its object is deleted.
     AbandonKeyspace(u8),
     CatalogUnreadable(u8),
+    /// Every group gets a long log.
+    Age,
 }
 
 pub fn event() -> impl Strategy<Value = Event> {
@@ -90,6 +97,8 @@ pub fn event() -> impl Strategy<Value = Event> {
         3 => byte().prop_map(Event::OperatorDies),
         2 => Just(Event::StaleOperator),
         1 => Just(Event::Recreate),
+        1 => Just(Event::Reimport),
+        1 => (byte(), byte()).prop_map(|(nodes, time)| Event::Away(nodes, time)),
         4 => byte().prop_map(Event::Nodes),
         1 => byte().prop_map(Event::Replicas),
         1 => byte().prop_map(Event::MoreGroups),
@@ -178,9 +187,12 @@ impl World {
                 let node = self.some_node(node);
                 self.cordoned.extend(node);
             }
+            Event::Age => self.age(),
             Event::Uncordon => self.cordoned.clear(),
             Event::DeleteObject(node) => self.delete_object(node),
-            Event::Recreate => self.recreate(),
+            Event::Recreate => _ = self.recreate(),
+            Event::Reimport => self.reimport(),
+            Event::Away(nodes, time) => self.take_away(nodes, self.now + 4 * u64::from(time)),
             Event::Keyspace(name, size) => self.want(keyspace(name), 1 << (size % 3), size.into()),
             Event::DestroyKeyspace(name) => self.condemn(keyspace(name)),
             Event::AbandonKeyspace(name) => drop(self.keyspaces.wanted.remove(keyspace(name))),
@@ -221,7 +233,7 @@ impl World {
         let Some(node) = node.filter(|node| self.can_lose(*node) && self.identity.bootstrapped) else {
             return;
         };
-        if self.identity.layout.is_some() {
+        if self.identity.layout.is_some() || self.away.contains_key(&node) {
             return;
         }
         let is_recorded = self.objects.get(&node).is_some_and(|object| object.recorded.volume.is_some());
@@ -241,7 +253,7 @@ impl World {
 
     /// Whether the node still has its first disk. The record of the disk is lost with the object, and then only the
     /// store would detect another one.
-    fn has_first_disk(&self, node: NodeId) -> bool {
+    pub fn has_first_disk(&self, node: NodeId) -> bool {
         let stays = self.volumes.get(&node).is_some_and(|volume| !volume.terminating);
         stays && self.disk(node).is_some_and(|disk| self.history.is_first_disk(node, &disk.incarnation))
     }
@@ -260,9 +272,10 @@ impl World {
         self.end_pod(node);
     }
 
-    /// The cluster's object is deleted and created again. The volumes remain.
-    fn recreate(&mut self) {
-        let any_lost = self.volumes.keys().any(|node| !self.has_first_disk(*node));
+    /// The cluster's object is deleted and created again. The volumes remain. Returns whether it happened.
+    pub fn recreate(&mut self) -> bool {
+        let any_lost =
+            self.volumes.keys().any(|node| !self.has_first_disk(*node) && !self.away.contains_key(node));
         // An interrupted layout is computed again as before only if nothing else has changed.
         let comes_again = self.identity.layout.as_ref().is_none_or(|layout| {
             layout.first == 1
@@ -272,7 +285,7 @@ impl World {
                 && self.disks.values().all(|disk| disk.tombstones.is_empty())
         });
         if self.groups.is_empty() || !comes_again || any_lost {
-            return;
+            return false;
         }
         // The operator keeps this note outside of its decisions.
         self.volumes.values_mut().for_each(|volume| volume.groups = volume.groups.max(self.identity.groups));
@@ -287,6 +300,7 @@ impl World {
             volumes.contains_key(&id)
                 || disks.iter().any(|disk| disk.knows.contains(&id) || disk.tombstones.contains(&id))
         });
+        true
     }
 
     fn edit(&mut self, event: &Event) {
@@ -360,6 +374,7 @@ impl World {
         for map in [&mut self.sick, &mut self.cut, &mut self.unreachable] {
             map.clear();
         }
+        self.bring_back();
         self.reunite();
         self.cordoned.clear();
         (self.blackout, self.keyspaces.unreadable) = (0, 0);

@@ -90,7 +90,7 @@ pub fn live_through(world: &mut World, operator: &mut Operator, events: &[Event]
                     world.execute(&steps, epoch, usize::MAX);
                 }
             }
-            Event::Recreate => {
+            Event::Recreate | Event::Reimport => {
                 world.happen(event);
                 operator.memory = Memory::default();
             }

@@ -67,12 +67,21 @@ impl World {
             able.contains(&leader) && (willing.contains(&leader) || willing.is_empty())
         });
         if stays {
+            // As nodes up to 0.24.0 do, a leader that is evicted hands over to any voter.
+            let next = able.iter().cycle().skip_while(|node| Some(**node) != current).nth(1).copied();
+            if willing.is_empty() {
+                self.set_leader(id, next);
+            }
             return;
         }
         let pool = if willing.is_empty() { able } else { willing };
         let choice = self.dice(pool.len() as u64) as usize;
-        if let Some(truth) = self.groups.get_mut(&id) {
-            truth.leader = pool.get(choice).copied();
+        self.set_leader(id, pool.get(choice).copied());
+    }
+
+    fn set_leader(&mut self, id: GroupId, leader: Option<NodeId>) {
+        if let Some(truth) = self.groups.get_mut(&id).filter(|truth| truth.leader != leader) {
+            (truth.leader, truth.elections) = (leader, truth.elections + 1);
         }
     }
 
@@ -314,9 +323,7 @@ impl World {
         if !self.live_voters(group).contains(&to) || replica.is_none_or(|replica| replica.matched < commit) {
             return refuse("the target does not answer, or is behind");
         }
-        if let Some(truth) = self.groups.get_mut(&group) {
-            truth.leader = Some(to);
-        }
+        self.set_leader(group, Some(to));
         Ok(())
     }
 

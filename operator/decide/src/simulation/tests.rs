@@ -13,7 +13,7 @@ proptest! {
 
     #[test]
     fn any_history_ends_as_specified(
-        nodes in 1u32..6,
+        nodes in 1u32..7,
         replicas in prop_oneof![1 => Just(1u32), 4 => Just(3), 1 => Just(5)],
         groups in 1u32..12,
         zones in 0usize..4,
@@ -25,7 +25,7 @@ proptest! {
         if required && zones >= replicas as usize {
             policy.zones = ZoneRule::Required;
         }
-        let mut all = vec![Event::Wait(30)];
+        let mut all = vec![Event::Wait(30), Event::Age];
         all.extend(events);
         run(policy, zones, seed, &all);
     }

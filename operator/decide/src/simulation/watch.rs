@@ -10,6 +10,8 @@ pub struct History {
     disks: BTreeSet<NodeId>,
     incarnations: BTreeMap<NodeId, String>,
     groups: BTreeMap<GroupId, BTreeSet<NodeId>>,
+    /// The ids of the clusters whose groups were recorded.
+    pub stores: BTreeSet<String>,
     /// Nodes that the operator restarted and that are not back.
     restarting: BTreeSet<NodeId>,
 }

@@ -48,6 +48,8 @@ pub struct Truth {
     pub commit: u64,
     pub revivals: u64,
     pub bytes: u64,
+    /// How often its leader has changed.
+    pub elections: u32,
     /// Of a shard that was defined.
     pub keyspace: Option<String>,
     /// A shard that has not served yet, or that a user has given up.
@@ -79,11 +81,15 @@ pub struct World {
     pub cut: BTreeMap<NodeId, Seconds>,
     /// Nodes whose machines have no contact with Kubernetes.
     pub apart: BTreeMap<NodeId, super::machines::Apart>,
+    /// Nodes whose machines are away with their disks.
+    pub away: BTreeMap<NodeId, super::losses::Away>,
     /// Nodes whose pods do not get ready.
     pub sick: BTreeMap<NodeId, Seconds>,
     pub cordoned: BTreeSet<NodeId>,
     /// Uids of the pods whose memory is full. They refuse snapshots.
     pub full: BTreeSet<String>,
+    /// The memory limit of every node.
+    pub memory_limit: Option<u64>,
     /// The replicas that do not fit into a pod, by its uid.
     pub unloaded: BTreeSet<(String, GroupId)>,
     /// The leaders that users have pinned.
@@ -121,9 +127,11 @@ impl World {
             unreachable: BTreeMap::new(),
             cut: BTreeMap::new(),
             apart: BTreeMap::new(),
+            away: BTreeMap::new(),
             sick: BTreeMap::new(),
             cordoned: BTreeSet::new(),
             full: BTreeSet::new(),
+            memory_limit: None,
             unloaded: BTreeSet::new(),
             pins: BTreeMap::new(),
             blackout: 0,
@@ -159,7 +167,7 @@ impl World {
     }
 
     pub fn is_full(&self, node: NodeId) -> bool {
-        self.pods.get(&node).is_some_and(|pod| self.full.contains(&pod.uid))
+        self.lacks_memory(node) || self.pods.get(&node).is_some_and(|pod| self.full.contains(&pod.uid))
     }
 
     pub fn is_unloaded(&self, node: NodeId, group: GroupId) -> bool {
@@ -202,6 +210,7 @@ impl World {
         for map in [&mut self.unreachable, &mut self.cut, &mut self.sick, &mut self.evicting] {
             map.retain(|_, until| *until > now);
         }
+        self.miss_machines();
         self.clean_up();
         self.bind_volumes();
         self.place_pods();
@@ -287,6 +296,8 @@ impl World {
                 incarnation: disk.incarnation.clone(),
                 version: "1".into(),
                 data_format: dtkv_client::keyspace::DATA_FORMAT,
+                // The first configuration of every group has this index here.
+                next_first_index: 1,
                 epoch: disk.epoch,
                 draining: disk.draining,
                 evicting: self.evicting.contains_key(&id),
@@ -295,7 +306,7 @@ impl World {
                 leaders: self.groups.values().filter(|group| group.leader == Some(id)).count() as u32,
                 disk_free: self.volumes[&id].capacity.saturating_sub(self.used(disk)),
                 disk_low: false,
-                footprint: Default::default(),
+                footprint: self.footprint(id),
                 memory_low: self.is_full(id),
                 states_set_aside: disk.states_set_aside,
                 is_restored: disk.is_restored,
@@ -372,6 +383,8 @@ impl World {
             peers,
             is_pinned,
             bytes: truth.bytes,
+            tree_bytes: truth.bytes,
+            keys: truth.bytes >> 20,
         })
     }
 }

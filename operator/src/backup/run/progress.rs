@@ -2,10 +2,11 @@
 
 use crate::backup::outcome::{ATTEMPTS, Outcome};
 use crate::backup::pod::BACKUP_SECONDS_MAX;
-use crate::backup::{NOT_PRUNED, SINCE, created};
+use crate::backup::{NOT_PRUNED, NOT_WHOLE, SINCE, created};
 use crate::cluster::specification::validate::is_at_least;
 use dtkv_client::text::{count, size};
 use dtkv_crds::BackupPhase::{self, Completed, Failed, Pending, Running};
+use dtkv_crds::condition::{self, Outlook};
 use dtkv_crds::{DtKvBackup, DtKvBackupStatus, DtKvCluster, shortened};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -31,6 +32,7 @@ struct Created {
     manifest_sha256: String,
     pruned: usize,
     prune_error: Option<String>,
+    not_whole: Option<String>,
 }
 
 /// Why a backup does not begin now. `all` are those of its cluster, the oldest first.
@@ -92,7 +94,16 @@ pub fn follow(status: &mut DtKvBackupStatus, outcome: Outcome, now: Timestamp) {
         }
         Outcome::Running => set(status, Running, "its pod runs"),
         Outcome::Succeeded(result) => match serde_json::from_str::<Created>(&result) {
-            Ok(Created { id, cluster_id, groups, bytes, manifest_sha256, pruned, prune_error }) => {
+            Ok(Created {
+                id,
+                cluster_id,
+                groups,
+                bytes,
+                manifest_sha256,
+                pruned,
+                prune_error,
+                not_whole,
+            }) => {
                 (status.id, status.manifest_sha256) =
                     (Some(format!("{cluster_id}/{id}")), Some(manifest_sha256));
                 (status.groups, status.bytes) = (Some(groups), Some(bytes));
@@ -100,12 +111,9 @@ pub fn follow(status: &mut DtKvBackupStatus, outcome: Outcome, now: Timestamp) {
                     Some(why) => format!("{NOT_PRUNED}: {why}"),
                     None => format!("{} removed", count(pruned, "older backup")),
                 };
-                end(
-                    status,
-                    Completed,
-                    &format!("{}, {}; {pruned}", count(groups as usize, "group"), size(bytes)),
-                    now,
-                );
+                let lack = not_whole.map(|why| format!("{NOT_WHOLE}: {why}; ")).unwrap_or_default();
+                let extent = format!("{}, {}", count(groups as usize, "group"), size(bytes));
+                end(status, Completed, &format!("{extent}; {lack}{pruned}"), now);
             }
             Err(error) => end(status, Failed, &format!("its pod has left no valid result: {error}"), now),
         },
@@ -116,11 +124,23 @@ pub fn follow(status: &mut DtKvBackupStatus, outcome: Outcome, now: Timestamp) {
     }
 }
 
+pub fn set_conditions(status: &mut DtKvBackupStatus, generation: Option<i64>, now: Timestamp) {
+    let phase = status.phase.unwrap_or(Pending);
+    let outlook = match phase {
+        Completed => Outlook::Ready,
+        Failed => Outlook::Stalled,
+        _ => Outlook::Waiting,
+    };
+    let message = status.message.as_deref().unwrap_or_default();
+    condition::set_outlook(&mut status.conditions, outlook, &format!("{phase:?}"), message, generation, now);
+    status.observed_generation = generation;
+}
+
 fn set(status: &mut DtKvBackupStatus, phase: BackupPhase, message: &str) {
     (status.phase, status.message) = (Some(phase), Some(shortened(message)));
 }
 
-fn end(status: &mut DtKvBackupStatus, phase: BackupPhase, message: &str, now: Timestamp) {
+pub fn end(status: &mut DtKvBackupStatus, phase: BackupPhase, message: &str, now: Timestamp) {
     status.ended_at = Some(Time(now));
     set(status, phase, message);
 }
@@ -154,6 +174,10 @@ mod tests {
             r#"{"id":"b","cluster_id":"c","groups":2,"bytes":9,"manifest_sha256":"f","pruned":0,"new":1}"#;
         let status = after(Outcome::Succeeded(result.to_owned()), 1, 0);
         assert_eq!((status.phase, status.id.as_deref()), (Some(Completed), Some("c/b")));
+        let status =
+            after(Outcome::Succeeded(result.replace(r#""new":1"#, r#""not_whole":"it lacks a""#)), 1, 0);
+        assert_eq!(status.phase, Some(Completed));
+        assert!(status.message.unwrap().contains("not whole: it lacks a"));
         assert_eq!(after(Outcome::Succeeded(String::new()), 1, 0).phase, Some(Failed));
         assert_eq!(after(Outcome::Failed { why: String::new(), is_final: true }, 1, 0).phase, Some(Failed));
     }

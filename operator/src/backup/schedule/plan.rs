@@ -1,11 +1,13 @@
 //! Which backups a schedule creates and forgets. Pure. Lists of backups are its own, the oldest first.
 
 use crate::backup::cron::Cron;
-use crate::backup::{NOT_PRUNED, created};
+use crate::backup::run::copies::PLANNED;
+use crate::backup::{NOT_WHOLE, created, has_warning, warns};
+use dtkv_crds::condition::{self, DEGRADED, Outlook};
 use dtkv_crds::{
     BackupPhase, DtKvBackup, DtKvBackupSchedule, DtKvBackupScheduleStatus as Status, Keep, names,
 };
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use kube::{Resource, ResourceExt};
 
 /// Most objects of completed backups. The bucket may have more.
@@ -13,11 +15,11 @@ const COMPLETED_MAX: usize = 50;
 /// Most objects of failed ones.
 const FAILED_MAX: usize = 3;
 
-/// Counts the active backup once it has ended.
+/// Counts the active backup once it has ended. One that is not whole is no success, so that the alert fires if that lasts.
 pub fn count(status: &mut Status, backups: &[DtKvBackup]) {
     match backups.iter().find(|backup| backup.metadata.name == status.active) {
         Some(active) if !active.has_ended() => return,
-        Some(active) if active.phase() == BackupPhase::Completed => {
+        Some(active) if active.phase() == BackupPhase::Completed && !warns(active, NOT_WHOLE) => {
             status.last_success_at = active.status.as_ref().and_then(|it| it.ended_at.clone());
             status.failures_in_row = Some(0);
         }
@@ -28,9 +30,15 @@ pub fn count(status: &mut Status, backups: &[DtKvBackup]) {
 }
 
 /// The first planned time without a backup. The very first is at once, so that wrong credentials show while the user
-/// still watches.
+/// still watches. So is the first after a change that may have removed the cause of a failure.
 pub fn next(schedule: &DtKvBackupSchedule, status: &Status, cron: &Cron) -> Option<Timestamp> {
-    let next = status.last_scheduled_at.as_ref().map_or(Some(created(schedule)), |last| cron.after(last.0));
+    let has_failed = status.failures_in_row.is_some_and(|failures| failures > 0);
+    let has_changed = status.observed_generation != schedule.metadata.generation;
+    let next = match &status.last_scheduled_at {
+        None => Some(created(schedule)),
+        Some(last) if has_failed && has_changed => Some(last.0 + SignedDuration::from_secs(1)),
+        Some(last) => cron.after(last.0),
+    };
     next.filter(|_| !schedule.spec.suspended)
 }
 
@@ -42,7 +50,7 @@ pub fn overdue(schedule: &DtKvBackupSchedule, status: &Status, cron: Option<&Cro
 
 /// The backup for a planned time.
 pub fn backup(schedule: &DtKvBackupSchedule, status: &Status, planned: Timestamp) -> DtKvBackup {
-    let name = format!("{}-{}", schedule.name_any(), planned.strftime("%Y%m%d-%H%M%S"));
+    let name = format!("{}-{}", schedule.name_any(), planned.strftime(PLANNED));
     let (mut backup, from) = (DtKvBackup::new(&name, Default::default()), schedule.spec.clone());
     backup.metadata.labels = Some(names::cluster_labels(&from.cluster_ref.name));
     backup.owner_references_mut().extend(schedule.controller_owner_ref(&()));
@@ -52,12 +60,39 @@ pub fn backup(schedule: &DtKvBackupSchedule, status: &Status, planned: Timestamp
     backup
 }
 
+/// Sets the conditions. Helm and Flux wait for `Ready`, so it stays true after the first backup.
+pub fn set_conditions(schedule: &DtKvBackupSchedule, status: &mut Status, is_valid: bool, now: Timestamp) {
+    let has_failed = status.failures_in_row.is_some_and(|failures| failures > 0);
+    let (outlook, reason) = if !is_valid {
+        (Outlook::Stalled, "InvalidSchedule")
+    } else if schedule.spec.suspended {
+        (Outlook::Ready, "Suspended")
+    } else if status.last_success_at.is_some() {
+        (Outlook::Ready, "BackedUp")
+    } else if has_failed && status.active.is_none() {
+        (Outlook::Stalled, "BackupFailed")
+    } else {
+        (Outlook::Waiting, "NoBackupYet")
+    };
+    let generation = schedule.metadata.generation;
+    let message = status.message.as_deref().unwrap_or_default();
+    condition::set_outlook(&mut status.conditions, outlook, reason, message, generation, now);
+    let failed_test =
+        status.last_restore_test_error.as_deref().filter(|_| schedule.spec.restore_test.is_some());
+    let (is_degraded, reason, message) = match failed_test {
+        _ if has_failed => (true, "BackupFailed", message),
+        Some(why) => (true, "RestoreTestFailed", why),
+        None => (false, "AsExpected", ""),
+    };
+    condition::set(&mut status.conditions, DEGRADED, is_degraded.into(), reason, message, generation, now);
+}
+
 /// Why the latest backup has failed, waits, or has not pruned.
 pub fn trouble(backups: &[DtKvBackup]) -> Option<String> {
     let latest = backups.last()?;
     let message = latest.status.as_ref()?.message.as_ref()?;
     let is_trouble =
-        matches!(latest.phase(), BackupPhase::Failed | BackupPhase::Pending) || message.contains(NOT_PRUNED);
+        matches!(latest.phase(), BackupPhase::Failed | BackupPhase::Pending) || has_warning(latest);
     is_trouble.then(|| format!("{}: {message}", latest.name_any()))
 }
 
@@ -123,6 +158,41 @@ mod tests {
             assert_eq!((status.failures_in_row, status.active.is_some()), (Some(failures), name == "3"));
         }
         assert_eq!(status.last_success_at, Some(Time(at(2 * DAY + 9))));
+    }
+
+    #[test]
+    fn a_schedule_is_ready_from_its_first_backup_on() {
+        let mut schedule = DtKvBackupSchedule::new("nightly", Default::default());
+        schedule.spec.restore_test = Some(Default::default());
+        let holding = |status: &mut Status| {
+            set_conditions(&schedule, status, true, at(0));
+            let all = status.conditions.iter().filter(|it| it.status == "True");
+            all.map(|it| it.type_.clone()).collect::<Vec<_>>().join(" ")
+        };
+        let mut status = Status::default();
+        assert_eq!(holding(&mut status), "");
+        status.failures_in_row = Some(1);
+        assert_eq!(holding(&mut status), "Degraded Stalled");
+        status.last_success_at = Some(Time(at(1)));
+        assert_eq!(holding(&mut status), "Degraded Ready");
+        status.failures_in_row = Some(0);
+        assert_eq!(holding(&mut status), "Ready");
+        status.last_restore_test_error = Some("damaged".to_owned());
+        assert_eq!(holding(&mut status), "Degraded Ready");
+    }
+
+    #[test]
+    fn a_change_after_a_failure_is_tried_at_once() {
+        let cron = Cron::parse("@daily", None).expect("valid");
+        let mut schedule = DtKvBackupSchedule::new("nightly", Default::default());
+        schedule.metadata.generation = Some(2);
+        let mut status = Status::default();
+        status.last_scheduled_at = Some(Time(at(5)));
+        for (failures, seen, expected) in [(0, 1, DAY), (1, 2, DAY), (1, 1, 6)] {
+            status.failures_in_row = Some(failures);
+            status.observed_generation = Some(seen);
+            assert_eq!(next(&schedule, &status, &cron), Some(at(expected)));
+        }
     }
 
     #[test]

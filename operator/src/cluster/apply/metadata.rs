@@ -6,8 +6,8 @@ use super::super::objects::Objects;
 use super::{controller, in_place};
 use crate::api::Namespaced;
 use crate::failure::Failure;
-use dtkv_crds::names;
-use dtkv_operator_decide::observed::NodeId;
+use dtkv_crds::{Retention, names};
+use dtkv_operator_decide::observed::{Identity, NodeId};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
@@ -24,26 +24,51 @@ pub(super) async fn keep(
 ) -> Result<(), Failure> {
     let (cluster, uid) = (objects.cluster.name_any(), objects.uid().to_owned());
     let owner = objects.cluster.controller_owner_ref(&()).map(|owner| vec![owner]);
+    let has_volumes = objects.has_volumes();
     let nodes = in_place::change(api, &mut objects.nodes, |id, node| {
         let mut change = labels(node, &cluster, id);
         if controller(node).is_none() {
             change.insert("ownerReferences".to_owned(), json!(owner));
+            if has_volumes {
+                change.insert("annotations".to_owned(), json!({names::ANNOTATION_ADOPTED: "true"}));
+            }
         }
         of_metadata(change)
     });
     let nodes = nodes.await;
-    let groups = identity::recorded(&objects.cluster).groups;
+    let Identity { cluster_id, groups, .. } = identity::recorded(&objects.cluster);
     let volumes = in_place::change(api, &mut objects.volumes, |id, claim| {
         let mut change = labels(claim, &cluster, id);
-        if noted_groups(claim) < groups {
+        // The claim of another store keeps its note, and does not go with this cluster.
+        let is_ours = claim
+            .annotations()
+            .get(names::ANNOTATION_CLUSTER_ID)
+            .is_none_or(|id| cluster_id.as_ref() == Some(id));
+        if is_ours && noted_groups(claim) < groups {
             change.insert("annotations".to_owned(), json!({names::ANNOTATION_GROUPS: groups.to_string()}));
         }
-        if let Some(owners) = owners(claim, &uid, blueprint.volume_owners()) {
+        if let Some(owners) = owners(claim, &uid, blueprint.volume_owners().filter(|_| is_ours)) {
             change.insert("ownerReferences".to_owned(), json!(owners));
         }
         of_metadata(change)
     });
     nodes.and(volumes.await)
+}
+
+/// Takes the cluster off the owners of its volume claims if they are to outlive it. That is always safe, so it also
+/// happens while the cluster is paused.
+///
+/// # Errors
+/// The first failure, after all have been tried.
+pub async fn retain_volumes(api: &Namespaced, objects: &mut Objects) -> Result<(), Failure> {
+    if objects.cluster.spec.storage.when_deleted != Retention::Retain {
+        return Ok(());
+    }
+    let uid = objects.uid().to_owned();
+    let volumes = in_place::change(api, &mut objects.volumes, |_, claim| {
+        owners(claim, &uid, None).map(|owners| json!({"metadata": {"ownerReferences": owners}}))
+    });
+    volumes.await
 }
 
 /// The labels that an object lacks and that selectors need, as a change of its metadata.

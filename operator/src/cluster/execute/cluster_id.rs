@@ -9,10 +9,11 @@ use dtkv_crds::{DtKvCluster, TlsMode, names};
 use kube::ResourceExt;
 
 impl Executor<'_> {
-    /// `adopt` is the id on existing volumes. Such a cluster keeps the default that it had.
+    /// `adopt` is the id on existing volumes. Such a cluster keeps the default that it had, and its `groups`.
     pub(super) async fn record_cluster_id(
         &self,
         adopt: Option<&str>,
+        groups: u32,
         cluster: &mut DtKvCluster,
     ) -> Result<(), Failure> {
         let id = &adopt.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
@@ -24,6 +25,7 @@ impl Executor<'_> {
         let record = |default| {
             move |kept: &mut Kept| {
                 kept.tls_default = default;
+                kept.groups_made = kept.groups_made.max(Some(groups).filter(|groups| *groups > 0));
                 kept.record_cluster_id(id)
             }
         };

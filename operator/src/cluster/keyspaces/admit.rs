@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::status::LOST;
 use super::{Finding, size};
 use dtkv_client::keyspace::{CLUSTER_SHARDS_MAX, KEYSPACES_MAX, check_name, check_shape};
 use dtkv_client::v1::keyspace::State;
@@ -84,6 +85,7 @@ pub fn admit(
         let Some(allowance) = allowances.iter().find(is_its) else { continue };
         let (name, namespace) = (object.keyspace(), namespaces.entry(&allowance.namespace).or_default());
         let outcome = wish(object).and_then(|wanted| {
+            check_not_lost(object, catalog)?;
             let more = growth(&wanted, catalog.entry(&name), allowance, sizes)?;
             check_room(more, *namespace, allowance, cluster)?;
             namespace.add(more);
@@ -115,6 +117,18 @@ fn wish(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
         None => 0,
     };
     Ok(Wanted { partition_depth, shards, quota_bytes, destroy: object.asks_to_destroy() })
+}
+
+/// An empty keyspace must not take the place of one that the object has had, unless `spec.destroy` has named that.
+fn check_not_lost(object: &DtKvKeyspace, catalog: &Catalog) -> Result<(), Finding> {
+    let had_one = object.status.as_ref().is_some_and(|status| status.shards.is_some());
+    if !had_one || object.asks_to_destroy() || catalog.entry(&object.keyspace()).is_some() {
+        return Ok(());
+    }
+    let message = "the cluster no longer has this keyspace, and no empty one is created in its place; its owner can \
+                   get it back with dtkv backup restore or dtkv keyspace repair; to begin empty, delete this object \
+                   and apply it again";
+    Err((LOST, message.to_owned()))
 }
 
 /// What a wish takes beyond that which its keyspace has.

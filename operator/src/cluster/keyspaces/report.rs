@@ -70,12 +70,14 @@ impl Report<'_> {
         let mut wanted = status::of(object);
         wanted.enforced = self.security.is_enforced.or(wanted.enforced);
         match self.observed.catalog.entry(&keyspace) {
+            Some(entry) if entry.state() == State::Destroying => status::clear_figures(&mut wanted),
             Some(entry) => {
                 let shown = wanted.used_bytes.filter(|_| !updates_usage);
                 let used = shown.unwrap_or_else(|| self.objects.keyspaces.sizes.used(entry));
                 status::set_figures(&mut wanted, entry, used, self.serving(entry));
             }
-            None if self.knows_catalog() => status::clear_figures(&mut wanted),
+            None if self.knows_catalog() && object.asks_to_destroy() => status::clear_figures(&mut wanted),
+            None if self.knows_catalog() => wanted.serving_shards = wanted.shards.and(Some(0)),
             None => {}
         }
         let mut ready = self.check_store(object).and_then(|()| self.check_rules(object));
@@ -122,7 +124,8 @@ impl Report<'_> {
         if !are_supported(&self.objects.cluster) {
             return Err(("NodesTooOld", TOO_OLD.to_owned()));
         }
-        if let Some(refusal) = self.objects.keyspaces.refused.get(&keyspace) {
+        let refusal = self.objects.keyspaces.refused.get(&keyspace);
+        if let Some(refusal) = refusal.filter(|(reason, _)| *reason != status::LOST || self.knows_catalog()) {
             return Err(refusal.clone());
         }
         Err(match entry {

@@ -8,6 +8,8 @@ use jiff::Timestamp;
 
 /// The reason for which `Ready` is unknown.
 pub const UNKNOWN: &str = "CatalogUnknown";
+/// The reason of an object whose keyspace is gone. Its figures stay, as the record that it had one.
+pub const LOST: &str = "KeyspaceLost";
 /// The reason for which it is true.
 pub const SERVING: &str = "Serving";
 

@@ -2,13 +2,12 @@
 //! namespace without an allowance cannot delay one.
 
 use super::{Finding, PAGE, status};
-use crate::api::Namespaced;
+use crate::api::{Cursor, Lean, Named, Namespaced};
 use crate::context::Context;
 use crate::failure::Failure;
 use dtkv_crds::{Allowance, DtKvCluster, DtKvKeyspace, names};
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
-use kube::core::DeserializeGuard;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -38,15 +37,16 @@ pub async fn keep_reporting(context: &Context, managed: &[Option<String>]) {
 /// # Errors
 /// If they cannot be listed.
 pub async fn report(api: &Namespaced, managed: &[Option<String>]) -> Result<(), Failure> {
-    let (mut clusters, mut next) = (Clusters::new(), None);
+    let mut clusters = Clusters::new();
+    let mut cursor = Cursor::new(PAGE);
     loop {
-        for guard in api.page::<DeserializeGuard<DtKvKeyspace>>("", PAGE, &mut next).await? {
-            let Ok(object) = guard.0 else { continue };
+        let page = api.page::<Lean<DtKvKeyspace>>("", &mut cursor).await?;
+        for object in page.into_iter().filter_map(Lean::parse) {
             if let Some(finding) = finding(api, &object, managed, &mut clusters).await {
                 write(api, &object, finding).await;
             }
         }
-        if next.is_none() {
+        if cursor.has_ended() {
             return Ok(());
         }
     }
@@ -61,8 +61,8 @@ async fn finding(
     let (cluster, own) = (object.cluster(), object.namespace()?);
     let (namespace, name) = &cluster;
     if !managed.iter().any(|it| it.as_ref().is_none_or(|it| it == namespace)) {
-        let is_unclaimed =
-            object.status.is_none() && Timestamp::now() > object.creation_timestamp()?.0 + UNCLAIMED;
+        let has_conditions = object.status.as_ref().is_some_and(|status| !status.conditions.is_empty());
+        let is_unclaimed = !has_conditions && Timestamp::now() > object.creation_timestamp()?.0 + UNCLAIMED;
         let why = format!(
             "no operator has reported a cluster in the namespace {namespace}; check spec.clusterRef.namespace"
         );
@@ -98,7 +98,12 @@ async fn write(api: &Namespaced, object: &DtKvKeyspace, finding: Finding) {
     // With its version, because the cluster may have appeared and reported meanwhile.
     let (api, version) = (api.within(&object.namespace().unwrap_or_default()), object.resource_version());
     let written = api
-        .apply_status::<DtKvKeyspace>(&object.name_any(), names::MANAGER_STATUS, version.as_deref(), &wanted)
+        .apply_status::<Named<DtKvKeyspace>>(
+            &object.name_any(),
+            names::MANAGER_STATUS,
+            version.as_deref(),
+            &wanted,
+        )
         .await;
     if let Err(failure) = written {
         tracing::debug!(keyspace = object.keyspace(), %failure, "cannot write the status of a keyspace");

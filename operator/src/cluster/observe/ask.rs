@@ -50,7 +50,7 @@ pub async fn ask(
         .collect();
     // Collected first, because a stream over a lazy iterator of borrowing futures is not `Send`.
     let questions: Vec<_> =
-        nodes.iter().map(|(node, admin)| async { (*node, ask_node(stores, admin).await) }).collect();
+        nodes.iter().map(|(node, admin)| async { (*node, ask_node(stores, *node, admin).await) }).collect();
     let heard: Vec<_> = stream::iter(questions).buffer_unordered(AT_ONCE).collect().await;
     let mut answers = Answers::default();
     let mut starved: BTreeSet<(GroupId, NodeId)> = BTreeSet::new();
@@ -73,7 +73,10 @@ pub async fn ask(
     }
     answers.groups.values_mut().for_each(Group::set_replaced_apart);
     let nodes: BTreeMap<NodeId, NodeAdmin> = nodes.into_iter().collect();
-    for (group, mut leader) in leaders(stores, &nodes, claims(&answers), confirm).await {
+    let mut leaders = leaders(stores, &nodes, claims(&answers), confirm).await;
+    add_reported_commits(&mut leaders, &answers.replicas);
+    for (group, status) in leaders {
+        let mut leader = leader(&status);
         // The leader still hears the node of a starved voter, but cannot commit with it.
         for (_, peer) in leader.peers.iter_mut().filter(|(node, _)| starved.contains(&(group, **node))) {
             peer.contact_ms = u64::MAX;
@@ -102,8 +105,12 @@ fn claims(answers: &Answers) -> BTreeMap<GroupId, GroupStatus> {
     claims
 }
 
-async fn ask_node(stores: &Stores, node: &NodeAdmin) -> Option<NodeAnswer> {
+async fn ask_node(stores: &Stores, id: NodeId, node: &NodeAdmin) -> Option<NodeAnswer> {
     let identity = stores.count("Identity", node.identity()).await.ok()?;
+    if identity.node_id != id {
+        // Another pod has the address by now, and its replicas say nothing about this node.
+        return None;
+    }
     if identity.cluster_id.is_empty() {
         // It has not joined a cluster yet, so it has no groups.
         return Some(NodeAnswer { identity, groups: Vec::new(), nodes: ListNodesResponse::default() });
@@ -120,17 +127,33 @@ async fn leaders(
     nodes: &BTreeMap<NodeId, NodeAdmin>,
     claims: BTreeMap<GroupId, GroupStatus>,
     confirm: bool,
-) -> Vec<(GroupId, Leader)> {
+) -> BTreeMap<GroupId, GroupStatus> {
     let question = |(group, claim): (GroupId, GroupStatus)| async move {
         if !confirm {
-            return (claim.ready && claim.last_contact_ms < CONTACT_MS).then(|| (group, leader(&claim)));
+            return (claim.ready && claim.last_contact_ms < CONTACT_MS).then_some((group, claim));
         }
         let node = nodes.get(&claim.node_id)?;
         let status = stores.count("GroupStatus", node.group_status(group, true)).await.ok()?;
-        (status.confirmed && status.role() == Role::Leader).then(|| (group, leader(&status)))
+        (status.confirmed && status.role() == Role::Leader).then_some((group, status))
     };
     let questions: Vec<_> = claims.into_iter().map(question).collect();
     stream::iter(questions).buffer_unordered(AT_ONCE).filter_map(|answer| async { answer }).collect().await
+}
+
+/// A leader of 0.24.0 or earlier that was just woken reports followers without entries. A follower in the same term has
+/// the leader's log as far as it knows it to be committed.
+fn add_reported_commits(leaders: &mut BTreeMap<GroupId, GroupStatus>, replicas: &[GroupStatus]) {
+    for replica in replicas.iter().filter(|replica| !replica.gone_back) {
+        let Some(leader) = leaders.get_mut(&replica.group_id) else { continue };
+        if (replica.generation, replica.term, replica.leader_id)
+            != (leader.generation, leader.term, leader.node_id)
+        {
+            continue;
+        }
+        if let Some(peer) = leader.peers.iter_mut().find(|peer| peer.node_id == replica.node_id) {
+            peer.match_index = peer.match_index.max(replica.commit_index.min(replica.last_index));
+        }
+    }
 }
 
 fn store(answer: &NodeAnswer) -> Store {
@@ -148,6 +171,7 @@ fn store(answer: &NodeAnswer) -> Store {
         incarnation: identity.incarnation.clone(),
         version: identity.version.clone(),
         data_format: identity.disk_format_version,
+        next_first_index: identity.next_first_index,
         epoch: identity.operator_epoch,
         draining: identity.draining,
         evicting: identity.evicting_leaders,
@@ -241,6 +265,8 @@ fn leader(status: &GroupStatus) -> Leader {
         config: config(status),
         commit: status.commit_index,
         is_pinned: status.pinned_ms > 0,
+        tree_bytes: status.tree_bytes,
+        keys: status.tree_nodes.saturating_sub(1),
         peers: status.peers.iter().map(peer).collect(),
         bytes: status.tree_bytes.saturating_add(status.log_bytes),
     }
@@ -249,6 +275,28 @@ fn leader(status: &GroupStatus) -> Leader {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_follower_has_what_it_has_committed_although_its_woken_leader_does_not_know() {
+        let follower = GroupStatus {
+            node_id: 2,
+            leader_id: 1,
+            term: 7,
+            commit_index: 5_000,
+            last_index: 5_000,
+            ..GroupStatus::default()
+        };
+        let matched = |replica: GroupStatus| {
+            let peers = vec![dtkv_client::v1::PeerProgress { node_id: 2, ..Default::default() }];
+            let mut leaders = [(0, GroupStatus { node_id: 1, peers, ..follower.clone() })].into();
+            add_reported_commits(&mut leaders, &[replica]);
+            leaders[&0].peers[0].match_index
+        };
+        assert_eq!(matched(follower.clone()), 5_000);
+        assert_eq!(matched(GroupStatus { term: 6, ..follower.clone() }), 0);
+        assert_eq!(matched(GroupStatus { generation: 1, ..follower.clone() }), 0);
+        assert_eq!(matched(GroupStatus { gone_back: true, ..follower.clone() }), 0);
+    }
 
     #[test]
     fn a_replica_whose_disk_went_back_has_failed_until_it_has_caught_up() {

@@ -45,6 +45,7 @@ impl Reconcile<'_> {
         // The cluster of a restore test is unavailable for most of its life, which must raise no alert.
         if !objects.cluster.is_restore_test() {
             status::count(metrics, self.namespace, self.name, decision, wanted.spec_error.is_none());
+            metrics.renewal(self.namespace, self.name, security.lacks_renewals());
         }
         let about = objects.cluster.object_ref(&());
         let events = &self.context.events;

@@ -257,6 +257,9 @@ impl State {
                 if call.is_apply && body["data"].is_object() {
                     object["data"] = body["data"].clone();
                 }
+                if call.is_apply && key.0 == "certificates" {
+                    object["spec"] = body["spec"].clone();
+                }
             }
             return Ok(self.store(key, object));
         }

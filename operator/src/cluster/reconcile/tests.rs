@@ -1,9 +1,11 @@
 mod access;
+mod backups;
 mod external;
 mod fitting;
 mod memory;
 mod metadata;
 mod reasons;
+mod retention;
 mod security;
 
 use super::server::Server;
@@ -57,7 +59,8 @@ fn cluster() -> DtKvCluster {
 }
 
 async fn once(context: &Arc<Context>) -> Result<Action, Failure> {
-    reconcile(Arc::new(DeserializeGuard(Ok(cluster()))), context.clone()).await
+    let watched = serde_json::from_value(serde_json::json!(cluster())).expect("a cluster");
+    reconcile(Arc::new(watched), context.clone()).await
 }
 
 async fn often(context: &Arc<Context>) {

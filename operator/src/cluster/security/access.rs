@@ -16,7 +16,6 @@ use dtkv_credentials::fingerprint;
 use dtkv_credentials::names::is_label;
 use futures::{StreamExt, stream};
 use kube::ResourceExt;
-use kube::core::DeserializeGuard;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +44,8 @@ pub struct Rules {
     pub needs_identity: bool,
     /// Whether it refuses what no rule allows.
     pub is_enforced: bool,
+    /// Whether it is enforced and has no rule.
+    pub admits_nobody: bool,
     pub grants: Vec<Grant>,
     pub left_out_of_keyspaces: keyspace_rules::LeftOut,
     /// Why nodes cannot check the tokens of ServiceAccounts.
@@ -120,6 +121,7 @@ impl Rules {
             .await?;
         self.file = Some(fingerprint(text.as_bytes()));
         self.is_enforced = wanted.mode == Mode::Enforce;
+        self.admits_nobody = self.is_enforced && wanted.allow.is_empty();
         self.needs_identity =
             self.is_enforced && wanted.allow.iter().flat_map(|rule| &rule.who).all(|who| who != ANYONE);
         if !certificates.trust.phases.is_empty() {
@@ -190,13 +192,11 @@ fn fitting(objects: Vec<DtKvAccess>, keeper: &Keeper<'_>) -> Vec<Grant> {
 
 /// The objects of a cluster, the oldest first, so that a new one displaces no other.
 pub async fn list(api: &Namespaced, cluster: &str) -> Result<Vec<DtKvAccess>, Failure> {
-    let all = match api.list::<DeserializeGuard<DtKvAccess>>("").await {
+    let mut ours = match api.list_lean(|it: &DtKvAccess| it.spec.cluster_ref.name == cluster).await {
         // The definition is not installed.
         Err(Failure::Api { error, .. }) if is_not_found(&error) => Vec::new(),
         all => all?,
     };
-    let mut ours: Vec<DtKvAccess> = all.into_iter().filter_map(|guard| guard.0.ok()).collect();
-    ours.retain(|it| it.spec.cluster_ref.name == cluster && it.metadata.deletion_timestamp.is_none());
     ours.sort_by_key(|it| (it.creation_timestamp(), it.name_any()));
     Ok(ours)
 }

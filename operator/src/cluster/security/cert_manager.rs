@@ -1,14 +1,17 @@
-//! Has cert-manager issue the certificates, with the same names, times and Secrets.
+//! The `Certificate` objects, by which cert-manager issues certificates with the operator's names and times.
+
+mod progress;
 
 use super::holder::Holder;
 use super::keeper::Keeper;
-use super::secret::Stored;
+use super::offer::REQUESTS;
+use super::secret::{BLANK, Stored};
 use crate::cluster::apply::is_part_of;
 use crate::failure::{Failure, is_not_found};
 use crate::security::leaf::{LIFETIME, RENEW_BEFORE};
 use dtkv_crds::{IssuerRef, names};
+use dtkv_credentials::fingerprint;
 use dtkv_credentials::names::Role;
-use dtkv_credentials::{CA, fingerprint};
 use k8s_openapi::NamespaceResourceScope;
 use kube::core::{ObjectMeta, TypeMeta};
 use serde::{Deserialize, Serialize};
@@ -16,8 +19,8 @@ use serde_json::{Value, json};
 use std::net::IpAddr;
 
 pub const GROUP: &str = "cert-manager.io";
-/// cert-manager sets this annotation on its Secrets.
-const MANAGED: &str = "cert-manager.io/certificate-name";
+/// cert-manager sets this annotation on its Secrets. Earlier operators let it write those that pods mount.
+pub const MANAGED: &str = "cert-manager.io/certificate-name";
 const COMMON_NAME_BYTES_MAX: usize = 64;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -51,55 +54,48 @@ impl k8s_openapi::Metadata for Certificate {
     }
 }
 
-/// Keeps the holder's `Certificate`. Fails until that is ready.
-pub async fn request(
+/// The holder's `Certificate`, which has the name of its Secret.
+pub async fn find(keeper: &Keeper<'_>, holder: &Holder) -> Result<Option<Certificate>, Failure> {
+    let live = match keeper.api.get::<Certificate>(&holder.secret).await {
+        // The definition is not installed.
+        Err(Failure::Api { error, .. }) if is_not_found(&error) => None,
+        live => live?,
+    };
+    live.iter().try_for_each(|live| keeper.check_owner(live, &holder.owner))?;
+    Ok(live)
+}
+
+/// Writes the holder's `Certificate` if it differs.
+pub async fn ensure(
     keeper: &Keeper<'_>,
     issuer: &IssuerRef,
     holder: &Holder,
-    stored: &mut Stored,
-) -> Result<(), Failure> {
-    let name = &holder.secret;
-    let live = ensure(keeper, issuer, holder).await.map_err(|failure| match failure {
-        Failure::Api { error, .. } if is_not_found(&error) => {
-            Failure::Unusable("spec.tls.issuerRef needs cert-manager; install it".to_owned())
-        }
-        other => other,
-    })?;
-    let conditions = || live.status["conditions"].as_array().into_iter().flatten();
-    if !conditions().any(|it| it["type"] == "Ready" && it["status"] == "True") || !stored.exists() {
-        let said: String =
-            conditions().filter_map(|it| Some(format!("; {}", it["message"].as_str()?))).collect();
-        return Err(Failure::Waiting(format!("cert-manager has not issued Certificate {name}{said}")));
-    }
-    if stored.text(CA).is_none_or(str::is_empty) {
-        return Err(Failure::Unusable(format!(
-            "issuer {} puts no ca.crt into Secret {name}; use an issuer with a private CA",
-            issuer.name
-        )));
-    }
-    // Sets the owner, because cert-manager leaves its Secrets behind.
-    stored.write(keeper, &[], &[]).await
-}
-
-async fn ensure(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Result<Certificate, Failure> {
+    live: Option<Certificate>,
+) -> Result<Certificate, Failure> {
     let mut spec = spec(keeper, issuer, holder);
-    if let Some(live) = keeper.api.get::<Certificate>(&holder.secret).await? {
-        keeper.check_owner(&live, &holder.owner)?;
+    if let Some(live) = live {
         // A request without a common name that has been issued stays so, because a policy may permit nothing else.
-        let is_issued = !live.status["notAfter"].is_null() && live.spec["issuerRef"] == spec["issuerRef"];
-        if is_issued
+        let was_issued = ["notAfter", "revision"].iter().any(|field| !live.status[field].is_null());
+        if was_issued
+            && live.spec["issuerRef"] == spec["issuerRef"]
             && live.spec["commonName"].is_null()
             && let Some(fields) = spec.as_object_mut()
         {
             fields.remove("commonName");
         }
-        if is_part_of(&spec, &live.spec) {
+        let keeps_addresses = spec["ipAddresses"].is_null() && !live.spec["ipAddresses"].is_null();
+        if is_part_of(&spec, &live.spec) && !keeps_addresses {
             return Ok(live);
         }
     }
     let (types, metadata) =
         (TypeMeta::resource::<Certificate>(), keeper.metadata(&holder.secret, &holder.owner));
-    keeper.api.apply(&Certificate { types, metadata, spec, status: Value::Null }).await
+    match keeper.api.apply(&Certificate { types, metadata, spec, status: Value::Null }).await {
+        Err(Failure::Api { error, .. }) if is_not_found(&error) => {
+            Err(Failure::Unusable("spec.tls.issuerRef needs cert-manager; install it".to_owned()))
+        }
+        applied => applied.inspect(|_| keeper.expect_certificates()),
+    }
 }
 
 fn spec(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Value {
@@ -110,7 +106,7 @@ fn spec(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Value {
         (issuer.kind.as_deref().unwrap_or("Issuer"), issuer.group.as_deref().unwrap_or(GROUP));
     let (algorithm, size) = keeper.tls.key_type.unwrap_or_default().algorithm_and_size();
     let mut spec = json!({
-        "secretName": holder.secret,
+        "secretName": holder.issued_secret(),
         "secretTemplate": {"labels": {names::LABEL_CLUSTER: keeper.name}},
         "issuerRef": {"name": issuer.name, "kind": kind, "group": group},
         "commonName": common_name(holder.name.to_string()),
@@ -119,6 +115,7 @@ fn spec(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Value {
         "renewBefore": hours(RENEW_BEFORE),
         "privateKey": {"algorithm": algorithm, "size": size, "encoding": "PKCS8", "rotationPolicy": "Always"},
         "usages": ["digital signature", "client auth"],
+        "revisionHistoryLimit": 1,
     });
     if matches!(holder.name.role, Role::Node(_)) {
         spec["usages"] = json!(["digital signature", "client auth", "server auth"]);
@@ -137,14 +134,29 @@ fn common_name(identity: String) -> String {
     }
 }
 
-/// Takes a Secret back from cert-manager, which would overwrite it.
-pub async fn release(keeper: &Keeper<'_>, holder: &Holder, stored: &mut Stored) -> Result<(), Failure> {
-    if stored.annotation(MANAGED).is_none() {
+/// Ends what cert-manager does for a holder, even if it has issued nothing yet. Each operator looks once.
+pub async fn release(keeper: &Keeper<'_>, holder: &Holder, in_use: &mut Stored) -> Result<(), Failure> {
+    let is_managed = in_use.annotation(MANAGED).is_some();
+    if !is_managed && keeper.issuance(|known| known.is_released) {
         return Ok(());
     }
-    if let Some(live) = keeper.api.get::<Certificate>(&holder.secret).await? {
-        keeper.check_owner(&live, &holder.owner)?;
+    let live = match find(keeper, holder).await {
+        // Then the operator has not created it.
+        Err(failure) if failure.is_denial() && !is_managed => return Ok(()),
+        live => live?,
+    };
+    if let Some(live) = live {
+        // Kubernetes would delete a Secret that only the Certificate owns.
+        if is_managed {
+            in_use.adopt(keeper).await?;
+        }
         keeper.api.delete::<Certificate>(&holder.secret, live.metadata.uid.as_deref()).await?;
     }
-    stored.write(keeper, &[], &[(MANAGED, None)]).await
+    // The operator may not delete Secrets, so it removes the key.
+    match holder.read_issued(keeper).await {
+        Ok(mut issued) if issued.exists() => issued.write(keeper, BLANK, &[(REQUESTS, None)]).await?,
+        Ok(_) | Err(Failure::Foreign(_)) => {}
+        Err(failure) => return Err(failure),
+    }
+    in_use.write(keeper, &[], &[(MANAGED, None)]).await
 }

@@ -1,24 +1,28 @@
 //! Issues and renews certificates.
 
 use super::authority::Authorities;
-use super::cert_manager;
-use super::holder::{Holder, canonical, needed_hosts};
+use super::cert_manager::{self, MANAGED};
+use super::holder::{Holder, needed_hosts, urgent_names};
 use super::keeper::{AT_ONCE, Keeper, owner, seconds};
-use super::secret::Stored;
-use super::trust::{self, Parents, Trust};
+use super::offer::Offer;
+use super::reserve::{self, Withdrawn};
+use super::secret::{PAIR, Stored};
+use super::trust::{Parents, Trust};
 use crate::failure::Failure;
 use crate::security::leaf::{LIFETIME, Leaf, Signer, is_due};
 use dtkv_crds::names;
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::Pair;
 use dtkv_credentials::names::Role;
-use dtkv_credentials::{CA, CERTIFICATE, Credentials, KEY};
-use dtkv_operator_decide::observed::NodeId;
+use dtkv_credentials::{CERTIFICATE, Credentials, KEY};
+use dtkv_operator_decide::observed::{NodeId, Seconds};
 use futures::{StreamExt, stream};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-const PAIR: [&str; 2] = [CERTIFICATE, KEY];
+/// Longer than the pause between two reconciles of an idle cluster.
+const SOON: Seconds = 20;
 
 #[derive(Default)]
 pub struct Certificates {
@@ -26,13 +30,23 @@ pub struct Certificates {
     /// The usable certificates of nodes and operator, by Secret.
     pub leaves: BTreeMap<String, Leaf>,
     pub operator: Option<Credentials>,
-    /// The first failure.
+    /// The first failure that needs a person, or else the first of all.
     pub failure: Option<Failure>,
     /// Names of nodes that the newest CA may not sign.
     pub unsigned_names: BTreeSet<String>,
     /// The CA that expires first, of all between the certificates and their root.
     pub first_to_expire: Option<Certificate>,
+    /// The CAs that the operator signs with; `None` if cert-manager issues, or after a failure.
     pub authorities: Option<Authorities>,
+    /// Whether cert-manager has used an untrusted CA for the operator or a client in the last reconcile.
+    pub has_unknown_ca: bool,
+}
+
+/// A holder with its Secrets.
+struct Files {
+    holder: Holder,
+    in_use: Stored,
+    offer: Option<Offer>,
 }
 
 /// Keeps the trusted CAs and the certificates of nodes and operator. Those that cannot be renewed are still used.
@@ -45,16 +59,30 @@ pub async fn keep(keeper: &Keeper<'_>) -> Certificates {
         .map(|node| Holder::node(keeper, node.spec.node_id, owner(node)))
         .chain([Holder::operator(keeper)])
         .collect();
-    let reads: Vec<_> = holders.iter().map(|holder| holder.read(keeper)).collect();
+    let reads: Vec<_> = holders.into_iter().map(|holder| Files::read(keeper, holder)).collect();
     let read: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
-    let secrets: Vec<Option<Stored>> = read.into_iter().map(|stored| all.note(stored)).collect();
-    let advanced = all.advance(keeper, &secrets).await;
+    let mut files = Vec::new();
+    for (found, outcome) in read {
+        all.note(outcome);
+        files.extend(found);
+    }
+    all.has_unknown_ca = keeper.issuance(|known| std::mem::take(&mut known.has_unknown_ca));
+    let advanced = match keeper.tls.issuer_ref {
+        Some(_) => all.trust_issuer(keeper, &mut files).await,
+        None => all.trust_authority(keeper).await,
+    };
     all.note(advanced);
-    for (holder, stored) in holders.into_iter().zip(secrets) {
-        let Some(mut stored) = stored else { continue };
-        let renewed = all.renew(keeper, &holder, &mut stored).await;
+    for Files { holder, in_use: mut stored, offer } in files {
+        let renewed = all.renew(keeper, &holder, &mut stored, offer).await;
         all.note(renewed);
-        let Some((leaf, credentials)) = all.note(all.usable(&holder, stored.pair(PAIR))) else { continue };
+        let (leaf, credentials) = match all.usable(&holder, stored.pair(PAIR)) {
+            Ok(usable) => usable,
+            Err(failure) => {
+                // An earlier failure is likely to be the cause.
+                all.failure.get_or_insert(failure);
+                continue;
+            }
+        };
         let newest = all.authorities.as_ref().map(|it| &it.current);
         all.unsigned_names
             .extend(holder.hosts.into_iter().filter(|host| newest.is_some_and(|ca| !ca.may_sign(host))));
@@ -68,16 +96,41 @@ pub async fn keep(keeper: &Keeper<'_>) -> Certificates {
     all
 }
 
+impl Files {
+    /// The Secret in use is returned even if cert-manager cannot be asked.
+    async fn read(keeper: &Keeper<'_>, holder: Holder) -> (Option<Files>, Result<(), Failure>) {
+        let mut files = match holder.read(keeper).await {
+            Ok(in_use) => Files { holder, in_use, offer: None },
+            Err(failure) => return (None, Err(failure)),
+        };
+        let Some(issuer) = &keeper.tls.issuer_ref else { return (Some(files), Ok(())) };
+        let fetched =
+            Offer::fetch(keeper, issuer, &files.holder).await.map(|offer| files.offer = Some(offer));
+        (Some(files), fetched)
+    }
+}
+
 impl Certificates {
     pub fn of_node(&self, cluster: &str, id: NodeId) -> Option<&Leaf> {
         self.leaves.get(&names::node_secret(cluster, id))
     }
 
-    /// Keeps the certificate of a client.
-    pub async fn keep_client(&self, keeper: &Keeper<'_>, holder: &Holder) -> Result<Leaf, Failure> {
-        let mut stored = holder.read(keeper).await?;
-        self.renew(keeper, holder, &mut stored).await?;
-        Ok(self.usable(holder, stored.pair(PAIR))?.0)
+    /// Keeps the certificate of a client. Returns it if it works, and whether it is up to date.
+    pub async fn keep_client(
+        &self,
+        keeper: &Keeper<'_>,
+        holder: Holder,
+    ) -> (Option<Leaf>, Result<(), Failure>) {
+        let (files, read) = Files::read(keeper, holder).await;
+        let Some(Files { holder, mut in_use, offer }) = files else { return (None, read) };
+        if matches!(read, Err(Failure::Foreign(_))) {
+            return (None, read);
+        }
+        let renewed = read.and(self.renew(keeper, &holder, &mut in_use, offer).await);
+        match self.usable(&holder, in_use.pair(PAIR)) {
+            Ok((leaf, _)) => (Some(leaf), renewed),
+            Err(failure) => (None, renewed.and(Err(failure))),
+        }
     }
 
     /// The CAs above a certificate, including those above the one that nodes trust.
@@ -89,45 +142,102 @@ impl Certificates {
     }
 
     fn note<T>(&mut self, outcome: Result<T, Failure>) -> Option<T> {
-        outcome.map_err(|failure| self.failure = self.failure.take().or(Some(failure))).ok()
+        let keep = |failure: Failure| {
+            if self.failure.as_ref().is_none_or(|first| first.is_harmless() && !failure.is_harmless()) {
+                self.failure = Some(failure);
+            }
+        };
+        outcome.map_err(keep).ok()
     }
 
     /// A CA is kept for signing only after it has been published.
-    async fn advance(&mut self, keeper: &Keeper<'_>, secrets: &[Option<Stored>]) -> Result<(), Failure> {
-        if keeper.tls.issuer_ref.is_some() {
-            let files = secrets.iter().filter_map(|stored| stored.as_ref()?.text(CA));
-            let wanted = files.flat_map(|pem| trust::valid(keeper, pem)).collect();
-            return self.trust.advance(keeper, wanted, Parents::new()).await;
-        }
+    async fn trust_authority(&mut self, keeper: &Keeper<'_>) -> Result<(), Failure> {
         let authorities = Authorities::keep(keeper, &self.trust).await?;
         let ca = authorities.current.certificate();
         let parents = authorities.current.path().iter().skip(1).map(Certificate::pem).collect();
-        self.trust.advance(keeper, vec![ca.clone()], [(ca.fingerprint.clone(), parents)].into()).await?;
+        let parents = [(ca.fingerprint.clone(), parents)].into();
+        self.trust.advance(keeper, vec![ca.clone()], parents, keeper.context.ca_overlap).await?;
         self.authorities = Some(authorities);
         Ok(())
     }
 
-    async fn renew(&self, keeper: &Keeper<'_>, holder: &Holder, stored: &mut Stored) -> Result<(), Failure> {
-        if let Some(issuer) = &keeper.tls.issuer_ref {
-            return cert_manager::request(keeper, issuer, holder, stored).await;
+    /// Trusts the CAs with which cert-manager has issued working certificates for nodes.
+    async fn trust_issuer(&mut self, keeper: &Keeper<'_>, files: &mut [Files]) -> Result<(), Failure> {
+        let offered = files.iter().filter_map(|it| Some(&it.offer.as_ref()?.stored));
+        let secrets: Vec<&Stored> = files.iter().map(|it| &it.in_use).chain(offered).collect();
+        let withdrawn = Withdrawn::keep(keeper, &self.trust, &secrets).await?;
+        let mut wanted = Vec::new();
+        for Files { holder, offer, .. } in files {
+            let Some(offer) = offer else { continue };
+            let Ok(issued) = &offer.issued else { continue };
+            if let Some(Err(failure)) = withdrawn.as_ref().map(|it| it.check(&issued.cas)) {
+                offer.issued = Err(failure);
+            } else if holder.name.role != Role::Operator || keeper.objects.nodes.is_empty() {
+                wanted.extend_from_slice(&issued.cas);
+            }
         }
-        let Some(authorities) = &self.authorities else { return Ok(()) };
-        cert_manager::release(keeper, holder, stored).await?;
+        if wanted.is_empty() {
+            return if withdrawn.is_some() { self.trust_authority(keeper).await } else { Ok(()) };
+        }
+        // Of two CAs with the same key, the first counts as the issuer.
+        wanted.sort_by_key(|ca| Reverse(ca.not_after));
+        let has_clients = !keeper.issuance(|known| known.admits_nobody);
+        let overlap = if has_clients { keeper.context.ca_overlap } else { 0 };
+        self.trust.advance(keeper, wanted, Parents::new(), overlap).await?;
+        if self.trust.announced().any(|(_, since)| since.saturating_add(overlap).abs_diff(keeper.now) < SOON)
+        {
+            keeper.expect_certificates();
+        }
+        reserve::prepare(keeper, &self.trust).await
+    }
+
+    async fn renew(
+        &self,
+        keeper: &Keeper<'_>,
+        holder: &Holder,
+        stored: &mut Stored,
+        offer: Option<Offer>,
+    ) -> Result<(), Failure> {
+        if let Some(authorities) = &self.authorities {
+            if keeper.tls.issuer_ref.is_none() {
+                cert_manager::release(keeper, holder, stored).await?;
+            }
+            self.sign(keeper, authorities, holder, stored).await?;
+        }
+        match offer {
+            // While the issuer is not trusted, the offers for nodes show whether it has another CA.
+            Some(_) if self.authorities.is_some() && !matches!(holder.name.role, Role::Node(_)) => Ok(()),
+            Some(offer) => offer.take(keeper, self, holder, stored).await,
+            // A client must follow the CAs of the nodes even if its certificate cannot be renewed.
+            None if stored.exists()
+                && !self.trust.phases.is_empty()
+                && stored.annotation(MANAGED).is_none() =>
+            {
+                stored.write(keeper, &holder.trusted_files(&self.trust), &[]).await
+            }
+            None => Ok(()),
+        }
+    }
+
+    async fn sign(
+        &self,
+        keeper: &Keeper<'_>,
+        authorities: &Authorities,
+        holder: &Holder,
+        stored: &mut Stored,
+    ) -> Result<(), Failure> {
         let (authority, is_established) = authorities.signer(&self.trust);
         let ca = authority.certificate();
         let signer =
             Signer { fingerprint: &ca.fingerprint, expires: seconds(authority.not_after()), is_established };
-        // The Secret of a client is its whole directory of credentials.
-        let is_client = matches!(holder.name.role, Role::Client(_));
-        let trusted = self.trust.files().map(|(key, pem)| (key, pem.filter(|_| is_client)));
+        let trusted = holder.trusted_files(&self.trust);
         let needed = match holder.name.role {
             Role::Node(id) => needed_hosts(keeper, id),
             _ => BTreeSet::new(),
         };
         let hosts: Vec<String> =
             holder.hosts.iter().filter(|host| authority.may_sign(host)).cloned().collect();
-        // Only a name that cannot wait is a reason to use a CA that some do not trust yet.
-        let urgent = &needed - &keeper.tls.extra_names.iter().map(|name| canonical(name)).collect();
+        let urgent = urgent_names(keeper, holder);
         let names = hosts.iter().filter(|host| is_established || urgent.contains(*host));
         let names = names.cloned().chain([holder.name.to_string()]).collect();
         if self
@@ -152,7 +262,7 @@ impl Certificates {
     }
 
     /// Checks a certificate as its holder will.
-    fn usable(&self, holder: &Holder, pair: Option<Pair>) -> Result<(Leaf, Credentials), Failure> {
+    pub fn usable(&self, holder: &Holder, pair: Option<Pair>) -> Result<(Leaf, Credentials), Failure> {
         let check = || {
             let missing = || Failure::Unusable("it has no certificate yet".to_owned());
             let pair = pair.ok_or_else(missing)?;

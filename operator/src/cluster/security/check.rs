@@ -57,7 +57,7 @@ pub fn spec_errors(cluster: &DtKvCluster) -> Vec<String> {
 /// Checks the issuer of cert-manager, if it can be read.
 ///
 /// # Errors
-/// If it is an ACME issuer.
+/// If it is an ACME or a SelfSigned issuer.
 pub async fn issuer(api: &Namespaced, cluster: &DtKvCluster) -> Result<(), String> {
     let issuer = cluster.spec.tls.as_ref().and_then(|tls| tls.issuer_ref.as_ref());
     let Some(issuer) = issuer.filter(|it| it.group.as_deref().is_none_or(|group| group == GROUP)) else {
@@ -70,13 +70,13 @@ pub async fn issuer(api: &Namespaced, cluster: &DtKvCluster) -> Result<(), Strin
         Some("ClusterIssuer") => format!("/apis/{GROUP}/v1/clusterissuers"),
         _ => format!("/apis/{GROUP}/v1/namespaces/{}/issuers", cluster.namespace().unwrap_or_default()),
     };
-    match api.document(&all, &issuer.name).await {
-        Ok(found) if found["spec"]["acme"].is_object() => Err(format!(
-            "tls.issuerRef: {} is an ACME issuer, which cannot sign internal names; use an issuer with a private CA",
-            issuer.name
-        )),
-        _ => Ok(()),
-    }
+    let Ok(found) = api.document(&all, &issuer.name).await else { return Ok(()) };
+    let flaw = match (found["spec"]["acme"].is_object(), found["spec"]["selfSigned"].is_object()) {
+        (true, _) => "an ACME issuer, which cannot sign internal names",
+        (_, true) => "a SelfSigned issuer, whose certificates have no common CA",
+        _ => return Ok(()),
+    };
+    Err(format!("tls.issuerRef: {} is {flaw}; use an issuer with a private CA", issuer.name))
 }
 
 #[cfg(test)]

@@ -23,6 +23,8 @@ pub struct Grant {
     pub left_out: Vec<(&'static str, String)>,
     /// Why the rest may not work yet.
     pub obstacle: Option<(&'static str, String)>,
+    /// Why one of its certificates is not up to date.
+    pub unrenewed: Option<Failure>,
     /// The CAs of its certificates.
     pub authorities: Vec<String>,
     /// The identities of the valid items of `who`, by position.
@@ -32,7 +34,15 @@ pub struct Grant {
 impl Grant {
     fn empty(object: DtKvAccess) -> Grant {
         let (part, who) = Default::default();
-        Grant { object, part, left_out: Vec::new(), obstacle: None, authorities: Vec::new(), who }
+        Grant {
+            object,
+            part,
+            left_out: Vec::new(),
+            obstacle: None,
+            unrenewed: None,
+            authorities: Vec::new(),
+            who,
+        }
     }
 
     /// An object that is left out as a whole.
@@ -98,7 +108,12 @@ impl Grant {
                     self.left_out.push(("SecretTaken", format!("spec.who[{at}]: {why}")));
                     continue;
                 }
-                Err(failure) => self.obstacle = Some(("SecretNotReady", failure.to_string())),
+                Err(failure) => {
+                    self.obstacle = Some(("SecretNotReady", failure.to_string()));
+                    if who.certificate.is_some() {
+                        self.note_unrenewed(failure);
+                    }
+                }
             }
             if who.token.is_none_or(|token| self.part.tokens.contains_key(&token.secret_name)) {
                 self.who.insert(at, identity);
@@ -107,6 +122,29 @@ impl Grant {
         self.part.allow.iter_mut().for_each(|rule| rule.who = self.who.values().cloned().collect());
         self.part.allow.retain(|rule| !rule.who.is_empty());
         self
+    }
+
+    async fn keep_certificate(
+        &mut self,
+        keeper: &Keeper<'_>,
+        certificates: &Certificates,
+        holder: Holder,
+    ) -> Result<(), Failure> {
+        let (leaf, renewed) = certificates.keep_client(keeper, holder).await;
+        let Some(leaf) = leaf else { return renewed };
+        // Its CA must stay trusted, above all if the certificate cannot be renewed.
+        self.authorities.push(leaf.issuer);
+        let Err(failure) = renewed else { return Ok(()) };
+        if !failure.is_harmless() {
+            self.obstacle =
+                Some(("RenewalFailed", format!("{failure}; the current certificate still works")));
+        }
+        self.note_unrenewed(failure);
+        Ok(())
+    }
+
+    fn note_unrenewed(&mut self, failure: Failure) {
+        self.unrenewed = self.unrenewed.take().filter(|first| !first.is_harmless()).or(Some(failure));
     }
 
     async fn keep_secret(
@@ -118,7 +156,7 @@ impl Grant {
     ) -> Result<(), Failure> {
         if let Some(secret) = &who.certificate {
             let holder = Holder::client(keeper, &self.object, &secret.secret_name);
-            self.authorities.push(certificates.keep_client(keeper, &holder).await?.issuer);
+            return self.keep_certificate(keeper, certificates, holder).await;
         }
         let Some(name) = who.token.as_ref().map(|secret| &secret.secret_name) else { return Ok(()) };
         let kept = tokens::keep(keeper, &self.object, name, &certificates.trust, accepted).await;

@@ -2,6 +2,7 @@
 
 use super::keeper::{Keeper, owner};
 use super::secret::{self, Stored};
+use super::trust::Trust;
 use crate::failure::Failure;
 use dtkv_crds::{DtKvAccess, names};
 use dtkv_credentials::issue::check_host;
@@ -10,6 +11,9 @@ use dtkv_operator_decide::observed::NodeId;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+
+/// The end of the name of a Secret that cert-manager writes.
+pub const ISSUED: &str = ".dtkv-issued";
 
 pub struct Holder {
     pub name: Name,
@@ -64,6 +68,34 @@ impl Holder {
     pub async fn read(&self, keeper: &Keeper<'_>) -> Result<Stored, Failure> {
         Stored::read(keeper, &self.secret, secret::TLS, self.owner.clone()).await
     }
+
+    /// The Secret that cert-manager writes.
+    pub fn issued_secret(&self) -> String {
+        format!("{}{ISSUED}", self.secret)
+    }
+
+    /// Reads that Secret. cert-manager can be configured to be its controller, and there can be only one.
+    pub async fn read_issued(&self, keeper: &Keeper<'_>) -> Result<Stored, Failure> {
+        let owner = OwnerReference { controller: None, block_owner_deletion: None, ..self.owner.clone() };
+        Stored::read(keeper, &self.issued_secret(), secret::TLS, owner).await
+    }
+
+    /// The files with CAs in its Secret. That of a client is its whole directory of credentials; the others have none.
+    pub fn trusted_files<'a>(&self, trust: &'a Trust) -> [(&'static str, Option<&'a str>); 2] {
+        let is_client = matches!(self.name.role, Role::Client(_));
+        trust.files().map(|(key, pem)| (key, pem.filter(|_| is_client)))
+    }
+}
+
+/// The names that cannot wait. Only they are a reason to use a CA that some do not trust yet.
+pub fn urgent_names(keeper: &Keeper<'_>, holder: &Holder) -> BTreeSet<String> {
+    let mut names = match holder.name.role {
+        Role::Node(id) => needed_hosts(keeper, id),
+        _ => BTreeSet::new(),
+    };
+    names.retain(|name| keeper.tls.extra_names.iter().all(|extra| canonical(extra) != *name));
+    names.insert(holder.name.to_string());
+    names
 }
 
 /// The names of a node that are advertised or that the user has asked for. Its others are conveniences.

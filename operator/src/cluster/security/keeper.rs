@@ -19,6 +19,24 @@ pub const AT_ONCE: usize = 16;
 /// The nodes whose pods have TLS, with their last answers.
 pub type LoadedByNode = BTreeMap<NodeId, Option<Loaded>>;
 
+/// How long a cluster is reconciled often after a request to cert-manager, which the operator does not watch.
+const EXPECTED_WITHIN: Seconds = 60;
+
+/// What the operator remembers about the source of a cluster's certificates.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Issuance {
+    /// Until when a new certificate is likely to appear or to become usable.
+    pub expects_until: Seconds,
+    /// Whether cert-manager has used a CA that nodes do not trust.
+    pub has_unknown_ca: bool,
+    /// Whether the operator's own CA exists beside the issuer.
+    pub has_reserve: bool,
+    /// Whether no `Certificate` is left of an earlier `issuerRef`.
+    pub is_released: bool,
+    /// Whether the rules refuse every client.
+    pub admits_nobody: bool,
+}
+
 pub struct Keeper<'a> {
     pub api: &'a Namespaced,
     pub context: &'a Context,
@@ -44,6 +62,15 @@ impl<'a> Keeper<'a> {
             nodes: answers(context, objects),
             now: seconds(SystemTime::now()),
         }
+    }
+
+    /// Reads or changes what is remembered.
+    pub fn issuance<T>(&self, change: impl FnOnce(&mut Issuance) -> T) -> T {
+        self.context.remember(self.objects.uid(), |known| change(&mut known.issuance))
+    }
+
+    pub fn expect_certificates(&self) {
+        self.issuance(|known| known.expects_until = self.now + EXPECTED_WITHIN);
     }
 
     pub fn metadata(&self, name: &str, owner: &OwnerReference) -> ObjectMeta {

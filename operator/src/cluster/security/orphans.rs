@@ -2,7 +2,7 @@
 
 use super::access;
 use crate::api::Namespaced;
-use crate::cluster::reconcile::Guarded;
+use crate::cluster::reconcile::Watched;
 use crate::cluster::{apply, status};
 use crate::failure::Failure;
 use dtkv_crds::DtKvAccess;
@@ -19,7 +19,7 @@ pub async fn report(api: Namespaced, cluster: String) {
 
 async fn write(api: &Namespaced, cluster: &str) -> Result<(), Failure> {
     let objects = access::list(api, cluster).await?;
-    if objects.is_empty() || api.get::<Guarded>(cluster).await?.is_some() {
+    if objects.is_empty() || api.get::<Watched>(cluster).await?.is_some() {
         return Ok(());
     }
     for object in objects {

@@ -1,7 +1,7 @@
 //! The conditions `TlsReady` and `AccessReady`, and the status of `DtKvAccess` objects.
 
 use super::grant::Grant;
-use super::keeper::{LoadedByNode, answers};
+use super::keeper::{LoadedByNode, answers, seconds};
 use super::{Security, bundles, check, migration, warnings};
 use crate::api::Namespaced;
 use crate::cluster::objects::Objects;
@@ -18,6 +18,7 @@ use dtkv_operator_decide::observed::{Loaded, NodeId};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 /// Whether a condition holds, with its reason and message.
 type Verdict = (bool, &'static str, String);
@@ -27,6 +28,8 @@ pub struct Report<'a> {
     security: &'a Security,
     objects: &'a Objects,
     answers: LoadedByNode,
+    /// Whether a certificate of cert-manager is about to appear or to become usable.
+    is_expecting: bool,
 }
 
 /// What the ConfigMaps and the status of `DtKvKeyspace` objects depend on.
@@ -44,16 +47,23 @@ pub struct ForKeyspaces<'a> {
 impl<'a> Report<'a> {
     /// Uses the answers that `context` remembers.
     pub fn new(security: &'a Security, context: &Context, objects: &'a Objects) -> Self {
-        Report { security, objects, answers: answers(context, objects) }
+        let expects_until = context.remember(objects.uid(), |known| known.issuance.expects_until);
+        let is_expecting = seconds(SystemTime::now()) < expects_until;
+        Report { security, objects, answers: answers(context, objects), is_expecting }
     }
 
-    /// Whether a node is about to load new files.
+    /// Whether the cluster uses TLS, and some certificate cannot be issued or renewed.
+    pub fn lacks_renewals(&self) -> bool {
+        self.objects.cluster.tls_stage() != TlsStage::Plaintext && self.security.reported().is_some()
+    }
+
+    /// Whether a node is about to get or to load new files.
     pub fn is_loading(&self) -> bool {
         let file = self.security.rules.file.as_ref();
         let lacks_rules = |node: &Loaded| file.is_some_and(|file| node.access_file != *file);
         let mut willing =
             self.answered().filter(|(_, it)| it.tls_problem.is_none() && it.access_problem.is_none());
-        willing.any(|(id, node)| lacks_rules(node) || self.lacks_certificates(id, node))
+        self.is_expecting || willing.any(|(id, node)| lacks_rules(node) || self.lacks_certificates(id, node))
     }
 
     /// The part that concerns keyspaces.
@@ -99,7 +109,7 @@ impl<'a> Report<'a> {
         };
         let tls = condition(TLS_READY, self.tls());
         let is_unaware = tls.reason == TLS_DISABLED && cluster.spec.tls.is_none();
-        if is_unaware || self.security.failure().is_some_and(|failure| !failure.is_harmless()) {
+        if is_unaware || self.security.reported().is_some_and(|failure| !failure.is_harmless()) {
             let reason = if is_unaware { "NotEncrypted" } else { tls.reason };
             decision.events.push(Event { reason, note: tls.message.clone(), warning: true });
         }
@@ -197,7 +207,7 @@ impl<'a> Report<'a> {
     }
 
     fn tls(&self) -> Verdict {
-        let failed = self.security.failure().map(|failure| self.failed(failure));
+        let failed = self.security.reported().map(|failure| self.failed(failure));
         if let Some(verdict) =
             failed.or_else(|| self.refusal(|node| node.tls_problem.as_ref())).or_else(|| self.migration())
         {
@@ -286,8 +296,19 @@ impl<'a> Report<'a> {
 
     fn rotation(&self) -> Option<&'static str> {
         let has = |test: fn(&Phase) -> bool| self.security.certificates.trust.phases.values().any(test);
-        if has(|phase| matches!(phase, Phase::Announced(_))) {
-            Some("ca.crt has a new CA, which signs when all nodes have loaded it and the overlap has passed")
+        let certificates = &self.security.certificates;
+        let is_in_use = |ca: &String| {
+            certificates.leaves.values().any(|leaf| leaf.issuer == *ca)
+                || self.security.rules.authorities.contains(ca)
+        };
+        if certificates.trust.announced().any(|(ca, _)| is_in_use(ca)) {
+            Some(
+                "ca.crt has a new CA, of which some certificates are in use; the others follow when all nodes have loaded it and the overlap has passed",
+            )
+        } else if has(|phase| matches!(phase, Phase::Announced(_))) {
+            Some(
+                "ca.crt has a new CA, of which nodes get certificates when all have loaded it and the overlap has passed",
+            )
         } else if has(|phase| *phase == Phase::Replaced) {
             Some("certificates of the old CA are being replaced")
         } else {

@@ -9,9 +9,10 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-pub async fn keep(keeper: &Keeper<'_>) -> Result<(), Failure> {
+/// The operator's CA is not kept while it is only a reserve beside cert-manager.
+pub async fn keep(keeper: &Keeper<'_>, is_reserve: bool) -> Result<(), Failure> {
     let ca = names::ca_secret(&keeper.name);
-    if keeper.tls.ca_secret_name.as_ref() != Some(&ca) {
+    if keeper.tls.ca_secret_name.as_ref() != Some(&ca) && !is_reserve {
         share::<Secret>(keeper, &ca).await?;
     }
     share::<ConfigMap>(keeper, &names::trust(&keeper.name)).await?;

@@ -1,5 +1,6 @@
 //! Translates a `DtKvAccess` into rules of the access file. Pure.
 
+use super::holder::ISSUED;
 use dtkv_crds::{AccessMode, Allow, ClientSecret, DtKvAccess, Who, names};
 use dtkv_credentials::access_file::{ANYONE, Audit, Mode, Rule, Verb};
 use dtkv_credentials::names::{Name, Role, is_label};
@@ -17,7 +18,7 @@ pub fn mode(mode: AccessMode) -> Mode {
 /// The identity of an item of `who`, or its mistake.
 pub fn identity(access: &DtKvAccess, who: &Who, cluster_id: &str) -> Result<String, String> {
     let name = |ClientSecret { secret_name: name, .. }: &ClientSecret| {
-        if names::is_own_secret(&access.spec.cluster_ref.name, name) {
+        if names::is_own_secret(&access.spec.cluster_ref.name, name) || name.ends_with(ISSUED) {
             return Err(format!("the cluster itself needs the Secret {name}; choose another name"));
         }
         check_name(name).map(|()| name.clone()).map_err(|problem| problem.0)

@@ -3,6 +3,7 @@
 use super::keeper::Keeper;
 use crate::failure::Failure;
 use dtkv_credentials::issue::Pair;
+use dtkv_credentials::{CERTIFICATE, KEY};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -16,6 +17,11 @@ pub const OPAQUE: &str = "Opaque";
 
 /// Keys with their new values; `None` removes one.
 pub type Changes<'a> = &'a [(&'a str, Option<&'a str>)];
+
+/// The keys of a certificate and its private key.
+pub const PAIR: [&str; 2] = [CERTIFICATE, KEY];
+/// No certificate. The type [`TLS`] demands both keys.
+pub const BLANK: Changes<'static> = &[(CERTIFICATE, Some("")), (KEY, Some(""))];
 
 /// A Secret, which may not exist yet. It has no `Debug`, to keep it out of logs.
 pub struct Stored {
@@ -59,6 +65,17 @@ impl Stored {
         self.secret.annotations().get(key).map(String::as_str)
     }
 
+    /// Gives the Secret its owner if it has none, or takes control of it from a `Certificate`.
+    pub async fn adopt(&mut self, keeper: &Keeper<'_>) -> Result<(), Failure> {
+        let gives_way = |it: &OwnerReference| it.kind == "Certificate" && self.owner.controller == Some(true);
+        if self.secret.owner_references().iter().all(gives_way) {
+            let version = self.secret.resource_version();
+            let change = json!({"metadata": {"resourceVersion": version, "ownerReferences": [self.owner]}});
+            self.secret = keeper.api.merge(&self.secret.name_any(), &change).await?;
+        }
+        Ok(())
+    }
+
     /// Writes what differs. It fails if the Secret has changed since it was read, so two operators never make two CAs.
     pub async fn write(
         &mut self,
@@ -66,15 +83,16 @@ impl Stored {
         data: Changes<'_>,
         annotations: Changes<'_>,
     ) -> Result<(), Failure> {
+        // OpenShift demands `delete` to change owners, and a renewal must not depend on that.
+        self.adopt(keeper)
+            .await
+            .or_else(|failure| if failure.is_denial() { Ok(()) } else { Err(failure) })?;
         let mut change = json!({});
         for (key, value) in data.iter().filter(|(key, value)| self.text(key) != *value) {
             change["data"][key] = json!(value.map(|text| ByteString(text.into())));
         }
         for (key, value) in annotations.iter().filter(|(key, value)| self.annotation(key) != *value) {
             change["metadata"]["annotations"][key] = json!(value);
-        }
-        if self.secret.owner_references().is_empty() {
-            change["metadata"]["ownerReferences"] = json!([self.owner]);
         }
         if change == json!({}) {
             return Ok(());

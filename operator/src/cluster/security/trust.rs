@@ -6,6 +6,7 @@ use crate::security::trust::{Phase, Phases, Situation, advance};
 use dtkv_crds::names::{self, CA_WITH_ROOTS};
 use dtkv_credentials::CA;
 use dtkv_credentials::inspect::Certificate;
+use dtkv_operator_decide::observed::Seconds;
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +50,7 @@ impl Trust {
         keeper: &Keeper<'_>,
         wanted: Vec<Certificate>,
         their_parents: Parents,
+        overlap: Seconds,
     ) -> Result<(), Failure> {
         if wanted.is_empty() {
             return Ok(());
@@ -58,7 +60,7 @@ impl Trust {
             in_secrets: &keeper.context.remember(keeper.objects.uid(), |known| known.authorities.clone()),
             nodes: &keeper.nodes.values().cloned().collect::<Vec<_>>(),
             now: keeper.now,
-            overlap: keeper.context.ca_overlap,
+            overlap,
         };
         let phases = advance(&self.phases, &situation);
         // The wanted ones come first, so that a CA that was renewed with the same key counts as the issuer.
@@ -90,6 +92,14 @@ impl Trust {
     /// The files for the Secret of a client.
     pub fn files(&self) -> [(&'static str, Option<&str>); 2] {
         [(CA, Some(&self.pem)), (CA_WITH_ROOTS, Some(&self.with_roots))]
+    }
+
+    /// The CAs that are trusted but not established yet, each with the time since when.
+    pub fn announced(&self) -> impl Iterator<Item = (&String, Seconds)> {
+        self.phases.iter().filter_map(|(ca, phase)| match phase {
+            Phase::Announced(since) => Some((ca, *since)),
+            _ => None,
+        })
     }
 
     pub fn has(&self, ca: &Certificate) -> bool {

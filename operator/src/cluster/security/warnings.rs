@@ -1,7 +1,7 @@
 //! Problems with certificates and rules that stop no node, but that the user has to know about.
 
 use super::{Security, bundles};
-use crate::security::leaf::LIFETIME;
+use crate::security::leaf::{LIFETIME, RENEW_BEFORE};
 use dtkv_crds::names;
 use dtkv_operator_decide::draft::list;
 use jiff::Timestamp;
@@ -38,7 +38,9 @@ pub fn all(security: &Security, cluster: &str) -> Vec<Warning> {
 /// The warnings that the condition `TlsReady` repeats.
 pub fn of_ca(security: &Security) -> Vec<Warning> {
     let (certificates, mut all) = (&security.certificates, Vec::new());
-    let soon = SystemTime::now() + Duration::from_secs(LIFETIME);
+    // By default, cert-manager replaces a CA with 30 days left, and nobody has to act during the overlap.
+    let has_successor = certificates.trust.announced().next().is_some();
+    let soon = SystemTime::now() + Duration::from_secs(if has_successor { RENEW_BEFORE } else { LIFETIME });
     if let Some(ca) = certificates.first_to_expire.as_ref().filter(|ca| ca.not_after < soon) {
         let end = Timestamp::try_from(ca.not_after).unwrap_or_default();
         all.push((

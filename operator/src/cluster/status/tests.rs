@@ -216,3 +216,13 @@ fn that_a_node_once_served_stays_known() {
         object.status = Some(status);
     }
 }
+
+#[test]
+fn the_progress_of_work_outlives_the_operator_in_the_status() {
+    let mut decision = Decision::default();
+    let progress = dtkv_operator_decide::memory::Progress { reached: vec![u64::MAX], since: 1_000 };
+    decision.memory.progress = Some(progress);
+    let mut object = object();
+    object.status = Some(cluster_status(&object, &Cluster::empty(), &decision, None, Timestamp::UNIX_EPOCH));
+    assert_eq!(convert::progress(&object), decision.memory.progress);
+}

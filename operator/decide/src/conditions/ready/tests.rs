@@ -47,7 +47,7 @@ fn cluster() -> Cluster {
         commit: 9,
         peers: [(2, peer), (3, peer)].into(),
         bytes: 1,
-        is_pinned: false,
+        ..Leader::default()
     };
     let replica = Replica { config, leader: Some(1), ready: true, ..Replica::default() };
     let replicas = (1..=3).map(|id| (id, replica.clone())).collect();

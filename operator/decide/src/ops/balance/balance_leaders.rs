@@ -45,8 +45,8 @@ fn stays(draft: &Draft, group: GroupId) -> bool {
         || draft.facts.groups[&group].leader.is_some_and(|leader| leader.is_pinned)
 }
 
-/// Transfers to voters with a higher priority. They do not wait until the whole cluster is healthy, only until the new
-/// leader has been ready for as long.
+/// Transfers to voters with a higher priority, and off cordoned machines. They do not wait until the whole cluster is
+/// healthy, only until the new leader has been ready for as long.
 fn by_priority(draft: &Draft) -> Vec<Transfer> {
     let (facts, policy) = (draft.facts, &draft.cluster().policy);
     let sites = &facts.picture.sites;
@@ -62,8 +62,11 @@ fn by_priority(draft: &Draft) -> Vec<Transfer> {
     for (&id, group) in facts.groups.iter().filter(|(id, _)| !stays(draft, **id)) {
         let Some(from) = group.leader.map(|leader| leader.node) else { continue };
         let Some(own) = sites.get(&from) else { continue };
+        // A node that has to keep leading some groups does not evict the others by itself.
+        let leaves = facts.nodes[&from].cordoned && !draft.memory.evicting_since.contains_key(&from);
         let is_better = |to: &NodeId| {
-            sites.get(to).is_some_and(|site| site.leads && site.priority > own.priority) && is_steady(*to)
+            let site = sites.get(to).filter(|site| site.leads);
+            site.is_some_and(|site| leaves || site.priority > own.priority) && is_steady(*to)
         };
         let better = group.healthy.iter().copied().filter(is_better);
         if let Some(to) = better.min_by_key(|to| (Reverse(sites[to].priority), counts.get(to).copied())) {

@@ -14,6 +14,7 @@ const LOOK_AHEAD: usize = 256;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     if !draft.is_calm() {
+        note_delay(draft);
         return OperationState::Idle;
     }
     let mut picture = draft.facts.settled(&draft.memory);
@@ -26,6 +27,20 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
 }
 
+/// A cluster that is never healthy for long enough would never be balanced.
+fn note_delay(draft: &mut Draft) {
+    let (facts, policy) = (draft.facts, &draft.cluster().policy);
+    if policy.rebalance.mode == RebalanceMode::Manual {
+        return;
+    }
+    let mut picture = facts.settled(&draft.memory);
+    picture.groups.values_mut().for_each(|group| group.movable = true);
+    if !plan_replicas(&picture, &Between::default(), 1).moves.is_empty() {
+        let calm = policy.grace(policy.rebalance.calm);
+        draft.postpone("balance replicas", &format!("all nodes and groups to stay healthy for {calm} s"));
+    }
+}
+
 /// Begins the first moves of a plan, at most this many at a time.
 pub fn carry_out(draft: &mut Draft, plan: &Plan, moves: u32) -> OperationState {
     let mut budget = Budget::of(draft, moves);
@@ -34,6 +49,9 @@ pub fn carry_out(draft: &mut Draft, plan: &Plan, moves: u32) -> OperationState {
     let mut seen = BTreeSet::new();
     for one in plan.moves.iter().filter(|one| seen.insert(one.group)) {
         if draft.memory.back_off.contains_key(&(one.group, one.to)) {
+            let waiting_for =
+                format!("another attempt, because a new replica on node {} did not catch up", one.to);
+            draft.postpone("balance replicas", &waiting_for);
             continue;
         }
         possible = true;

@@ -1,18 +1,21 @@
-//! Records the cluster id, which is found on volumes and nodes or else generated once, and the next node id.
+//! Records the cluster id, which is found on volumes and nodes or else generated once, and the next node id. Stops
+//! everything while all volumes are lost.
 
 use crate::decision::OperationKind::{Bootstrap, Frozen};
 use crate::decision::ProblemKind;
 use crate::draft::{Draft, list};
-use crate::observed::{Cluster, NodeId};
+use crate::observed::{Cluster, Node, NodeId, Process};
 use crate::ops::OperationState;
+use crate::ops::shared::found;
+use crate::planted::{Mistake, has};
 use crate::step::Step;
 use std::collections::BTreeSet;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
-    let found = found_ids(cluster);
+    let ids = found_ids(cluster);
     let known: BTreeSet<&str> =
-        found.iter().map(String::as_str).chain(cluster.identity.cluster_id.as_deref()).collect();
+        ids.iter().map(String::as_str).chain(cluster.identity.cluster_id.as_deref()).collect();
     if known.len() > 1 {
         let ids = list(known);
         draft.raise(
@@ -25,22 +28,18 @@ pub fn run(draft: &mut Draft) -> OperationState {
             format!("a person to remove what does not belong here: {ids}"),
         );
     }
+    // Before the id: once a person has given the volumes up, the cluster gets a new one.
+    if is_all_lost(draft) {
+        return report_loss(draft);
+    }
     if cluster.identity.cluster_id.is_none() {
-        let step = Step::RecordClusterId { adopt: found.into_iter().next() };
-        return draft.begin(Bootstrap, "record the cluster id", step);
+        let adopt = ids.into_iter().next();
+        let groups = adopt.as_deref().map_or(0, |id| found::noted_groups(cluster, id));
+        return draft.begin(Bootstrap, "record the cluster id", Step::RecordClusterId { adopt, groups });
     }
     let next = first_free(cluster);
     if cluster.identity.next_node_id < next {
         return draft.begin(Bootstrap, "record the next node id", Step::RecordNextNodeId { next });
-    }
-    if is_all_lost(draft) {
-        let text = "every node has lost its volume; the operator creates no empty ones in their place";
-        draft.raise(ProblemKind::AllVolumesLost, text.to_owned());
-        return OperationState::blocked(
-            Frozen,
-            "all volumes are lost",
-            "a person to restore the volumes, or to create a new cluster from a backup",
-        );
     }
     OperationState::Idle
 }
@@ -63,13 +62,37 @@ fn first_free(cluster: &Cluster) -> NodeId {
     highest.map_or(1, |highest| highest + 1)
 }
 
-/// Whether there were groups, and no node has its disk any more.
+/// Whether there were groups, or may have been, and no node has its disk any more.
 fn is_all_lost(draft: &Draft) -> bool {
-    let cluster = draft.cluster();
+    let (cluster, identity) = (draft.cluster(), &draft.cluster().identity);
     let alive = |id: &NodeId| draft.facts.nodes.get(id).is_none_or(|node| !node.lost);
     let has_disk = cluster.nodes.iter().any(|(id, node)| {
         node.volume.as_ref().is_some_and(|volume| !volume.retired && !volume.terminating && !volume.lost)
             && alive(id)
     });
-    cluster.identity.bootstrapped && !has_disk
+    let is_recorded = identity.bootstrapped || identity.groups > 0;
+    let is_found = identity.cluster_id.is_none() && !found_ids(cluster).is_empty();
+    let may_have_groups = is_found || !found::lost(draft.facts).is_empty();
+    !has_disk && (is_recorded || may_have_groups && !has(Mistake::LostVolumesForgotten))
+}
+
+fn report_loss(draft: &mut Draft) -> OperationState {
+    // A claim that is being deleted stays as long as its pod.
+    let still_runs = |node: &Node| {
+        node.volume.as_ref().is_some_and(|volume| volume.terminating && !volume.lost && !volume.retired)
+            && node.pod.as_ref().is_some_and(|pod| !pod.terminating && pod.process != Process::Absent)
+    };
+    if draft.cluster().nodes.values().any(still_runs) {
+        let text = "the volume claims are being deleted, and their data goes when the pods stop; back up now, and \
+                    neither delete pods nor drain their machines until then";
+        draft.raise(ProblemKind::VolumesDeleted, text.to_owned());
+        return OperationState::blocked(Frozen, "all volumes are being deleted", "a person to back up now");
+    }
+    let text = format!(
+        "every node has lost its volume, and the operator creates no empty ones in their place; bring them back, or \
+         give them up: {}",
+        found::HOW_TO_GIVE_UP
+    );
+    draft.raise(ProblemKind::AllVolumesLost, text);
+    OperationState::blocked(Frozen, "all volumes are lost", "a person to bring them back, or to give them up")
 }

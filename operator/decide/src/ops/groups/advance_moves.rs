@@ -10,7 +10,7 @@ use crate::facts::{GroupFacts, keeps_up, majority};
 use crate::memory::{MoveNote, MoveReason};
 use crate::observed::{GroupId, Leader, NodeId, Seconds};
 use crate::ops::OperationState;
-use crate::ops::shared::members::{change, replace};
+use crate::ops::shared::members::{change, replace, successor};
 use crate::ops::shared::moves::must_go;
 use crate::ops::shared::pods::is_outdated;
 use crate::planted::{Mistake, has};
@@ -94,13 +94,15 @@ fn destroy_leftovers(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader:
         let joined = draft.facts.nodes.get(&node).is_some_and(|facts| facts.joined);
         let counts = leader.config.names(node) && !has(Mistake::CountingReplicasDestroyed);
         let fits = joined && !counts && coming != Some(node);
-        if fits && draft.facts.most_answer(node) {
+        // The first configuration has removed no replica, so one with entries is not from this group.
+        let is_explained = leader.config.index > 0 || observed.replicas[&node].is_blank();
+        if fits && is_explained && draft.facts.most_answer(node) {
             draft.take(Step::DestroyReplica { node, group: id, removed_at: leader.config.index });
         }
     }
 }
 
-/// The new replica votes. A group that had one voter takes another step to remove the old one.
+/// The new replica votes. If the old one had to keep leading until now, another step removes it.
 fn leave(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, note: &MoveNote) {
     let Some(remove) = note.remove.filter(|remove| leader.config.voters.contains(remove)) else {
         draft.memory.moves.remove(&id);
@@ -143,8 +145,8 @@ fn promote(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, 
     let mut voters = leader.config.voters.clone();
     voters.insert(note.add);
     match note.remove {
-        // A group of one voter would be without a leader: it has two voters for a moment.
-        Some(remove) if leader.config.voters.len() > 1 => {
+        // If only the new replica can take over from a leader that leaves, the group has a voter more for a moment.
+        Some(remove) if remove != leader.node || successor(draft, group, leader, remove).is_some() => {
             voters.remove(&remove);
             replace(draft, id, group, leader, remove, voters, learners);
         }

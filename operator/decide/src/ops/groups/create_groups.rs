@@ -25,6 +25,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
     };
     let missing: Vec<&GroupPlacement> = layout.iter().filter(|group| !is_created(draft, group)).collect();
     if missing.is_empty() {
+        // The pod that has found no backup, and its rights.
+        if draft.cluster().restore.is_some() {
+            draft.take(Step::EndRestore);
+        }
         return draft.begin(kind, "record that the groups exist", Step::RecordGroups { groups: record.last });
     }
     for group in missing.iter().take(AT_ONCE) {

@@ -5,6 +5,7 @@ use crate::decision::OperationKind::Bootstrap;
 use crate::draft::{Draft, nodes};
 use crate::observed::GroupId;
 use crate::ops::OperationState;
+use crate::ops::shared::found;
 use crate::ops::shared::groups::{
     await_restore, is_layout_interrupted, last_noted, last_reported, silent_nodes,
 };
@@ -18,11 +19,25 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let waiting_for = format!("an answer from {}", nodes(silent));
         return OperationState::waiting(Bootstrap, "find out which groups exist", waiting_for);
     }
-    if last == 0 || await_restore(draft.cluster()) || is_layout_interrupted(draft.facts) {
+    if await_restore(draft.cluster()) || is_layout_interrupted(draft.facts) {
         return OperationState::Idle;
     }
     // Groups that may have been lost with all their replicas must be missed, not created empty.
     let groups = if may_have_lost_groups(draft) { last.max(draft.cluster().policy.groups) } else { last };
+    let mut away = found::lost(draft.facts);
+    // Only volumes that may come back can show whether those groups exist.
+    away.retain(|id| last == 0 || groups > last && draft.cluster().nodes[id].volume.is_some());
+    if !away.is_empty() {
+        let waiting_for = format!(
+            "the lost volumes of {}, which may have groups; to give them up, {}",
+            nodes(away),
+            found::HOW_TO_GIVE_UP
+        );
+        return OperationState::waiting(Bootstrap, "find out which groups exist", waiting_for);
+    }
+    if last == 0 {
+        return OperationState::Idle;
+    }
     draft.begin(Bootstrap, "record the groups that were found", Step::RecordGroups { groups })
 }
 

@@ -5,7 +5,7 @@ use crate::draft::{Draft, nodes};
 use crate::observed::{LayoutNode, LayoutRecord, NodeId, Seconds};
 use crate::ops::OperationState;
 use crate::ops::shared::groups::{self, is_layout_interrupted, last_reported, silent_nodes};
-use crate::ops::shared::zones;
+use crate::ops::shared::{found, zones};
 use crate::placement::{initial_layout, layout_record};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
@@ -18,6 +18,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     if cluster.identity.layout.is_some()
         || cluster.policy.groups <= cluster.identity.groups
+        || !cluster.identity.bootstrapped && cluster.identity.groups > 0
         || groups::await_restore(cluster)
     {
         return OperationState::Idle;
@@ -44,7 +45,10 @@ fn ready(draft: &Draft) -> Vec<NodeId> {
 /// Nodes that the layout has to wait for.
 fn missing(draft: &Draft, ready: &[NodeId]) -> Option<String> {
     let cluster = draft.cluster();
-    let silent = silent_nodes(draft.facts);
+    let mut silent = silent_nodes(draft.facts);
+    if !cluster.identity.bootstrapped {
+        silent.extend(found::lost(draft.facts));
+    }
     if !silent.is_empty() {
         return Some(format!("an answer from {}, which may have groups", nodes(silent)));
     }

@@ -1,5 +1,6 @@
 //! Brings groups to the specified number of voters, one group and one voter at a time. Restored and revived groups begin
-//! with a single copy of their data, so as many of them grow at a time as replicas may move.
+//! with a single copy of their data, so as many of them grow at a time as replicas may move. Groups with keys grow
+//! first, and among them those with the fewest voters.
 
 use crate::decision::OperationKind::Resize;
 use crate::draft::Draft;
@@ -9,6 +10,10 @@ use crate::observed::{GroupId, Origin};
 use crate::ops::OperationState;
 use crate::ops::shared::members::replace;
 use crate::ops::shared::moves::{self, Budget, must_go};
+use dtkv_client::keyspace::CATALOG_GROUP;
+
+/// How many groups are tried in one reconcile, so that one that cannot change does not hold up the others.
+const TRIES: usize = 8;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let wanted = draft.cluster().policy.replicas as usize;
@@ -18,13 +23,17 @@ pub fn run(draft: &mut Draft) -> OperationState {
         group.leader.is_some_and(|leader| leader.config.voters.len() != wanted)
             && !draft.memory.moves.contains_key(id)
     };
-    let next = facts.groups.keys().copied().find(|id| differs(id) && facts.groups[id].is_at_rest());
-    let Some(id) = next else { return OperationState::Idle };
-    let size = facts.groups[&id].leader.map_or(0, |leader| leader.config.voters.len());
-    let text = format!("change group {id} from {size} to {wanted} voters");
+    let size = |id: &GroupId| facts.groups[id].leader.map_or(0, |leader| leader.config.voters.len());
+    let mut due: Vec<GroupId> =
+        facts.groups.keys().copied().filter(|id| differs(id) && facts.groups[id].is_at_rest()).collect();
+    due.sort_by_key(|id| (size(id) > wanted, facts.groups[id].is_empty(), size(id), *id != CATALOG_GROUP));
+    let Some(&first) = due.first() else { return OperationState::Idle };
+    let begins = |id: &&GroupId| if size(id) < wanted { grow(draft, **id) } else { shrink(draft, **id) };
+    let begun = due.iter().take(TRIES).find(begins);
+    let id = begun.unwrap_or(&first);
+    let text = format!("change group {id} from {} to {wanted} voters", size(id));
     let waiting_for = "its voters to be healthy, and a node that can take a replica";
-    let has_begun = if size < wanted { grow(draft, id) } else { shrink(draft, id) };
-    match has_begun {
+    match begun.is_some() {
         true => OperationState::waiting(Resize, text, waiting_for),
         false => OperationState::blocked(Resize, text, waiting_for),
     }
@@ -35,7 +44,7 @@ fn grow(draft: &mut Draft, id: GroupId) -> bool {
     let is_urgent = replicas.any(|replica| replica.origin != Origin::Empty);
     let mut budget = Budget::of(draft, if is_urgent { draft.cluster().policy.rebalance.moves } else { 1 });
     let refused = |to| budget.is_full(to) || draft.memory.back_off.contains_key(&(id, to));
-    let target = draft.board().best_target(id, None, refused);
+    let target = draft.board().repair_target(id, None, refused);
     target.is_some_and(|add| moves::begin(draft, &mut budget, id, add, None, MoveReason::Resize))
 }
 

@@ -6,6 +6,7 @@ use crate::decision::ProblemKind;
 use crate::draft::{Draft, list, nodes};
 use crate::observed::{Group, NodeId, Origin, Restore, Store};
 use crate::ops::OperationState;
+use crate::ops::shared::found;
 use crate::ops::shared::groups::{await_restore, know_each_other, last_reported, silent_nodes};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
@@ -17,8 +18,13 @@ const STEP: &str = "restore the backup";
 pub fn run(draft: &mut Draft) -> OperationState {
     let (facts, cluster) = (draft.facts, draft.cluster());
     if !await_restore(cluster) {
-        if cluster.restore.is_some() {
-            draft.warn("BackupIgnored", "the volumes already have data, so spec.bootstrap has no effect");
+        match cluster.restore {
+            Some(Restore::NoBackup) => draft
+                .announce("NoBackup", "the location in spec.bootstrap is empty, so the cluster starts empty"),
+            Some(_) if cluster.identity.layout.is_none() => {
+                draft.warn("BackupIgnored", "the volumes already have data, so spec.bootstrap has no effect")
+            }
+            _ => {}
         }
         return OperationState::Idle;
     }
@@ -29,7 +35,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     known.retain(|id| !facts.has_tombstone(*id) && !facts.nodes.get(id).is_some_and(|node| node.joined));
     let is_lost =
         |id: &&NodeId| facts.nodes.get(id).map_or(!cluster.nodes.contains_key(id), |node| node.lost);
-    if let Some(id) = known.iter().find(is_lost) {
+    if let Some(id) = found::lost(facts).first().or(known.iter().find(is_lost)) {
         return fail(
             draft,
             format!("node {id} has lost its volume; restore into a new cluster with new volumes"),
@@ -46,6 +52,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
         _ if is_marked || has(Mistake::HalfRestored) && last_reported(cluster) > 0 => record(draft),
         Some(Restore::Idle) => start(draft),
         Some(Restore::Failing(why)) => fail(draft, why.clone()),
+        Some(Restore::NoBackup) => fail(
+            draft,
+            "the volumes have a part of a backup that is gone; restore another into new volumes".into(),
+        ),
         None => fail(
             draft,
             "the volumes have a part of a backup; create the cluster again with spec.bootstrap".into(),

@@ -7,6 +7,7 @@ use crate::ops::OperationState;
 use crate::ops::shared::catalog::{CHANGES_AT_ONCE, change, is_complete, keeps, missing, unheard};
 use crate::placement::{Picture, place_shards};
 use dtkv_client::keyspace::{CLUSTER_SHARDS_MAX, KEYSPACES_MAX, NUMBER_MAX, check_name, check_shape};
+use dtkv_client::placement::first_index;
 use dtkv_client::v1::{Keyspace, keyspace::State};
 
 pub fn run(draft: &mut Draft) -> OperationState {
@@ -47,6 +48,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
             continue;
         };
         entry.first_members = first_members;
+        let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
+        entry.first_index = first_index::choose(stores.map(|store| store.next_first_index));
         if change(draft, cluster.catalog.entry(&entry.name), Some(entry.clone())) {
             picture.expect(&entry);
             added.push(entry);

@@ -51,7 +51,8 @@ fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
             draft.take(Step::DefineShard { group: id, leader: leader.node, shard: entry.shard(number) });
         }
     }
-    let ready = Keyspace { state: State::Ready.into(), first_members: Vec::new(), ..entry.clone() };
+    let ready =
+        Keyspace { state: State::Ready.into(), first_members: Vec::new(), first_index: 0, ..entry.clone() };
     if draft.steps.len() == before && change(draft, Some(entry), Some(ready)) {
         draft.announce("KeyspaceCreated", format!("keyspace {} was created", entry.name));
     }

@@ -1,30 +1,35 @@
 //! Creates the object of a node whose volume was found without one.
 
 use crate::decision::OperationKind::Repair;
+use crate::decision::ProblemKind;
 use crate::draft::{Draft, nodes};
-use crate::observed::{Node, NodeId};
 use crate::ops::OperationState;
+use crate::ops::shared::found::{adoptable, is_of_earlier_store};
 use crate::step::Step;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
-    let mut adopted: Vec<NodeId> = Vec::new();
-    for (&node, found) in cluster.nodes.iter().filter(|(_, node)| node.object.is_none()) {
-        let volume = found.volume.as_ref().filter(|_| is_ours(draft, found));
-        let Some(volume) = volume else { continue };
-        if draft.take(Step::AdoptNode { node, zone: volume.zone.clone() }) {
+    let (mut adopted, mut foreign) = (Vec::new(), Vec::new());
+    for (&node, found) in &cluster.nodes {
+        let Some(volume) = adoptable(cluster, found) else { continue };
+        if is_of_earlier_store(draft.facts, node) {
+            foreign.push(node);
+        } else if draft.take(Step::AdoptNode { node, zone: volume.zone.clone() }) {
             adopted.push(node);
         }
+    }
+    if !foreign.is_empty() {
+        let text = format!(
+            "the volumes of {} belong to an earlier store with this id, and stay unused; annotate the claims of \
+             the store that you give up with dtkv.dev/retired=true; to get the earlier one back, first delete \
+             the DtKvCluster with whenDeleted: Retain, and apply it again afterwards",
+            nodes(foreign)
+        );
+        draft.raise(ProblemKind::ForeignVolumes, text);
     }
     match adopted.is_empty() {
         true => OperationState::Idle,
         // The other operations count nodes by their objects.
         false => OperationState::working(Repair, format!("adopt {}", nodes(adopted))),
     }
-}
-
-fn is_ours(draft: &Draft, node: &Node) -> bool {
-    let cluster_id = draft.cluster().identity.cluster_id.as_ref();
-    let volume = node.volume.as_ref().filter(|volume| !volume.retired && !volume.lost && !volume.terminating);
-    cluster_id.is_some() && volume.is_some_and(|volume| volume.cluster_id.as_ref() == cluster_id)
 }

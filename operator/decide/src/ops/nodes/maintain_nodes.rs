@@ -1,6 +1,8 @@
 //! Gives every node its volume, its pod, its place in the cluster and the addresses of the other nodes, and applies the
 //! node's object to its process.
 
+mod evictions;
+
 use crate::decision::ProblemKind;
 use crate::draft::Draft;
 use crate::facts::NodeFacts;
@@ -18,11 +20,12 @@ const EVICTION_RENEWAL: Seconds = 60;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
+    let evicting = evictions::choose(draft.facts);
     for (&id, facts) in &draft.facts.nodes {
         let node = &cluster.nodes[&id];
         if let Some(object) = node.object.as_ref().filter(|object| !object.deleting) {
             objects(draft, id, node, object, *facts);
-            process(draft, id, node, object, *facts);
+            process(draft, id, node, object, *facts, evicting.contains(&id));
         }
     }
     draft.memory.evictions.retain(|id, _| cluster.nodes.contains_key(id));
@@ -57,7 +60,13 @@ fn objects(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, fact
 
 fn expand(draft: &mut Draft, id: NodeId, volume: &Volume, facts: NodeFacts) {
     let bytes = draft.cluster().policy.volume_bytes;
-    if volume.requested >= bytes || facts.lost || facts.departing {
+    if facts.lost || facts.departing {
+        return;
+    }
+    if volume.requested >= bytes {
+        if (1..bytes).contains(&volume.capacity) {
+            draft.postpone(format!("grow the volume of node {id}"), "its storage driver");
+        }
         return;
     }
     if volume.expandable {
@@ -75,7 +84,14 @@ fn expand(draft: &mut Draft, id: NodeId, volume: &Volume, facts: NodeFacts) {
     draft.raise(ProblemKind::VolumeCannotGrow, note);
 }
 
-fn process(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, facts: NodeFacts) {
+fn process(
+    draft: &mut Draft,
+    id: NodeId,
+    node: &Node,
+    object: &NodeObject,
+    facts: NodeFacts,
+    lead_nothing: bool,
+) {
     let Some(store) = node.store.answer().filter(|store| store.node_id == id) else { return };
     if facts.lost || draft.facts.has_tombstone(id) {
         return;
@@ -100,7 +116,6 @@ fn process(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, fact
     if store.draining != object.offline {
         draft.take(Step::SetDraining { node: id, draining: object.offline });
     }
-    let lead_nothing = object.evict_leaders || object.offline || is_early_eviction(draft, facts);
     evict(draft, id, store, lead_nothing);
 }
 
@@ -113,11 +128,6 @@ fn strangers(draft: &Draft, id: NodeId, store: &Store) -> BTreeSet<NodeId> {
             && !draft.facts.has_tombstone(*other)
     };
     draft.facts.nodes.iter().filter(|(_, facts)| facts.joined).map(|(id, _)| *id).filter(wanted).collect()
-}
-
-/// Whether the machine is about to be drained: leaders move before the pod is evicted, if other nodes can lead.
-fn is_early_eviction(draft: &Draft, facts: NodeFacts) -> bool {
-    facts.cordoned && draft.facts.picture.sites.values().any(|site| site.leads)
 }
 
 fn evict(draft: &mut Draft, id: NodeId, store: &Store, lead_nothing: bool) {

@@ -65,7 +65,7 @@ fn lacks_targets(draft: &Draft) -> bool {
     let board = draft.board();
     let nowhere = |(id, _): (&NodeId, &NodeFacts)| {
         let mut hosted = draft.facts.hosted.get(id).into_iter().flatten();
-        hosted.all(|group| board.best_target(*group, Some(*id), |_| false).is_none())
+        hosted.all(|group| board.repair_target(*group, Some(*id), |_| false).is_none())
     };
     let mut replaced = draft.facts.nodes.iter().filter(|(_, node)| node.offline && node.lost);
     draft.memory.moves.is_empty() && replaced.all(nowhere)

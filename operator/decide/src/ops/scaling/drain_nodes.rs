@@ -1,17 +1,16 @@
 //! Moves the replicas off nodes that are drained or removed, and replaces members that do not exist any more.
 
+use crate::decide::progress::STALLED_AFTER;
 use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::Draft;
 use crate::memory::MoveReason;
-use crate::observed::{GroupId, NodeId, Seconds};
+use crate::observed::{GroupId, NodeId};
 use crate::ops::OperationState;
 use crate::ops::groups::resize_groups;
+use crate::ops::shared::capacity::{remaining, too_little_memory};
 use crate::ops::shared::moves::{self, Budget, must_go};
 use crate::placement::Board;
 use crate::step::Step;
-
-/// A drain is stalled when the node has had the same number of replicas for this long.
-const STALLED_AFTER: Seconds = 900;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let leaving: Vec<NodeId> = leaving(draft);
@@ -20,7 +19,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     let mut left = 0;
     let mut stalled = Vec::new();
     for &node in &leaving {
-        let hosted = draft.facts.hosted.get(&node).cloned().unwrap_or_default();
+        let mut hosted: Vec<GroupId> = draft.facts.hosted.get(&node).into_iter().flatten().copied().collect();
+        hosted.sort_by_key(|group| draft.facts.groups[group].is_empty());
         left += hosted.len();
         if !hosted.is_empty() && is_stalled(draft, node, hosted.len() as u32) {
             stalled.push(node);
@@ -41,10 +41,23 @@ pub fn run(draft: &mut Draft) -> OperationState {
         MoveReason::Repair => OperationKind::Replace,
         _ => OperationKind::Drain,
     };
+    // The data has grown since the drain began. The restart with more memory must not wait for the drain.
+    if kind == OperationKind::Drain
+        && draft.memory.moves.is_empty()
+        && let Some(why) = too_little_memory(draft, &remaining(draft).collect())
+    {
+        return OperationState::NeedsUser(
+            ProblemKind::ScaleInBlocked,
+            format!("node {first} cannot be drained: {why}"),
+        );
+    }
     let (text, waiting_for) = (format!("drain node {first}"), format!("{left} replicas to move"));
     match stalled.len() < leaving.len() {
         true => OperationState::waiting(kind, text, waiting_for),
-        false if draft.memory.moves.is_empty() => OperationState::Idle,
+        false if draft.memory.moves.is_empty() => {
+            draft.postpone(text, &waiting_for);
+            OperationState::Idle
+        }
         false => OperationState::blocked(kind, text, waiting_for),
     }
 }
@@ -84,14 +97,19 @@ fn empty(draft: &mut Draft, budget: &mut Budget, board: &mut Board, group: Group
         return;
     }
     let refused = |to: NodeId| budget.is_full(to) || draft.memory.back_off.contains_key(&(group, to));
-    if let Some(add) = board.best_target(group, Some(node), refused) {
-        let reason = moves::reason_to_leave(draft, node);
-        if moves::begin(draft, budget, group, add, Some(node), reason) {
-            board.apply(group, Some(node), Some(add));
-        }
+    let reason = moves::reason_to_leave(draft, node);
+    let target = match reason {
+        MoveReason::Repair => board.repair_target(group, Some(node), refused),
+        _ => board.best_target(group, Some(node), refused),
+    };
+    if let Some(add) = target
+        && moves::begin(draft, budget, group, add, Some(node), reason)
+    {
+        board.apply(group, Some(node), Some(add));
     }
 }
 
+/// Whether a node has had the same number of replicas for too long.
 fn is_stalled(draft: &mut Draft, node: NodeId, hosted: u32) -> bool {
     let now = draft.cluster().now;
     let noted = draft.memory.drains.entry(node).or_insert((hosted, now));

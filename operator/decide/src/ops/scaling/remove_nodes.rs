@@ -93,6 +93,16 @@ fn unaware(draft: &Draft, dead: NodeId) -> Vec<NodeId> {
     counting.map(|(id, _)| *id).filter(is_unaware).collect()
 }
 
+/// Whether a node is removed because it was lost or down. It has never reported that it is empty, so its volume may have
+/// the last copy of a group that was made by hand, or of a state set aside.
+fn was_given_up(draft: &Draft, id: NodeId) -> bool {
+    let node = &draft.facts.nodes[&id];
+    let mut objects = draft.cluster().nodes.values().filter_map(|node| node.object.as_ref());
+    let has_successor = objects.any(|object| object.replaces == Some(id));
+    let was_down = away(draft, id) >= draft.cluster().policy.recovery.node_down;
+    !node.blank && (node.lost || was_down || has_successor)
+}
+
 fn dismantle(draft: &mut Draft, id: NodeId, node: &Node) {
     if let Some(pod) = node.pod.as_ref().filter(|pod| !pod.terminating) {
         let uid = pod.uid.clone();
@@ -100,7 +110,7 @@ fn dismantle(draft: &mut Draft, id: NodeId, node: &Node) {
         return;
     }
     match node.volume.as_ref().filter(|volume| !volume.terminating) {
-        Some(volume) if draft.cluster().policy.delete_scaled_volumes => {
+        Some(volume) if draft.cluster().policy.delete_scaled_volumes && !was_given_up(draft, id) => {
             draft.take(Step::DeleteVolume { node: id, uid: volume.uid.clone() });
         }
         Some(volume) => {

@@ -6,8 +6,9 @@ use crate::keyspace::{Change, Wanted};
 use crate::observed::{Cluster, GroupId, Node, NodeId};
 use crate::step::Step;
 use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::placement::first_index::beginning_at;
 use dtkv_client::placement::{GroupPlacement, keyspace_layout_hash};
-use dtkv_client::v1::Keyspace;
+use dtkv_client::v1::{Keyspace, keyspace::State};
 use std::collections::BTreeSet;
 
 /// An operation turns to no further keyspace once it has added this many steps in one reconcile.
@@ -47,11 +48,18 @@ pub fn keeps(facts: &Facts, node: NodeId) -> bool {
     facts.picture.sites.get(&node).is_some_and(|site| site.keeps) && !facts.has_tombstone(node)
 }
 
+/// The index at which the catalog or a new shard begins.
+fn first_index(cluster: &Cluster, id: GroupId) -> u64 {
+    let mut new = cluster.catalog.in_state(State::Creating);
+    new.find(|entry| entry.group_ids().contains(&id)).map_or(0, |entry| entry.first_index)
+}
+
 /// The first members that still need their replica.
 pub fn lacking(facts: &Facts, id: GroupId, members: &BTreeSet<NodeId>) -> Vec<NodeId> {
     let group = facts.cluster.groups.get(&id);
     // The first configuration is the first entry of the log.
-    if group.and_then(|group| group.config()).is_some_and(|config| config.index > 1) {
+    let first = first_index(facts.cluster, id).max(1);
+    if group.and_then(|group| group.config()).is_some_and(|config| config.index > first) {
         return Vec::new();
     }
     let lacks = |node: &NodeId| !group.is_some_and(|group| group.replicas.contains_key(node));
@@ -74,6 +82,7 @@ pub fn bootstrap(draft: &mut Draft, node: NodeId, group: GroupId, members: &BTre
             preferred_leader: first,
         };
         let layout_hash = keyspace_layout_hash(cluster_id, &placement, 0);
+        let layout_hash = beginning_at(layout_hash, first_index(draft.cluster(), group));
         draft.take(Step::Bootstrap {
             node,
             group,

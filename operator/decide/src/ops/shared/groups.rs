@@ -1,8 +1,9 @@
 //! Which groups exist, if the cluster's status has no record of them.
 
+use super::found;
 use crate::decision::OperationKind;
 use crate::facts::Facts;
-use crate::observed::{Cluster, Group, GroupId, NodeId, Replica, Store};
+use crate::observed::{Cluster, Group, GroupId, NodeId, Replica, Restore, Store};
 use dtkv_client::keyspace::CATALOG_GROUP;
 
 /// The kind of all operations that create groups.
@@ -17,18 +18,23 @@ pub fn are_unrecorded(facts: &Facts) -> bool {
     let identity = &facts.cluster.identity;
     let is_recorded = identity.bootstrapped || identity.layout.is_some();
     let are_noted = last_noted(facts) > 0 && !await_restore(facts.cluster);
-    !is_recorded
-        && (are_noted || !silent_nodes(facts).is_empty() || facts.cluster.groups.values().any(exists))
+    let are_unknown = !silent_nodes(facts).is_empty() || !found::lost(facts).is_empty();
+    !is_recorded && (are_noted || are_unknown || facts.cluster.groups.values().any(exists))
 }
 
-/// Adopted nodes that have not reported their replicas yet. One with a tombstone has none.
+/// Found nodes that have not reported their replicas yet. One with a tombstone has none.
 pub fn silent_nodes(facts: &Facts) -> Vec<NodeId> {
     let is_silent = |id: &NodeId| {
         let adopted = facts.cluster.nodes[id].object.as_ref().is_some_and(|object| object.adopted);
         adopted && !facts.nodes[id].joined && !facts.has_tombstone(*id)
     };
     let nodes = facts.nodes.iter().filter(|(_, node)| !node.lost).map(|(id, _)| *id);
-    nodes.filter(is_silent).collect()
+    let cluster = facts.cluster;
+    let is_due = |id: &NodeId| {
+        let is_adoptable = found::adoptable(cluster, &cluster.nodes[id]).is_some();
+        is_adoptable && !cluster.identity.bootstrapped && !facts.has_tombstone(*id)
+    };
+    nodes.filter(is_silent).chain(cluster.nodes.keys().copied().filter(is_due)).collect()
 }
 
 /// The highest id of a numbered group that some node has a replica of.
@@ -38,13 +44,12 @@ pub fn last_reported(cluster: &Cluster) -> GroupId {
     reported.map(|(id, _)| *id).max().unwrap_or_default()
 }
 
-/// The number of groups that is noted on the volumes of nodes that have joined; 0 without such a note.
+/// The number of groups that was recorded with the id, or is noted on the volumes of nodes that have joined; 0 without
+/// such a note.
 pub fn last_noted(facts: &Facts) -> GroupId {
     let joined = facts.nodes.iter().filter(|(_, node)| node.joined);
-    joined
-        .filter_map(|(id, _)| Some(facts.cluster.nodes[id].volume.as_ref()?.groups))
-        .max()
-        .unwrap_or_default()
+    let noted = joined.filter_map(|(id, _)| Some(facts.cluster.nodes[id].volume.as_ref()?.groups));
+    noted.fold(facts.cluster.identity.groups, GroupId::max)
 }
 
 /// Whether the record was lost while the first groups were being created: some were not created, although no node is
@@ -66,9 +71,10 @@ pub fn await_restore(cluster: &Cluster) -> bool {
     // A restore builds a new catalog.
     let groups = cluster.groups.iter().filter(|(id, _)| **id != CATALOG_GROUP || cluster.is_numbered(**id));
     let mut replicas = groups.flat_map(|(_, group)| group.replicas.values()).peekable();
-    !cluster.identity.bootstrapped
-        && (cluster.restore.is_some() || replicas.peek().is_some())
-        && replicas.all(Replica::is_seed)
+    let identity = &cluster.identity;
+    let is_new = !identity.bootstrapped && identity.groups == 0 && identity.layout.is_none();
+    let has_backup = cluster.restore.as_ref().is_some_and(|restore| *restore != Restore::NoBackup);
+    is_new && (has_backup || replicas.peek().is_some()) && replicas.all(Replica::is_seed)
 }
 
 /// Whether each of these nodes has the addresses of all the others.

@@ -25,14 +25,19 @@ pub fn replace(
 }
 
 /// The healthy voter that should lead next: if possible one that may lead groups, then by priority, and then the one
-/// with most of the log.
+/// with most of the log. Never one whose node evicts its leaders, because it would hand the group back.
 pub fn successor(draft: &Draft, group: &GroupFacts, leader: &Leader, not: NodeId) -> Option<NodeId> {
     let rank = |node: &NodeId| draft.facts.picture.sites.get(node).map(|site| (site.leads, site.priority));
     let serves = |node: &NodeId| draft.facts.nodes.get(node).is_some_and(|facts| facts.serving);
+    let keeps_it =
+        |node: &NodeId| draft.cluster().nodes[node].store.answer().is_some_and(|store| !store.evicting);
     let matched = |node: &NodeId| leader.peers.get(node).map_or(0, |peer| peer.matched);
     let healthy =
         leader.config.voters.iter().copied().filter(|node| *node != not && group.healthy.contains(node));
-    healthy.filter(serves).max_by_key(|node| (rank(node), matched(node), std::cmp::Reverse(*node)))
+    healthy
+        .filter(serves)
+        .filter(keeps_it)
+        .max_by_key(|node| (rank(node), matched(node), std::cmp::Reverse(*node)))
 }
 
 /// Begins a joint change, if majorities of the old and the new voters are healthy.

@@ -46,6 +46,21 @@ fn no_empty_group_takes_the_place_of_a_damaged_one() {
 }
 
 #[test]
+fn a_cluster_starts_empty_only_once_it_has_read_that_there_is_no_backup() {
+    for seed in 0..dtkv_checker::seeds::at_least(5) {
+        let (mut world, mut operator) = restoring(seed.into(), Some(1));
+        world.backup.as_mut().unwrap().groups = 0;
+        assert_fails(&mut world, &mut operator, 0, "damaged");
+        world.backup.as_mut().unwrap().damaged = None;
+        let turmoil = turmoil(&mut world);
+        live_through(&mut world, &mut operator, &turmoil);
+        settle(&mut world, &mut operator);
+        assert_wanted(&world, &mut operator);
+        assert_eq!(world.backup.unwrap().pod, Restore::Idle, "the pod and its rights are left");
+    }
+}
+
+#[test]
 fn half_a_backup_is_not_adopted_by_a_cluster_that_names_none() {
     let (mut world, mut operator) = restoring(1, Some(4));
     live_through(&mut world, &mut operator, &[Event::Wait(40), Event::Recreate]);

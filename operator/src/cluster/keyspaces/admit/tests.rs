@@ -89,3 +89,20 @@ fn the_last_keyspace_of_a_cluster_goes_to_the_older_object() {
     let existing: Vec<Existing<'_>> = names.iter().map(|name| (name.as_str(), 1, 0, 0)).collect();
     assert_eq!(outcomes(&existing, &[asks("a", 1, 1), asks("b", 1, 1)]), ["ok", "ClusterFull"]);
 }
+
+#[test]
+fn an_object_that_had_a_keyspace_gets_no_empty_one() {
+    let object = json!({
+        "metadata": {"name": "a", "namespace": "shop"},
+        "spec": {"clusterRef": {"name": "orders"}},
+        "status": {"shards": 1},
+    });
+    let mut objects: [DtKvKeyspace; 1] = [serde_json::from_value(object).expect("valid")];
+    let allowances = [serde_json::from_value(json!({"namespace": "shop"})).expect("valid")];
+    for catalog in [Catalog::Absent, Catalog::Read { entries: BTreeMap::new(), last_number: 0 }] {
+        let admitted = admit(&objects, &allowances, &catalog, &Sizes::default());
+        assert_eq!((admitted.wanted.len(), admitted.refused["shop.a"].0), (0, LOST));
+    }
+    objects[0].spec.destroy = Some("a".to_owned());
+    assert!(admit(&objects, &allowances, &Catalog::Absent, &Sizes::default()).wanted["shop.a"].destroy);
+}

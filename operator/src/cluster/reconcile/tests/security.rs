@@ -1,6 +1,7 @@
 //! Clusters of a version with TLS. Their pods have no process, so the tests say what the nodes have loaded.
 
 mod bundles;
+mod cert_manager;
 mod certificates;
 mod defaults;
 mod keyspaces;

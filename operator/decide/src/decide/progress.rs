@@ -1,0 +1,67 @@
+//! Notices work that makes no progress.
+//!
+//! Steps and their texts cannot show progress: an operation may repeat a step, or go in a circle. So work has made
+//! progress when the cluster is in a state that it has not been in during this work.
+
+use crate::conditions::describe;
+use crate::decision::{Operation, OperationKind, ProblemKind};
+use crate::draft::Draft;
+use crate::facts::Facts;
+use crate::observed::Seconds;
+use crate::step::Step;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+/// Work is stalled after this time without progress.
+pub const STALLED_AFTER: Seconds = 600;
+/// How many states are remembered.
+const REACHED_MAX: usize = 64;
+
+/// Notes the progress of the current work, and raises a problem if there has been none for long.
+pub fn watch(draft: &mut Draft, operation: Option<&Operation>) {
+    let cluster = draft.cluster();
+    let work = operation.map(describe).or_else(|| draft.postponed.take());
+    let Some(work) = work.filter(|_| !cluster.policy.paused) else {
+        draft.memory.progress = None;
+        return;
+    };
+    let kind = operation.map(|operation| operation.kind);
+    let state = state(draft.facts, kind);
+    let progress = draft.memory.progress.get_or_insert_default();
+    if !progress.reached.contains(&state) {
+        progress.reached.drain(..progress.reached.len().saturating_sub(REACHED_MAX - 1));
+        progress.reached.push(state);
+        progress.since = cluster.now;
+    }
+    let intended = if kind == Some(OperationKind::RollOut) { cluster.policy.upgrade.min_ready } else { 0 };
+    if cluster.now < progress.since + intended + STALLED_AFTER {
+        return;
+    }
+    let repeated = draft.steps.iter().find(|step| !matches!(step, Step::EvictLeaders { .. }));
+    let cause = repeated.map(|step| format!("; the operator keeps trying ({step}), see its other events"));
+    let text = format!("no progress for {} minutes: {work}{}", STALLED_AFTER / 60, cause.unwrap_or_default());
+    draft.raise(ProblemKind::Stalled, text);
+}
+
+/// A hash of what is specified, and of what work achieves. It leaves out whatever also changes by failed attempts,
+/// faults and writes: learners, readiness, indexes.
+fn state(facts: &Facts, kind: Option<OperationKind>) -> u64 {
+    let (cluster, mut hasher) = (facts.cluster, DefaultHasher::new());
+    let (policy, identity) = (&cluster.policy, &cluster.identity);
+    kind.map(OperationKind::reason).hash(&mut hasher);
+    (policy.nodes, policy.groups, policy.replicas, policy.volume_bytes, &policy.revision).hash(&mut hasher);
+    (identity.bootstrapped, identity.groups).hash(&mut hasher);
+    for (id, node) in &cluster.nodes {
+        let object = node.object.as_ref().map(|it| (it.offline, it.evict_leaders, &it.recorded.incarnation));
+        let revision = node.pod.as_ref().map(|pod| &pod.revision);
+        (id, object, revision, node.volume.as_ref().map(|volume| volume.capacity)).hash(&mut hasher);
+    }
+    let moves_leaders = kind == Some(OperationKind::Leaders);
+    for (id, group) in &cluster.groups {
+        let leader = group.leader.as_ref().filter(|_| moves_leaders).map(|leader| leader.node);
+        (id, group.config().map(|config| &config.voters), leader).hash(&mut hasher);
+    }
+    for entry in cluster.catalog.entries() {
+        (&entry.name, entry.state).hash(&mut hasher);
+    }
+    hasher.finish()
+}

@@ -1,0 +1,46 @@
+//! The check of steps that could remove or hide the last copy of a group.
+
+use super::{Invariant, Violation, ensure, has_tombstone};
+use crate::observed::{Cluster, Node, NodeId, Volume};
+use crate::step::Step;
+
+/// I21.
+pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
+    let says = |holds, why: &str| ensure(holds, Invariant::I21, || format!("{step}: {why}"));
+    match step {
+        Step::RecordClusterId { adopt: Some(id), groups } => {
+            let volumes = cluster.nodes.values().filter_map(|node| node.volume.as_ref());
+            let mut its = volumes.filter(|volume| volume.cluster_id.as_ref() == Some(id));
+            says(its.all(|volume| volume.groups <= *groups), "groups of its volumes would be forgotten")
+        }
+        Step::RecordLayout(_) if !cluster.identity.bootstrapped => {
+            says(cluster.identity.groups == 0, "its volumes have had groups")?;
+            let is_unknown = |(id, node): (&NodeId, &Node)| is_unheard(node) && !has_tombstone(cluster, *id);
+            says(!cluster.nodes.iter().any(is_unknown), "a volume that was found may have groups")
+        }
+        Step::DestroyReplica { node, group, .. } => {
+            let Some(group) = cluster.groups.get(group) else { return Ok(()) };
+            let generation = |node: NodeId| group.replicas.get(&node).map_or(0, |it| it.end.generation);
+            let (its, leading) =
+                (generation(*node), group.leader.as_ref().map_or(0, |it| generation(it.node)));
+            // Nodes before 0.20.0 report none.
+            says(its == leading || its == 0 || leading == 0, "the replica is of another generation")
+        }
+        Step::DeleteVolume { node, .. } => {
+            let Some(Node { object: Some(object), volume: Some(volume), .. }) = cluster.nodes.get(node)
+            else {
+                return Ok(());
+            };
+            let was_used = object.adopted || object.recorded.incarnation.is_some();
+            says(!(volume.lost && was_used), "a lost volume may come back with data")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether a node has a volume that was found, and does not answer.
+fn is_unheard(node: &Node) -> bool {
+    let is_found = node.object.as_ref().is_none_or(|object| object.adopted);
+    let is_kept = |volume: &Volume| volume.cluster_id.is_some() && !volume.retired && !volume.terminating;
+    is_found && node.volume.as_ref().is_some_and(is_kept) && node.store.answer().is_none()
+}

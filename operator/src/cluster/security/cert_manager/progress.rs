@@ -1,0 +1,68 @@
+//! What the status of a `Certificate` says. `Ready` alone is not enough: it stays true while renewals fail, until the
+//! certificate has expired.
+
+use super::Certificate;
+use crate::failure::Failure;
+use crate::security::offer::PATIENCE;
+use dtkv_operator_decide::observed::Seconds;
+use jiff::Timestamp;
+use kube::ResourceExt;
+use serde_json::{Value, json};
+
+impl Certificate {
+    /// Fails unless the certificate is up to date. `unanswered` is the time of the operator's open request.
+    pub(in crate::cluster::security) fn progress(
+        &self,
+        unanswered: Option<Seconds>,
+        now: Seconds,
+    ) -> Result<(), Failure> {
+        let name = self.name_any();
+        if let Some(failed) = self.condition("Issuing", "False").filter(|it| self.is_current(it)) {
+            let why = failed["message"].as_str().unwrap_or_default();
+            return Err(Failure::Unusable(format!("cert-manager cannot issue Certificate {name}: {why}")));
+        }
+        let said: String =
+            self.conditions().filter_map(|it| Some(format!("; {}", it["message"].as_str()?))).collect();
+        if self.is_overdue(unanswered, now) {
+            return Err(Failure::Unusable(format!(
+                "Certificate {name} is overdue: check that cert-manager runs, and that the issuer is ready and its requests are approved{said}"
+            )));
+        }
+        match self.condition("Ready", "True").is_some_and(|it| self.is_current(it)) {
+            true => Ok(()),
+            false => Err(Failure::Waiting(format!("cert-manager has not issued Certificate {name}{said}"))),
+        }
+    }
+
+    fn is_overdue(&self, unanswered: Option<Seconds>, now: Seconds) -> bool {
+        let renewal = time(&self.status["renewalTime"]);
+        let issuing = self.condition("Issuing", "True").and_then(|it| time(&it["lastTransitionTime"]));
+        let created =
+            time(&json!(self.metadata.creation_timestamp)).filter(|_| self.conditions().next().is_none());
+        // A certificate for minutes must be reported before it expires too.
+        let room =
+            time(&self.status["notAfter"]).zip(renewal).map(|(end, renewal)| end.saturating_sub(renewal) / 2);
+        let patience = room.map_or(PATIENCE, |room| room.min(PATIENCE));
+        [renewal, issuing, created, unanswered]
+            .into_iter()
+            .flatten()
+            .any(|due| now.saturating_sub(due) > patience)
+    }
+
+    fn conditions(&self) -> impl Iterator<Item = &Value> {
+        self.status["conditions"].as_array().into_iter().flatten()
+    }
+
+    fn condition(&self, kind: &str, status: &str) -> Option<&Value> {
+        self.conditions().find(|it| it["type"] == kind && it["status"] == status)
+    }
+
+    /// Whether a condition describes the present specification.
+    fn is_current(&self, condition: &Value) -> bool {
+        condition["observedGeneration"].as_i64().is_none_or(|seen| Some(seen) >= self.metadata.generation)
+    }
+}
+
+fn time(value: &Value) -> Option<Seconds> {
+    value.as_str()?.parse::<Timestamp>().ok()?.as_second().try_into().ok()
+}

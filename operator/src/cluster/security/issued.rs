@@ -1,0 +1,78 @@
+//! Checks a certificate that cert-manager has issued, as its holder will.
+
+use super::holder::{Holder, needed_hosts};
+use super::keeper::{Keeper, seconds};
+use super::secret::{PAIR, Stored};
+use crate::failure::Failure;
+use crate::security::offer::{PATIENCE, Term};
+use dtkv_credentials::chain::check_times;
+use dtkv_credentials::inspect::Certificate;
+use dtkv_credentials::issue::Pair;
+use dtkv_credentials::names::Role;
+use dtkv_credentials::{CA, CERTIFICATE, ClientCertificate, Credentials, Problem};
+use dtkv_operator_decide::observed::Seconds;
+use std::time::SystemTime;
+
+/// A certificate that works for everybody who trusts its CAs.
+pub struct Issued {
+    pub pair: Pair,
+    /// The CAs in its `ca.crt` that have not expired.
+    pub cas: Vec<Certificate>,
+    pub term: Term,
+    /// When the first CA above it expires.
+    pub ca_ends: Seconds,
+}
+
+impl Issued {
+    pub fn check(keeper: &Keeper<'_>, holder: &Holder, stored: &Stored) -> Result<Issued, Failure> {
+        let name = &holder.secret;
+        let Some(pair) = stored.pair(PAIR).filter(|pair| !pair.certificate.is_empty()) else {
+            return Err(Failure::Waiting(format!("cert-manager has not issued Certificate {name}")));
+        };
+        let unusable = |Problem(why)| {
+            Failure::Unusable(format!("Certificate {name} was issued, but cannot be used: {why}"))
+        };
+        let own = Certificate::all(CERTIFICATE, &pair.certificate).map_err(unusable)?.remove(0);
+        // The issuer's clock may be ahead.
+        if own.not_before > SystemTime::now() && seconds(own.not_before) < keeper.now + PATIENCE {
+            return Err(Failure::Waiting(format!("Certificate {name} is not valid yet")));
+        }
+        verify(keeper, holder, &own, pair, stored.text(CA).unwrap_or_default()).map_err(unusable)
+    }
+}
+
+fn verify(
+    keeper: &Keeper<'_>,
+    holder: &Holder,
+    own: &Certificate,
+    pair: Pair,
+    ca: &str,
+) -> Result<Issued, Problem> {
+    if ca.is_empty() {
+        return Err(Problem("the issuer provides no ca.crt; use an issuer with a private CA".to_owned()));
+    }
+    if own.is_root() {
+        return Err(Problem("it is self-signed; use an issuer with a private CA".to_owned()));
+    }
+    let credentials = Credentials::new(pair.clone().with_ca(ca))?;
+    let path = credentials.path()?;
+    check_times(&path, SystemTime::now())?;
+    let mut needed = vec![holder.name.to_string()];
+    if let Role::Node(id) = holder.name.role {
+        credentials.server_config(ClientCertificate::Required, "h2")?;
+        needed.extend(needed_hosts(keeper, id));
+    }
+    if let Some(name) = needed.iter().find(|name| !own.names.contains(name)) {
+        return Err(Problem(format!("it lacks {name}; let the issuer sign this name")));
+    }
+    Ok(Issued { pair, cas: super::trust::valid(keeper, ca), term: term(&path), ca_ends: end(&path[1..]) })
+}
+
+/// The term of a certificate, which is followed by its CAs.
+pub fn term(path: &[Certificate]) -> Term {
+    Term { begins: path.first().map_or(0, |own| seconds(own.not_before)), ends: end(path) }
+}
+
+fn end(links: &[Certificate]) -> Seconds {
+    links.iter().map(|link| seconds(link.not_after)).min().unwrap_or(0)
+}

@@ -1,0 +1,165 @@
+//! cert-manager writes into Secrets that no pod mounts. The operator copies a certificate from there to its holder's
+//! Secret when it works, and when those who verify it trust its CA.
+
+use super::cert_manager;
+use super::certificates::Certificates;
+use super::holder::{Holder, urgent_names};
+use super::issued::{self, Issued};
+use super::keeper::Keeper;
+use super::secret::{BLANK, PAIR, Stored};
+use super::trust::Trust;
+use crate::failure::Failure;
+use crate::security::leaf::{LIFETIME, Leaf, URGENT};
+use crate::security::offer::{PATIENCE, Requests, next_request};
+use crate::security::trust::Phase;
+use dtkv_crds::IssuerRef;
+use dtkv_credentials::issue::Pair;
+use dtkv_credentials::names::Role;
+use dtkv_credentials::{CERTIFICATE, KEY};
+use dtkv_operator_decide::observed::Loaded;
+use serde_json::json;
+
+/// Annotation on cert-manager's Secret with the [`Requests`].
+pub const REQUESTS: &str = "dtkv.dev/requests";
+/// cert-manager issues a certificate again if this annotation of its Secret names another issuer, and then corrects it.
+/// Unlike `cmctl renew`, that needs no permission for the status of a `Certificate`.
+const ISSUER: &str = "cert-manager.io/issuer-name";
+const NO_ISSUER: &str = "dtkv.dev/renewal-requested";
+
+/// What cert-manager has for one holder.
+pub struct Offer {
+    /// cert-manager's Secret.
+    pub stored: Stored,
+    pub issued: Result<Issued, Failure>,
+    /// Whether cert-manager keeps the certificate up to date.
+    progress: Result<(), Failure>,
+    requests: Option<Requests>,
+}
+
+impl Offer {
+    /// Keeps the holder's `Certificate`, and reads its result.
+    pub async fn fetch(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Result<Offer, Failure> {
+        let live = cert_manager::find(keeper, holder).await?;
+        let mut stored = holder.read_issued(keeper).await?;
+        // cert-manager would leave its Secret behind, and OpenShift demands `delete` to add an owner later.
+        let data = if stored.exists() { &[] } else { BLANK };
+        stored.write(keeper, data, &[]).await?;
+        let live = cert_manager::ensure(keeper, issuer, holder, live).await?;
+        let requests: Option<Requests> =
+            stored.annotation(REQUESTS).and_then(|text| serde_json::from_str(text).ok());
+        let asked = requests.map(|it| it.last);
+        let unanswered = asked.filter(|_| stored.annotation(ISSUER) == Some(NO_ISSUER));
+        let progress = match live.progress(unanswered, keeper.now) {
+            // A renewal that the operator has just asked for changes no condition.
+            Err(Failure::Waiting(_)) if asked.is_some_and(|at| keeper.now.abs_diff(at) <= PATIENCE) => Ok(()),
+            progress => progress,
+        };
+        Ok(Offer { issued: Issued::check(keeper, holder, &stored), stored, progress, requests })
+    }
+
+    /// Updates the holder's Secret, and asks for a better certificate if there may be one.
+    pub async fn take(
+        mut self,
+        keeper: &Keeper<'_>,
+        certificates: &Certificates,
+        holder: &Holder,
+        in_use: &mut Stored,
+    ) -> Result<(), Failure> {
+        let trust = &certificates.trust;
+        let mut files = holder.trusted_files(trust).to_vec();
+        let (mut is_outdated, mut verdict) = (false, Ok(()));
+        if let Ok(issued) = &self.issued {
+            let leaf = certificates.usable(holder, Some(issued.pair.clone())).ok().map(|(leaf, _)| leaf);
+            is_outdated = leaf.as_ref().is_none_or(|leaf| may_have_successor(keeper, trust, issued, leaf));
+            is_outdated |= certificates.has_unknown_ca && matches!(holder.name.role, Role::Node(_));
+            let current = in_use.pair(PAIR);
+            let replaces = match &leaf {
+                Some(leaf) => self.replaces(keeper, certificates, holder, current, (issued, leaf)),
+                None => Err(self.unknown_ca(keeper, holder)),
+            };
+            if matches!(replaces, Ok(true)) {
+                let Pair { certificate, key } = &issued.pair;
+                files.extend([(CERTIFICATE, Some(certificate.as_str())), (KEY, Some(key.as_str()))]);
+            }
+            verdict = replaces.map(drop);
+        }
+        if (in_use.exists() && !trust.phases.is_empty()) || files.iter().any(|(key, _)| *key == KEY) {
+            in_use.write(keeper, &files, &[(cert_manager::MANAGED, None)]).await?;
+        }
+        let failures = [self.progress.as_ref().err(), self.issued.as_ref().err(), verdict.as_ref().err()];
+        let has_failed = failures.iter().flatten().any(|failure| !failure.is_harmless());
+        self.ask_again(keeper, is_outdated || has_failed).await?;
+        self.progress.and(self.issued.map(drop)).and(verdict)
+    }
+
+    /// Whether a certificate of a trusted CA takes the place of the current one now.
+    fn replaces(
+        &self,
+        keeper: &Keeper<'_>,
+        certificates: &Certificates,
+        holder: &Holder,
+        current: Option<Pair>,
+        (issued, leaf): (&Issued, &Leaf),
+    ) -> Result<bool, Failure> {
+        let Ok((old, credentials)) = certificates.usable(holder, current) else { return Ok(true) };
+        let term = issued::term(&credentials.path()?);
+        let lasts_longer = issued.term.ends > term.ends;
+        if issued.ca_ends < term.ends.min(keeper.now + URGENT) {
+            let name = &holder.secret;
+            return Err(Failure::Unusable(format!(
+                "Certificate {name} was issued, but its CA expires before the certificate in use; renew that CA"
+            )));
+        }
+        let lacks_names = !old.names.is_superset(&urgent_names(keeper, holder));
+        if lacks_names || (term.is_nearly_over(keeper.now) && lasts_longer) {
+            return Ok(true);
+        }
+        let is_loaded =
+            |node: &Option<Loaded>| node.as_ref().is_some_and(|it| it.authorities.contains(&leaf.issuer));
+        // Only nodes verify the others, so those need not wait for clients.
+        let is_trusted = leaf.issuer == old.issuer
+            || certificates.trust.phases.get(&leaf.issuer) == Some(&Phase::Signing)
+            || (!matches!(holder.name.role, Role::Node(_)) && keeper.nodes.values().all(is_loaded));
+        Ok(is_trusted && (lasts_longer || self.progress.is_ok()))
+    }
+
+    /// A CA is trusted only when it has signed a working certificate for a node, so the nodes ask for theirs.
+    fn unknown_ca(&self, keeper: &Keeper<'_>, holder: &Holder) -> Failure {
+        keeper.issuance(|known| known.has_unknown_ca = true);
+        let why =
+            format!("the CA of Certificate {} has signed no usable certificate for a node", holder.secret);
+        match self.requests.is_some_and(|it| keeper.now.abs_diff(it.first) > PATIENCE) {
+            true => Failure::Unusable(format!("{why}; see the condition TlsReady of the cluster")),
+            false => Failure::Waiting(why),
+        }
+    }
+
+    async fn ask_again(&mut self, keeper: &Keeper<'_>, is_wanted: bool) -> Result<(), Failure> {
+        if self.stored.annotation(ISSUER) == Some(NO_ISSUER)
+            || matches!(self.progress, Err(Failure::Waiting(_)))
+        {
+            return Ok(());
+        }
+        let ends = self.issued.as_ref().ok().map(|issued| issued.term.ends);
+        let written = match (is_wanted, next_request(self.requests, ends, keeper.now)) {
+            (false, _) => self.stored.write(keeper, &[], &[(REQUESTS, None)]).await,
+            (true, None) => Ok(()),
+            (true, Some(requests)) => {
+                keeper.expect_certificates();
+                let requests = json!(requests).to_string();
+                self.stored
+                    .write(keeper, &[], &[(REQUESTS, Some(&requests)), (ISSUER, Some(NO_ISSUER))])
+                    .await
+            }
+        };
+        // cert-manager may have written the Secret meanwhile.
+        written.or_else(|failure| if failure.is_harmless() { Ok(()) } else { Err(failure) })
+    }
+}
+
+/// Whether the issuer has another CA by now, or should have one. cert-manager renews no certificate for that.
+fn may_have_successor(keeper: &Keeper<'_>, trust: &Trust, issued: &Issued, leaf: &Leaf) -> bool {
+    let lacks = |fingerprint: &String| issued.cas.iter().all(|ca| ca.fingerprint != *fingerprint);
+    let is_replaced = matches!(trust.phases.get(&leaf.issuer), Some(Phase::Replaced | Phase::Unused(_)));
+    is_replaced || trust.announced().any(|(ca, _)| lacks(ca)) || issued.ca_ends < keeper.now + LIFETIME
+}

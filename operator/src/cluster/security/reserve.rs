@@ -1,0 +1,83 @@
+//! The operator's own CA while cert-manager issues. Nothing can be revoked, so after a theft the issuer's CA must not
+//! be trusted until the stolen certificates have expired. Meanwhile the operator's CA signs.
+
+use super::authority::Authorities;
+use super::keeper::{Keeper, owner, seconds};
+use super::secret::{self, BLANK, Stored};
+use super::trust::Trust;
+use crate::failure::Failure;
+use crate::security::leaf::LIFETIME;
+use dtkv_crds::names;
+use dtkv_credentials::CERTIFICATE;
+use dtkv_credentials::inspect::Certificate;
+use jiff::Timestamp;
+
+/// The key in the Secret of the CA with the certificates that were in use, and their intermediate CAs.
+const WITHDRAWN: &str = "withdrawn.crt";
+/// Annotation on that Secret with the time when the last of them expires.
+const UNTIL: &str = "dtkv.dev/withdrawn-until";
+
+/// Certificates that nodes must refuse.
+pub struct Withdrawn {
+    links: Vec<Certificate>,
+    until: Timestamp,
+}
+
+impl Withdrawn {
+    /// Reads the record. It withdraws the certificates in these Secrets if the user has deleted both the CA and the
+    /// trusted CAs of a running cluster.
+    pub async fn keep(
+        keeper: &Keeper<'_>,
+        trust: &Trust,
+        secrets: &[&Stored],
+    ) -> Result<Option<Withdrawn>, Failure> {
+        let (name, cluster) = (names::ca_secret(&keeper.name), owner(&keeper.objects.cluster));
+        let mut stored = match Stored::read(keeper, &name, secret::TLS, cluster).await {
+            // The issuer's own CA may have this name.
+            Err(Failure::Foreign(_)) => return Ok(None),
+            stored => stored?,
+        };
+        if !stored.exists() && trust.pem.is_empty() && !keeper.nodes.is_empty() {
+            withdraw(keeper, &mut stored, secrets).await?;
+        }
+        let until = stored.annotation(UNTIL).and_then(|text| text.parse().ok());
+        let links =
+            Certificate::all(WITHDRAWN, stored.text(WITHDRAWN).unwrap_or_default()).unwrap_or_default();
+        Ok(until.filter(|until| *until > Timestamp::now()).map(|until| Withdrawn { links, until }))
+    }
+
+    /// Refuses CAs with which nodes would accept one of them again.
+    pub fn check(&self, cas: &[Certificate]) -> Result<(), Failure> {
+        let Some(ca) = cas.iter().find(|ca| self.links.iter().any(|link| link.is_signed_by(ca))) else {
+            return Ok(());
+        };
+        Err(Failure::Unusable(format!(
+            "the CA {} has signed certificates that were withdrawn, so the operator's own CA signs until {}; give the issuer a new root",
+            ca.subject, self.until
+        )))
+    }
+}
+
+async fn withdraw(keeper: &Keeper<'_>, stored: &mut Stored, secrets: &[&Stored]) -> Result<(), Failure> {
+    let chain = |secret: &&Stored| Certificate::all(CERTIFICATE, secret.text(CERTIFICATE)?).ok();
+    let chains: Vec<Vec<Certificate>> = secrets.iter().filter_map(chain).collect();
+    let Some(last) = chains.iter().map(|chain| seconds(chain[0].not_after)).max() else { return Ok(()) };
+    // The certificates of clients may be newer.
+    let until = i64::try_from(last.max(keeper.now + LIFETIME)).unwrap_or(i64::MAX);
+    let until = Timestamp::from_second(until).unwrap_or(Timestamp::MAX).to_string();
+    let links: String = chains.iter().flatten().map(Certificate::pem).collect();
+    stored.write(keeper, &[BLANK, &[(WITHDRAWN, Some(&links))]].concat(), &[(UNTIL, Some(&until))]).await
+}
+
+/// Creates the CA, so that the loss of the trusted CAs alone withdraws nothing. Each operator does so once: it must not
+/// race with a user who deletes both, nor with an issuer whose CA has the same name.
+pub async fn prepare(keeper: &Keeper<'_>, trust: &Trust) -> Result<(), Failure> {
+    if keeper.issuance(|known| known.has_reserve) {
+        return Ok(());
+    }
+    match Authorities::keep(keeper, trust).await {
+        Ok(_) | Err(Failure::Foreign(_)) => keeper.issuance(|known| known.has_reserve = true),
+        Err(failure) => return Err(failure),
+    }
+    Ok(())
+}

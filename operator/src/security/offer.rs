@@ -1,0 +1,75 @@
+//! When the operator asks cert-manager for another certificate, and how long a certificate in use can wait for its
+//! successor.
+
+use super::leaf::URGENT;
+use dtkv_operator_decide::observed::Seconds;
+use serde::{Deserialize, Serialize};
+
+/// A request to cert-manager that takes longer counts as failed.
+pub const PATIENCE: Seconds = 300;
+const PAUSE_MIN: Seconds = 30;
+const PAUSE_MAX: Seconds = 3_600;
+/// Several reconciles of an idle cluster.
+const MARGIN_MIN: Seconds = 60;
+
+/// The time in which a certificate and all its CAs are valid.
+#[derive(Clone, Copy, Debug)]
+pub struct Term {
+    /// When the certificate becomes valid.
+    pub begins: Seconds,
+    /// When the first of them expires.
+    pub ends: Seconds,
+}
+
+impl Term {
+    /// Whether the certificate can no longer wait until everybody trusts a new CA. The issuer chooses the lifetime.
+    pub fn is_nearly_over(self, now: Seconds) -> bool {
+        let margin = (self.ends.saturating_sub(self.begins) / 6).clamp(MARGIN_MIN, URGENT);
+        self.ends < now + margin
+    }
+}
+
+/// When the operator has asked for a certificate since the last one that was satisfactory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Requests {
+    /// The first time.
+    pub first: Seconds,
+    /// The latest time.
+    pub last: Seconds,
+}
+
+/// The record with a request at `now`, if one is due. The pauses double, and shrink again before the certificate `ends`.
+pub fn next_request(earlier: Option<Requests>, ends: Option<Seconds>, now: Seconds) -> Option<Requests> {
+    let Some(Requests { first, last }) = earlier else { return Some(Requests { first: now, last: now }) };
+    let room = ends.map_or(PAUSE_MAX, |ends| ends.saturating_sub(last) / 4);
+    let pause = last.saturating_sub(first).min(room).clamp(PAUSE_MIN, PAUSE_MAX);
+    (now.abs_diff(last) >= pause).then_some(Requests { first, last: now })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::security::DAY;
+
+    #[test]
+    fn requests_slow_down_and_hurry_again_before_the_end() {
+        let (mut record, mut times) = (None, Vec::new());
+        for now in 0..DAY {
+            if let Some(next) = next_request(record, Some(DAY), now) {
+                record = Some(next);
+                times.push(now);
+            }
+        }
+        assert_eq!(times[..5], [0, 30, 60, 120, 240]);
+        assert!(times.windows(2).all(|pair| pair[1] - pair[0] <= PAUSE_MAX));
+        assert!(times.len() < 50 && times[times.len() - 1] >= DAY - PAUSE_MIN, "{times:?}");
+    }
+
+    #[test]
+    fn a_short_certificate_waits_for_most_of_its_life() {
+        for (ends, waits_until) in [(30 * DAY, 27 * DAY), (6 * DAY, 5 * DAY), (150, 90)] {
+            let term = Term { begins: 0, ends };
+            assert!(!term.is_nearly_over(waits_until) && term.is_nearly_over(waits_until + 1), "{ends}");
+        }
+    }
+}
