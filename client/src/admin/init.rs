@@ -400,8 +400,7 @@ impl Admin {
     ///
     /// # Errors
     /// `OutcomeUnknown` if a node does not answer: only its replica remains. Repeat the call when the node is back.
-    /// `InvalidArgument` for
-    /// the catalog, and for a shard unless another keyspace has taken its name.
+    /// `InvalidArgument` for the catalog, and for a shard unless it has outlived its keyspace or its majority.
     pub async fn group_destroy(&self, group_id: u32) -> Result<usize, Error> {
         let nodes: Vec<_> = self.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();
         if group_id >= CATALOG_GROUP
