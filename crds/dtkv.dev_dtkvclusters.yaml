@@ -84,8 +84,9 @@ spec:
               bootstrap:
                 description: >-
                   The first data of a new cluster; without it, the cluster begins empty. It has
-                  no effect on volumes that already have data. It cannot be added or changed later,
-                  and can be removed after the restore. Requires version 0.20.0.
+                  no effect on volumes that already have data. It cannot change until the cluster
+                  has its groups; then it can be removed, or set to an optional backup. Requires
+                  version 0.20.0.
                 properties:
                   backup:
                     description: >-
@@ -223,10 +224,16 @@ spec:
                             spec.bootstrap.backup.id must be latest, CLUSTER_ID/latest or
                             CLUSTER_ID/BACKUP_ID
                           rule: self.matches('^(latest|[-_0-9A-Za-z]+/[-0-9A-Za-z]+)$')
+                      optional:
+                        description: "Starts the cluster empty if the location can be read and is empty; any other failure stops the cluster from starting. Requires id: latest. Such a backup can stay in the manifest for good."
+                        type: boolean
                     required:
                     - from
                     - id
                     type: object
+                    x-kubernetes-validations:
+                    - message: "spec.bootstrap.backup.optional requires id: latest"
+                      rule: "!has(self.optional) || !self.optional || self.id == 'latest'"
                 required:
                 - backup
                 type: object
@@ -1594,7 +1601,7 @@ spec:
                     type: string
                   whenScaled:
                     default: Retain
-                    description: "What happens to the volume of a removed node, once its groups have moved away: Retain or Delete."
+                    description: "What happens to the volume of a removed node, once its groups have moved away: Retain or Delete. That of a node that was removed because it was lost or down is always kept."
                     enum:
                     - Retain
                     - Delete
@@ -1856,7 +1863,7 @@ spec:
                 properties:
                   healthy:
                     default: 0
-                    description: Groups whose replicas are all up to date.
+                    description: Groups that have as many replicas as specified, all of them up to date.
                     format: int32
                     type: integer
                   misplaced:
@@ -2066,6 +2073,21 @@ spec:
                 format: int64
                 minimum: 0
                 type: integer
+              progress:
+                description: When unfinished work last made progress. It counts as stalled ten minutes later.
+                properties:
+                  since:
+                    description: When it reached this state.
+                    format: date-time
+                    type: string
+                  state:
+                    description: Hash of the state that the work has reached.
+                    maxLength: 16
+                    type: string
+                required:
+                - since
+                - state
+                type: object
               readyNodes:
                 description: Nodes that serve.
                 format: int32
@@ -2138,9 +2160,9 @@ spec:
         - message: status.layout cannot be changed until its groups exist
           rule: "!has(oldSelf.status) || !has(oldSelf.status.layout) || (has(self.status) && (has(self.status.layout) ? self.status.layout == oldSelf.status.layout : has(self.status.groupsMade) && self.status.groupsMade >= oldSelf.status.layout.last))"
         - message: >-
-            spec.bootstrap cannot be added or changed, and can be removed only after the
-            restore; create a new cluster
-          rule: "has(self.spec.bootstrap) ? (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) : (!has(oldSelf.spec.bootstrap) || (has(oldSelf.status) && has(oldSelf.status.bootstrappedAt)))"
+            spec.bootstrap cannot change until the cluster has its groups, and then only to
+            none or an optional backup; create a new cluster
+          rule: "(has(self.spec.bootstrap) ? (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) : !has(oldSelf.spec.bootstrap)) || (has(oldSelf.status) && has(oldSelf.status.bootstrappedAt) && (!has(self.spec.bootstrap) || (has(self.spec.bootstrap.backup.optional) && self.spec.bootstrap.backup.optional)))"
         - fieldPath: .spec.groups.count
           message: "spec.groups.count can only grow: existing groups (status.groupsMade) cannot be removed"
           rule: >-

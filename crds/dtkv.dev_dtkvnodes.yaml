@@ -122,6 +122,8 @@ spec:
               message: spec.replaces must be the id of an older node
               rule: "!has(self.replaces) || self.replaces < self.nodeId"
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the node.
             properties:
               conditions:

@@ -136,6 +136,8 @@ spec:
               message: "spec.approvedProposal requires approval: Manual"
               rule: self.approval == 'Manual' || !has(self.approvedProposal)
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the rebalance.
             properties:
               conditions:

@@ -178,6 +178,8 @@ spec:
             - who
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the rules.
             properties:
               conditions:

@@ -155,6 +155,8 @@ spec:
               message: spec.quota must be a quantity of at least 1Ki, like 8Gi
               rule: "!has(self.quota) || (isQuantity(string(self.quota)) && quantity(string(self.quota)).compareTo(quantity('1Ki')) >= 0)"
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of a keyspace.
             properties:
               conditions:

@@ -242,7 +242,7 @@ rules:
     resources: [dtkvaccesses, dtkvbackups, dtkvclusters]
     verbs: [get, list, watch, create, delete]
   - apiGroups: [dtkv.dev]
-    resources: [dtkvaccesses]
+    resources: [dtkvaccesses, dtkvbackups]
     verbs: [patch]
   - apiGroups: [dtkv.dev]
     resources: [dtkvkeyspaces]
