@@ -90,7 +90,10 @@ async fn finding(
 async fn write(api: &Namespaced, object: &DtKvKeyspace, finding: Finding) {
     let mut wanted = status::of(object);
     wanted.enforced = None;
+    // They show that the object has had a keyspace, in case its cluster comes back empty.
+    let shards = wanted.shards;
     status::clear_figures(&mut wanted);
+    wanted.shards = shards;
     status::set_ready(&mut wanted, finding);
     if object.status.as_ref() == Some(&wanted) {
         return;

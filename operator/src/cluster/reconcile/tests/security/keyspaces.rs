@@ -126,9 +126,13 @@ async fn objects_without_a_cluster_or_an_allowance_say_so() {
     };
     assert_eq!(reported("other", "shop").await, "NoAllowance");
     assert_eq!(reported("bank", "shop").await, "CatalogUnknown");
+    let mut object: DtKvKeyspace = server.get("bank/a").expect("the object");
+    object.status.get_or_insert_default().shards = Some(1);
+    server.put(&object);
     server.remove::<DtKvCluster>("orders");
     assert_eq!(reported("bank", "of-another-operator").await, "CatalogUnknown");
     assert_eq!(reported("bank", "shop").await, "NoCluster");
+    assert_eq!(server.get::<DtKvKeyspace>("bank/a").and_then(|it| it.status?.shards), Some(1));
 }
 
 #[tokio::test]
