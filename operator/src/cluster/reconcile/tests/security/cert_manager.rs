@@ -376,12 +376,12 @@ async fn after_a_theft_the_issuer_is_not_trusted_until_it_has_another_root() {
     let stolen = of_node(&server, 1);
     let is_accepted = || of_node(&server, 2).issuer_of(stolen.chain()).is_ok();
     server.remove::<ConfigMap>("orders-trust");
-    work(&server, &context, &old, 1).await;
+    once(&context).await.expect("a reconcile");
     assert!(is_accepted(), "the loss of the ConfigMap alone changes nothing");
 
     server.remove::<Secret>("orders-ca");
     server.remove::<ConfigMap>("orders-trust");
-    work(&server, &context, &old, 1).await;
+    once(&context).await.expect("a reconcile");
     work(&server, &super::context(server.client()), &old.intermediate(60), 3).await;
     assert!(!is_accepted());
     assert_tls(&server, "CertificatesFailed", "give the issuer a new root");
