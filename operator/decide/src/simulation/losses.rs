@@ -83,7 +83,8 @@ impl World {
         carry_out(self)?;
         let cluster_id = self.identity.cluster_id.clone().unwrap_or_default();
         match step {
-            Step::RecordGroups { .. } => _ = self.history.stores.insert(cluster_id),
+            // A backup may have only keyspaces; the numbered groups then follow.
+            Step::RecordGroups { groups: 1.. } => _ = self.history.stores.insert(cluster_id),
             Step::RecordLayout(layout) if layout.first == 1 => {
                 let is_new = !self.history.stores.contains(&cluster_id);
                 self.history

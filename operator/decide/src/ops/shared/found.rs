@@ -5,8 +5,8 @@ use crate::observed::{Cluster, GroupId, Node, NodeId, Volume};
 use crate::planted::{Mistake, has};
 
 /// How a person accepts the loss of volumes while the operator waits for them.
-pub const HOW_TO_GIVE_UP: &str = "delete their claims or annotate each with dtkv.dev/retired=true, then delete the \
-                                  DtKvCluster and apply it again";
+pub const HOW_TO_GIVE_UP: &str = "delete the DtKvCluster, delete all its volume claims or annotate each with \
+                                  dtkv.dev/retired=true, and apply it again";
 
 /// The number of groups that any volume of this store notes, even one that is lost or being deleted.
 pub fn noted_groups(cluster: &Cluster, cluster_id: &str) -> GroupId {
