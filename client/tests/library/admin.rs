@@ -148,6 +148,7 @@ async fn groups_that_are_not_ready_are_named() {
 async fn a_repeated_initialization_on_more_nodes_creates_no_empty_twin() {
     let (world, nodes) = World::start(3, 1);
     world.members.lock().insert(1, vec![1]);
+    world.cluster_ids.lock().extend((1..=3).map(|id| (id, "grown".to_owned())));
     let client = Client::connect(nodes.iter().map(|node| node.address.as_str())).await.unwrap();
     let error = client.admin().cluster_init(ClusterInit::new(1, 3), |_| {}).await.unwrap_err();
     assert!(error.is_definite() && error.message().contains("exists already, on n1"), "{error}");
