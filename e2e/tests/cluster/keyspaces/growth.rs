@@ -37,6 +37,8 @@ async fn single_copies_are_reported_and_kept_and_an_old_survivor_gives_way_to_a_
     let grown = shell.run("dtkv group grow").await?;
     ensure!(grown.contains("g1 has 3 of 3 voters") && !grown.contains("of a "), "{grown}");
     wait_healthy(&shell).await?;
+    // While a node is down, a backup compares its groups with those of the one before.
+    shell.run("dtkv backup create b").await?;
 
     for group in admin(&cluster).groups().await?.groups {
         cluster.same_digest(group.group_id, &group.voters).await?;
