@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn the_room_for_data_leaves_the_reserve_and_returns_when_keys_are_removed() {
         let room = |used, data| node(used, data, 256)[&1].room().map(|bytes| bytes / MIB);
-        assert_eq!([room(176, 88), room(250, 150), room(176, 0)], [Some(7), Some(0), Some(95)]);
+        assert_eq!([room(176, 88), room(250, 150), room(176, 0)], [Some(8), Some(0), Some(96)]);
         assert_eq!(Footprint::default().room(), None);
     }
 

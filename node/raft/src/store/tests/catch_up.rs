@@ -34,7 +34,7 @@ async fn a_learner_that_lacks_a_few_entries_for_good_replaces_no_voter() {
     assert_eq!(cluster.leader(1).await, 1);
     let group = cluster.store(1).group(GroupId(1)).unwrap();
     let node = Some(cluster.address(4));
-    let add = v1::AddLearnerRequest { group_id: 1, node, wait: true, ..Default::default() };
+    let add = v1::AddLearnerRequest { epoch: 1, group_id: 1, node, wait: true, ..Default::default() };
     eventually("n4 has caught up", || cluster.store(1).add_learner(add.clone())).await;
     cluster.kill(4).await;
     cluster.put(1, 1, "a", "1").await.unwrap();

@@ -324,7 +324,7 @@ async fn a_leader_stays_while_all_voters_evict_their_leaders() {
     assert_eq!(cluster.leader(1).await, 1);
     cluster.wait_equal(1, &[1, 2, 3]).await;
     let evict = async |node: u64, ttl_ms: u64| {
-        let request = v1::SetLeaderEvictionRequest { epoch: 0, ttl_ms };
+        let request = v1::SetLeaderEvictionRequest { epoch: 1, ttl_ms };
         cluster.store(node).set_leader_eviction(request).await.unwrap();
     };
     for node in [2, 3] {
