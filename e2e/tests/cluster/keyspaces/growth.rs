@@ -37,17 +37,15 @@ async fn single_copies_are_reported_and_kept_and_an_old_survivor_gives_way_to_a_
     let grown = shell.run("dtkv group grow").await?;
     ensure!(grown.contains("g1 has 3 of 3 voters") && !grown.contains("of a "), "{grown}");
     wait_healthy(&shell).await?;
-    // While a node is down, a backup compares its groups with those of the one before.
-    shell.run("dtkv backup create b").await?;
 
     for group in admin(&cluster).groups().await?.groups {
         cluster.same_digest(group.group_id, &group.voters).await?;
     }
     cluster.node_mut(1).terminate(PATIENCE).await?;
-    shell.run("dtkv -K a put key new; dtkv backup create b").await?;
+    shell.run("dtkv -K a put key new; dtkv backup create b --keyspaces a --groups 1").await?;
     cluster.kill_all()?;
     cluster.restart(1).await?;
-    let revive = "dtkv group revive --lost 2,3 --backup b/latest";
+    let revive = "dtkv group revive --lost 2,3 --backup b/*/*";
     let proposal = shell.fails(revive, 1, "is newer than n1").await?;
     promise!(proposal.contains("No replica is left of g9"), "{proposal}");
     let (_, hash) = proposal.split_once("--approve ").context("a hash")?;
