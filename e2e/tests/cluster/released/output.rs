@@ -69,7 +69,7 @@ const COMMANDS: &[(&str, &[&[&str]], &str)] = &[
 
 /// The sections of the page of metrics, with the prefixes of their metrics.
 const SECTIONS: &[(&str, &[&str])] = &[
-    ("Node and process", &["dtkv_node_", "dtkv_memory_", "dtkv_process_"]),
+    ("Node and process", &["dtkv_node_", "dtkv_memory_", "dtkv_process_", "dtkv_backup_"]),
     ("Requests of clients", &["dtkv_service_"]),
     ("Groups", &["dtkv_group_"]),
     ("Keyspaces", &["dtkv_keyspace_"]),
