@@ -24,7 +24,8 @@ use std::time::Duration;
 /// That of 0.15.0 has a pinned session. The sixth is the same after 0.21.0 has added two nodes with labels and was killed.
 /// To that, 0.22.0 has added two keyspaces, and was killed right after it had made the second one.
 /// 0.23.0 has added an empty value before a checkpoint and one after it, and was killed.
-const FORMATS: [&[u8]; 8] = [
+/// The ninth also has a restored group with an inherited lock and temporary node, and was killed after a keep-alive of both.
+const FORMATS: [&[u8]; 9] = [
     include_bytes!("../data/format-1.tar.gz"),
     include_bytes!("../data/format-2.tar.gz"),
     include_bytes!("../data/format-3.tar.gz"),
@@ -33,6 +34,7 @@ const FORMATS: [&[u8]; 8] = [
     include_bytes!("../data/format-6.tar.gz"),
     include_bytes!("../data/format-7.tar.gz"),
     include_bytes!("../data/format-8.tar.gz"),
+    include_bytes!("../data/format-9.tar.gz"),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -62,9 +64,12 @@ async fn opens_whole_and_moves_on(format: &[u8]) -> Result<()> {
         if FORMATS[6..].contains(&format) {
             has_keyspaces(&client).await?;
         }
+        if FORMATS[8..].contains(&format) {
+            has_inherited_lock(&node).await?;
+        }
         for key in ["empty.stored", "empty.logged"] {
             let found = client.group(2).get(key).await?.and_then(|node| node.value);
-            promise!(found == (format == FORMATS[7]).then(Default::default), "{key}: {found:?}");
+            promise!(found == FORMATS[7..].contains(&format).then(Default::default), "{key}: {found:?}");
         }
         let owner = client.group(1).get("owned").await?.and_then(|node| node.owner);
         promise!(FORMATS[..2].contains(&format) || owner == Some([0x11; 16]), "another owner: {owner:?}");
@@ -113,6 +118,16 @@ async fn is_whole(client: &Client) -> Result<()> {
     promise!(kept.temp && kept.value.as_deref() == Some(b"temporary"), "{kept:?}");
     promise!(group.get("lock").await?.is_some_and(|node| node.lock), "the lock is gone");
     promise!(client.group(2).get("other").await?.is_some(), "the second group has lost its key");
+    Ok(())
+}
+
+async fn has_inherited_lock(node: &NodeProcess) -> Result<()> {
+    let owner = 0x3333_3333_3333_4333_9333_3333_3333_3333_u128.to_be_bytes();
+    let client = Client::builder().client_id(owner).connect_lazily([node.client_address()])?;
+    let group = client.group(3).with_timeout(PATIENCE);
+    promise!(group.get("lock").await?.is_some_and(|node| node.lock), "the inherited lock is gone");
+    let count = group.keep_alive().await?.count;
+    promise!(count == 1, "a keep-alive has renewed {count} nodes, not only the temporary one");
     Ok(())
 }
 

@@ -68,7 +68,7 @@ mod tests {
         let dir = directory();
         write(dir.path(), FORMAT_VERSION + 1).unwrap();
         let error = read(dir.path()).unwrap_err();
-        assert!(matches!(error, EngineError::NewerFormat { found: 9, known: 8, .. }), "{error}");
+        assert!(matches!(error, EngineError::NewerFormat { found: 10, known: 9, .. }), "{error}");
         assert!(error.to_string().contains("run the newer build"));
     }
 
