@@ -177,7 +177,7 @@ func (x Keyspace_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_Kind.Descriptor instead.
 func (Keyspace_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72, 0}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79, 0}
 }
 
 type Keyspace_State int32
@@ -226,7 +226,7 @@ func (x Keyspace_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_State.Descriptor instead.
 func (Keyspace_State) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72, 1}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79, 1}
 }
 
 type IdentityRequest struct {
@@ -313,10 +313,19 @@ type IdentityResponse struct {
 	KnowsCatalog bool `protobuf:"varint,26,opt,name=knows_catalog,json=knowsCatalog,proto3" json:"knows_catalog,omitempty"`
 	// The program is a debug build, which is much slower than a release. Older nodes do not report it.
 	Unoptimized bool `protobuf:"varint,27,opt,name=unoptimized,proto3" json:"unoptimized,omitempty"`
+	// Nodes up to 0.24.0 send none.
+	Restore *RestoreState `protobuf:"bytes,40,opt,name=restore,proto3" json:"restore,omitempty"`
+	// The setting `node.awaits_restore`.
+	AwaitsRestore bool `protobuf:"varint,41,opt,name=awaits_restore,json=awaitsRestore,proto3" json:"awaits_restore,omitempty"`
+	// The groups of the cluster that were recorded on this node, by id; see RecordGroups.
+	KnownGroups []*KnownGroup `protobuf:"bytes,45,rep,name=known_groups,json=knownGroups,proto3" json:"known_groups,omitempty"`
 	// Nodes before 0.11.0 send only `problems`.
-	Health        *NodeHealth `protobuf:"bytes,50,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Health *NodeHealth `protobuf:"bytes,50,opt,name=health,proto3" json:"health,omitempty"`
+	// Above every index that this node has or has destroyed, and at least the time in µs. See `layout_hash` of
+	// BootstrapRequest. Nodes up to 0.24.0 send 0.
+	NextFirstIndex uint64 `protobuf:"varint,60,opt,name=next_first_index,json=nextFirstIndex,proto3" json:"next_first_index,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *IdentityResponse) Reset() {
@@ -538,11 +547,39 @@ func (x *IdentityResponse) GetUnoptimized() bool {
 	return false
 }
 
+func (x *IdentityResponse) GetRestore() *RestoreState {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+func (x *IdentityResponse) GetAwaitsRestore() bool {
+	if x != nil {
+		return x.AwaitsRestore
+	}
+	return false
+}
+
+func (x *IdentityResponse) GetKnownGroups() []*KnownGroup {
+	if x != nil {
+		return x.KnownGroups
+	}
+	return nil
+}
+
 func (x *IdentityResponse) GetHealth() *NodeHealth {
 	if x != nil {
 		return x.Health
 	}
 	return nil
+}
+
+func (x *IdentityResponse) GetNextFirstIndex() uint64 {
+	if x != nil {
+		return x.NextFirstIndex
+	}
+	return 0
 }
 
 // What may keep a node from serving, as the node measures it.
@@ -1593,7 +1630,9 @@ type GroupStatus struct {
 	PinnedMs uint64 `protobuf:"varint,70,opt,name=pinned_ms,json=pinnedMs,proto3" json:"pinned_ms,omitempty"`
 	// Leader only: how long entries have been waiting without any of them being committed, in ms. If each takes so
 	// long that the leader is not ready, at least that time.
-	CommitWaitMs  uint64 `protobuf:"varint,50,opt,name=commit_wait_ms,json=commitWaitMs,proto3" json:"commit_wait_ms,omitempty"`
+	CommitWaitMs uint64 `protobuf:"varint,50,opt,name=commit_wait_ms,json=commitWaitMs,proto3" json:"commit_wait_ms,omitempty"`
+	// The index at which Bootstrap has begun the group.
+	FirstIndex    uint64 `protobuf:"varint,60,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1897,6 +1936,13 @@ func (x *GroupStatus) GetPinnedMs() uint64 {
 func (x *GroupStatus) GetCommitWaitMs() uint64 {
 	if x != nil {
 		return x.CommitWaitMs
+	}
+	return 0
+}
+
+func (x *GroupStatus) GetFirstIndex() uint64 {
+	if x != nil {
+		return x.FirstIndex
 	}
 	return 0
 }
@@ -2553,6 +2599,8 @@ type BootstrapRequest struct {
 	Members []uint64 `protobuf:"varint,4,rep,packed,name=members,proto3" json:"members,omitempty"`
 	// Identifies the layout that this group belongs to; another hash for the same group is refused. For shards and the
 	// catalog it begins with `keyspaces/`. They are refused with GROUP_NOT_READY until all nodes know data format 7.
+	// If it ends with `/first-index=N`, the log begins at index N instead of 0, so that no index of an earlier group is
+	// used again. Take the highest `next_first_index` of all nodes, unless one of them reports 0.
 	LayoutHash string `protobuf:"bytes,5,opt,name=layout_hash,json=layoutHash,proto3" json:"layout_hash,omitempty"`
 	// Node that should lead first, as a hint; 0 = any.
 	PreferredLeader uint64 `protobuf:"varint,6,opt,name=preferred_leader,json=preferredLeader,proto3" json:"preferred_leader,omitempty"`
@@ -3499,6 +3547,166 @@ func (*TombstoneResponse) Descriptor() ([]byte, []int) {
 	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
+// A group of the cluster, wherever its replicas are.
+type KnownGroup struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	GroupId uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// The number of voters that was asked for; 0 = the default.
+	Voters uint32 `protobuf:"varint,2,opt,name=voters,proto3" json:"voters,omitempty"`
+	// Of two records of a group, the one with the higher revision counts, and then the one with more voters.
+	Revision uint32 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The group does not exist any more. This overrules the record of a node that has missed the destroy.
+	Destroyed     bool `protobuf:"varint,4,opt,name=destroyed,proto3" json:"destroyed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KnownGroup) Reset() {
+	*x = KnownGroup{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KnownGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KnownGroup) ProtoMessage() {}
+
+func (x *KnownGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KnownGroup.ProtoReflect.Descriptor instead.
+func (*KnownGroup) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *KnownGroup) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *KnownGroup) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
+func (x *KnownGroup) GetRevision() uint32 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *KnownGroup) GetDestroyed() bool {
+	if x != nil {
+		return x.Destroyed
+	}
+	return false
+}
+
+type RecordGroupsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Groups        []*KnownGroup          `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordGroupsRequest) Reset() {
+	*x = RecordGroupsRequest{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordGroupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordGroupsRequest) ProtoMessage() {}
+
+func (x *RecordGroupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordGroupsRequest.ProtoReflect.Descriptor instead.
+func (*RecordGroupsRequest) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *RecordGroupsRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *RecordGroupsRequest) GetGroups() []*KnownGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+type RecordGroupsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordGroupsResponse) Reset() {
+	*x = RecordGroupsResponse{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordGroupsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordGroupsResponse) ProtoMessage() {}
+
+func (x *RecordGroupsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordGroupsResponse.ProtoReflect.Descriptor instead.
+func (*RecordGroupsResponse) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{47}
+}
+
 type AcceptLossRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Epoch   uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -3515,7 +3723,7 @@ type AcceptLossRequest struct {
 
 func (x *AcceptLossRequest) Reset() {
 	*x = AcceptLossRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3527,7 +3735,7 @@ func (x *AcceptLossRequest) String() string {
 func (*AcceptLossRequest) ProtoMessage() {}
 
 func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3540,7 +3748,7 @@ func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AcceptLossRequest) GetEpoch() uint64 {
@@ -3587,7 +3795,7 @@ type AcceptLossResponse struct {
 
 func (x *AcceptLossResponse) Reset() {
 	*x = AcceptLossResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3599,7 +3807,7 @@ func (x *AcceptLossResponse) String() string {
 func (*AcceptLossResponse) ProtoMessage() {}
 
 func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3820,7 @@ func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AcceptLossResponse) GetAccepted() bool {
@@ -3631,7 +3839,7 @@ type TreeDigestRequest struct {
 
 func (x *TreeDigestRequest) Reset() {
 	*x = TreeDigestRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3643,7 +3851,7 @@ func (x *TreeDigestRequest) String() string {
 func (*TreeDigestRequest) ProtoMessage() {}
 
 func (x *TreeDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3656,7 +3864,7 @@ func (x *TreeDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDigestRequest.ProtoReflect.Descriptor instead.
 func (*TreeDigestRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TreeDigestRequest) GetGroupId() uint32 {
@@ -3678,7 +3886,7 @@ type TreeDigestResponse struct {
 
 func (x *TreeDigestResponse) Reset() {
 	*x = TreeDigestResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3690,7 +3898,7 @@ func (x *TreeDigestResponse) String() string {
 func (*TreeDigestResponse) ProtoMessage() {}
 
 func (x *TreeDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3703,7 +3911,7 @@ func (x *TreeDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDigestResponse.ProtoReflect.Descriptor instead.
 func (*TreeDigestResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TreeDigestResponse) GetAppliedIndex() uint64 {
@@ -3738,7 +3946,7 @@ type RepairReplicaRequest struct {
 
 func (x *RepairReplicaRequest) Reset() {
 	*x = RepairReplicaRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3750,7 +3958,7 @@ func (x *RepairReplicaRequest) String() string {
 func (*RepairReplicaRequest) ProtoMessage() {}
 
 func (x *RepairReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3763,7 +3971,7 @@ func (x *RepairReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReplicaRequest.ProtoReflect.Descriptor instead.
 func (*RepairReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RepairReplicaRequest) GetGroupId() uint32 {
@@ -3788,7 +3996,7 @@ type RepairReplicaResponse struct {
 
 func (x *RepairReplicaResponse) Reset() {
 	*x = RepairReplicaResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3800,7 +4008,7 @@ func (x *RepairReplicaResponse) String() string {
 func (*RepairReplicaResponse) ProtoMessage() {}
 
 func (x *RepairReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3813,7 +4021,7 @@ func (x *RepairReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReplicaResponse.ProtoReflect.Descriptor instead.
 func (*RepairReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 // The state of a replica before it was replaced: a file of JSON Lines in the node's data directory.
@@ -3835,7 +4043,7 @@ type SetAside struct {
 
 func (x *SetAside) Reset() {
 	*x = SetAside{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3847,7 +4055,7 @@ func (x *SetAside) String() string {
 func (*SetAside) ProtoMessage() {}
 
 func (x *SetAside) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3860,7 +4068,7 @@ func (x *SetAside) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAside.ProtoReflect.Descriptor instead.
 func (*SetAside) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetAside) GetName() string {
@@ -3913,7 +4121,7 @@ type ListSetAsideRequest struct {
 
 func (x *ListSetAsideRequest) Reset() {
 	*x = ListSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3925,7 +4133,7 @@ func (x *ListSetAsideRequest) String() string {
 func (*ListSetAsideRequest) ProtoMessage() {}
 
 func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3938,7 +4146,7 @@ func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ListSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 type ListSetAsideResponse struct {
@@ -3951,7 +4159,7 @@ type ListSetAsideResponse struct {
 
 func (x *ListSetAsideResponse) Reset() {
 	*x = ListSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3963,7 +4171,7 @@ func (x *ListSetAsideResponse) String() string {
 func (*ListSetAsideResponse) ProtoMessage() {}
 
 func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3976,7 +4184,7 @@ func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ListSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListSetAsideResponse) GetStates() []*SetAside {
@@ -3997,7 +4205,7 @@ type ReadSetAsideRequest struct {
 
 func (x *ReadSetAsideRequest) Reset() {
 	*x = ReadSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4009,7 +4217,7 @@ func (x *ReadSetAsideRequest) String() string {
 func (*ReadSetAsideRequest) ProtoMessage() {}
 
 func (x *ReadSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4022,7 +4230,7 @@ func (x *ReadSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ReadSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReadSetAsideRequest) GetName() string {
@@ -4049,7 +4257,7 @@ type ReadSetAsideResponse struct {
 
 func (x *ReadSetAsideResponse) Reset() {
 	*x = ReadSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4061,7 +4269,7 @@ func (x *ReadSetAsideResponse) String() string {
 func (*ReadSetAsideResponse) ProtoMessage() {}
 
 func (x *ReadSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4074,7 +4282,7 @@ func (x *ReadSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ReadSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReadSetAsideResponse) GetData() []byte {
@@ -4093,7 +4301,7 @@ type RemoveSetAsideRequest struct {
 
 func (x *RemoveSetAsideRequest) Reset() {
 	*x = RemoveSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4105,7 +4313,7 @@ func (x *RemoveSetAsideRequest) String() string {
 func (*RemoveSetAsideRequest) ProtoMessage() {}
 
 func (x *RemoveSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4118,7 +4326,7 @@ func (x *RemoveSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RemoveSetAsideRequest) GetName() string {
@@ -4137,7 +4345,7 @@ type RemoveSetAsideResponse struct {
 
 func (x *RemoveSetAsideResponse) Reset() {
 	*x = RemoveSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4149,7 +4357,7 @@ func (x *RemoveSetAsideResponse) String() string {
 func (*RemoveSetAsideResponse) ProtoMessage() {}
 
 func (x *RemoveSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4162,7 +4370,7 @@ func (x *RemoveSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*RemoveSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RemoveSetAsideResponse) GetRemoved() bool {
@@ -4175,7 +4383,8 @@ func (x *RemoveSetAsideResponse) GetRemoved() bool {
 // Where the first data of a generation came from.
 type GroupOrigin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// After a restore: CLUSTER_ID/BACKUP_ID/gN.
+	// After a restore: CLUSTER_ID/BACKUP_ID/gN. With `given-up`, RestoreGroup takes no records, and creates an empty shard
+	// in place of a lost one.
 	Backup string `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`
 	// After a revival: the generation that was replaced, and the hash of the approved proposal.
 	ReplacedGeneration uint64 `protobuf:"varint,2,opt,name=replaced_generation,json=replacedGeneration,proto3" json:"replaced_generation,omitempty"`
@@ -4188,7 +4397,7 @@ type GroupOrigin struct {
 
 func (x *GroupOrigin) Reset() {
 	*x = GroupOrigin{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4200,7 +4409,7 @@ func (x *GroupOrigin) String() string {
 func (*GroupOrigin) ProtoMessage() {}
 
 func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4213,7 +4422,7 @@ func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOrigin.ProtoReflect.Descriptor instead.
 func (*GroupOrigin) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GroupOrigin) GetBackup() string {
@@ -4257,7 +4466,7 @@ type BackupGroupRequest struct {
 
 func (x *BackupGroupRequest) Reset() {
 	*x = BackupGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4269,7 +4478,7 @@ func (x *BackupGroupRequest) String() string {
 func (*BackupGroupRequest) ProtoMessage() {}
 
 func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4282,7 +4491,7 @@ func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupGroupRequest.ProtoReflect.Descriptor instead.
 func (*BackupGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *BackupGroupRequest) GetGroupId() uint32 {
@@ -4320,7 +4529,7 @@ type BackupChunk struct {
 
 func (x *BackupChunk) Reset() {
 	*x = BackupChunk{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4541,7 @@ func (x *BackupChunk) String() string {
 func (*BackupChunk) ProtoMessage() {}
 
 func (x *BackupChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4554,7 @@ func (x *BackupChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
 func (*BackupChunk) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *BackupChunk) GetPart() isBackupChunk_Part {
@@ -4425,7 +4634,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4437,7 +4646,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4450,7 +4659,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -4522,7 +4731,7 @@ type RecordsSum struct {
 
 func (x *RecordsSum) Reset() {
 	*x = RecordsSum{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4534,7 +4743,7 @@ func (x *RecordsSum) String() string {
 func (*RecordsSum) ProtoMessage() {}
 
 func (x *RecordsSum) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4547,7 +4756,7 @@ func (x *RecordsSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsSum.ProtoReflect.Descriptor instead.
 func (*RecordsSum) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RecordsSum) GetRecords() uint64 {
@@ -4582,7 +4791,7 @@ type RestoreGroupRequest struct {
 
 func (x *RestoreGroupRequest) Reset() {
 	*x = RestoreGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4594,7 +4803,7 @@ func (x *RestoreGroupRequest) String() string {
 func (*RestoreGroupRequest) ProtoMessage() {}
 
 func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4607,7 +4816,7 @@ func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RestoreGroupRequest) GetHeader() *RestoreHeader {
@@ -4639,7 +4848,7 @@ type RestoreHeader struct {
 
 func (x *RestoreHeader) Reset() {
 	*x = RestoreHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4651,7 +4860,7 @@ func (x *RestoreHeader) String() string {
 func (*RestoreHeader) ProtoMessage() {}
 
 func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4664,7 +4873,7 @@ func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreHeader.ProtoReflect.Descriptor instead.
 func (*RestoreHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RestoreHeader) GetClusterId() string {
@@ -4711,7 +4920,7 @@ type RestoreGroupResponse struct {
 
 func (x *RestoreGroupResponse) Reset() {
 	*x = RestoreGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +4932,7 @@ func (x *RestoreGroupResponse) String() string {
 func (*RestoreGroupResponse) ProtoMessage() {}
 
 func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +4945,7 @@ func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RestoreGroupResponse) GetIndex() uint64 {
@@ -4765,7 +4974,7 @@ type ReviveGroupRequest struct {
 
 func (x *ReviveGroupRequest) Reset() {
 	*x = ReviveGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4777,7 +4986,7 @@ func (x *ReviveGroupRequest) String() string {
 func (*ReviveGroupRequest) ProtoMessage() {}
 
 func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4790,7 +4999,7 @@ func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupRequest.ProtoReflect.Descriptor instead.
 func (*ReviveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReviveGroupRequest) GetEpoch() uint64 {
@@ -4858,7 +5067,7 @@ type ReviveGroupResponse struct {
 
 func (x *ReviveGroupResponse) Reset() {
 	*x = ReviveGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4870,7 +5079,7 @@ func (x *ReviveGroupResponse) String() string {
 func (*ReviveGroupResponse) ProtoMessage() {}
 
 func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4883,7 +5092,7 @@ func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupResponse.ProtoReflect.Descriptor instead.
 func (*ReviveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReviveGroupResponse) GetRevived() bool {
@@ -4906,7 +5115,7 @@ type DestroyGenerationRequest struct {
 
 func (x *DestroyGenerationRequest) Reset() {
 	*x = DestroyGenerationRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4918,7 +5127,7 @@ func (x *DestroyGenerationRequest) String() string {
 func (*DestroyGenerationRequest) ProtoMessage() {}
 
 func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4931,7 +5140,7 @@ func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGenerationRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGenerationRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DestroyGenerationRequest) GetEpoch() uint64 {
@@ -4978,7 +5187,7 @@ type BackupHistory struct {
 
 func (x *BackupHistory) Reset() {
 	*x = BackupHistory{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4990,7 +5199,7 @@ func (x *BackupHistory) String() string {
 func (*BackupHistory) ProtoMessage() {}
 
 func (x *BackupHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5003,7 +5212,7 @@ func (x *BackupHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHistory.ProtoReflect.Descriptor instead.
 func (*BackupHistory) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *BackupHistory) GetNewestId() string {
@@ -5034,6 +5243,238 @@ func (x *BackupHistory) GetRestoredFrom() string {
 	return ""
 }
 
+// How far the restore of a cluster has come.
+type RestoreState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Rises with every change. If nodes differ, the highest one counts.
+	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// All clusters that this one has replaced, and whose clients it serves; the newest first.
+	FormerClusters []string           `protobuf:"bytes,2,rep,name=former_clusters,json=formerClusters,proto3" json:"former_clusters,omitempty"`
+	Unfinished     *UnfinishedRestore `protobuf:"bytes,3,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RestoreState) Reset() {
+	*x = RestoreState{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreState) ProtoMessage() {}
+
+func (x *RestoreState) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreState.ProtoReflect.Descriptor instead.
+func (*RestoreState) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *RestoreState) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *RestoreState) GetFormerClusters() []string {
+	if x != nil {
+		return x.FormerClusters
+	}
+	return nil
+}
+
+func (x *RestoreState) GetUnfinished() *UnfinishedRestore {
+	if x != nil {
+		return x.Unfinished
+	}
+	return nil
+}
+
+// A restore that has begun. Until it ends, a backup of the cluster would not be whole.
+type UnfinishedRestore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The backup that it began with: CLUSTER_ID/BACKUP_ID.
+	Backup string `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`
+	// It ends once the cluster has these numbered groups and keyspaces.
+	Groups    []uint32 `protobuf:"varint,2,rep,packed,name=groups,proto3" json:"groups,omitempty"`
+	Keyspaces []string `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	// No backup has said what the whole cluster had, so a person must end it.
+	IsOpen bool `protobuf:"varint,4,opt,name=is_open,json=isOpen,proto3" json:"is_open,omitempty"`
+	// The clusters whose clients wait until then; the newest first.
+	Replaces      []string `protobuf:"bytes,5,rep,name=replaces,proto3" json:"replaces,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnfinishedRestore) Reset() {
+	*x = UnfinishedRestore{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnfinishedRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnfinishedRestore) ProtoMessage() {}
+
+func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnfinishedRestore.ProtoReflect.Descriptor instead.
+func (*UnfinishedRestore) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *UnfinishedRestore) GetBackup() string {
+	if x != nil {
+		return x.Backup
+	}
+	return ""
+}
+
+func (x *UnfinishedRestore) GetGroups() []uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *UnfinishedRestore) GetKeyspaces() []string {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
+func (x *UnfinishedRestore) GetIsOpen() bool {
+	if x != nil {
+		return x.IsOpen
+	}
+	return false
+}
+
+func (x *UnfinishedRestore) GetReplaces() []string {
+	if x != nil {
+		return x.Replaces
+	}
+	return nil
+}
+
+type ListDestroyedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	GroupIds      []uint32               `protobuf:"varint,1,rep,packed,name=group_ids,json=groupIds,proto3" json:"group_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListDestroyedRequest) Reset() {
+	*x = ListDestroyedRequest{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDestroyedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDestroyedRequest) ProtoMessage() {}
+
+func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDestroyedRequest.ProtoReflect.Descriptor instead.
+func (*ListDestroyedRequest) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *ListDestroyedRequest) GetGroupIds() []uint32 {
+	if x != nil {
+		return x.GroupIds
+	}
+	return nil
+}
+
+type ListDestroyedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Generations   []uint64               `protobuf:"varint,1,rep,packed,name=generations,proto3" json:"generations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListDestroyedResponse) Reset() {
+	*x = ListDestroyedResponse{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDestroyedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDestroyedResponse) ProtoMessage() {}
+
+func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDestroyedResponse.ProtoReflect.Descriptor instead.
+func (*ListDestroyedResponse) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *ListDestroyedResponse) GetGenerations() []uint64 {
+	if x != nil {
+		return x.Generations
+	}
+	return nil
+}
+
 type RecordBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 256 bytes.
@@ -5045,7 +5486,7 @@ type RecordBackupRequest struct {
 
 func (x *RecordBackupRequest) Reset() {
 	*x = RecordBackupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5057,7 +5498,7 @@ func (x *RecordBackupRequest) String() string {
 func (*RecordBackupRequest) ProtoMessage() {}
 
 func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5070,7 +5511,7 @@ func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackupRequest.ProtoReflect.Descriptor instead.
 func (*RecordBackupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RecordBackupRequest) GetId() string {
@@ -5098,7 +5539,7 @@ type RecordRestoreRequest struct {
 
 func (x *RecordRestoreRequest) Reset() {
 	*x = RecordRestoreRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5110,7 +5551,7 @@ func (x *RecordRestoreRequest) String() string {
 func (*RecordRestoreRequest) ProtoMessage() {}
 
 func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5123,7 +5564,7 @@ func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RecordRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RecordRestoreRequest) GetAtMs() uint64 {
@@ -5163,14 +5604,16 @@ type Keyspace struct {
 	// While it is being created: one for each shard.
 	FirstMembers []*FirstMembers `protobuf:"bytes,8,rep,name=first_members,json=firstMembers,proto3" json:"first_members,omitempty"`
 	// While it is being restored: the backup. Its shards are never created empty.
-	Backup        string `protobuf:"bytes,9,opt,name=backup,proto3" json:"backup,omitempty"`
+	Backup string `protobuf:"bytes,9,opt,name=backup,proto3" json:"backup,omitempty"`
+	// While it is being created: the index at which its shards begin.
+	FirstIndex    uint64 `protobuf:"varint,10,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5182,7 +5625,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5195,7 +5638,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Keyspace) GetName() string {
@@ -5261,6 +5704,13 @@ func (x *Keyspace) GetBackup() string {
 	return ""
 }
 
+func (x *Keyspace) GetFirstIndex() uint64 {
+	if x != nil {
+		return x.FirstIndex
+	}
+	return 0
+}
+
 type FirstMembers struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first one leads first.
@@ -5271,7 +5721,7 @@ type FirstMembers struct {
 
 func (x *FirstMembers) Reset() {
 	*x = FirstMembers{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +5733,7 @@ func (x *FirstMembers) String() string {
 func (*FirstMembers) ProtoMessage() {}
 
 func (x *FirstMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +5746,7 @@ func (x *FirstMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstMembers.ProtoReflect.Descriptor instead.
 func (*FirstMembers) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FirstMembers) GetNodes() []uint64 {
@@ -5320,7 +5770,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5332,7 +5782,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5345,7 +5795,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Shard) GetKeyspace() string {
@@ -5387,7 +5837,7 @@ type GetKeyspaceRequest struct {
 
 func (x *GetKeyspaceRequest) Reset() {
 	*x = GetKeyspaceRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5399,7 +5849,7 @@ func (x *GetKeyspaceRequest) String() string {
 func (*GetKeyspaceRequest) ProtoMessage() {}
 
 func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5412,7 +5862,7 @@ func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*GetKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *GetKeyspaceRequest) GetName() string {
@@ -5439,7 +5889,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5451,7 +5901,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5464,7 +5914,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ListKeyspacesRequest) GetFresh() bool {
@@ -5488,7 +5938,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5500,7 +5950,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5513,7 +5963,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -5548,7 +5998,7 @@ type DefineShardRequest struct {
 
 func (x *DefineShardRequest) Reset() {
 	*x = DefineShardRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +6010,7 @@ func (x *DefineShardRequest) String() string {
 func (*DefineShardRequest) ProtoMessage() {}
 
 func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +6023,7 @@ func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardRequest.ProtoReflect.Descriptor instead.
 func (*DefineShardRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *DefineShardRequest) GetEpoch() uint64 {
@@ -5605,7 +6055,7 @@ type DefineShardResponse struct {
 
 func (x *DefineShardResponse) Reset() {
 	*x = DefineShardResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5617,7 +6067,7 @@ func (x *DefineShardResponse) String() string {
 func (*DefineShardResponse) ProtoMessage() {}
 
 func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5630,7 +6080,7 @@ func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardResponse.ProtoReflect.Descriptor instead.
 func (*DefineShardResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
@@ -5638,7 +6088,7 @@ var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
 const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13dtkv/v1/admin.proto\x12\adtkv.v1\x1a\x10dtkv/v1/kv.proto\"\x11\n" +
-	"\x0fIdentityRequest\"\x90\b\n" +
+	"\x0fIdentityRequest\"\xca\t\n" +
 	"\x10IdentityResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -5671,8 +6121,12 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x11resigned_recently\x18\x18 \x01(\bR\x10resignedRecently\x120\n" +
 	"\abackups\x18\x19 \x01(\v2\x16.dtkv.v1.BackupHistoryR\abackups\x12#\n" +
 	"\rknows_catalog\x18\x1a \x01(\bR\fknowsCatalog\x12 \n" +
-	"\vunoptimized\x18\x1b \x01(\bR\vunoptimized\x12+\n" +
-	"\x06health\x182 \x01(\v2\x13.dtkv.v1.NodeHealthR\x06health\"\xdb\x02\n" +
+	"\vunoptimized\x18\x1b \x01(\bR\vunoptimized\x12/\n" +
+	"\arestore\x18( \x01(\v2\x15.dtkv.v1.RestoreStateR\arestore\x12%\n" +
+	"\x0eawaits_restore\x18) \x01(\bR\rawaitsRestore\x126\n" +
+	"\fknown_groups\x18- \x03(\v2\x13.dtkv.v1.KnownGroupR\vknownGroups\x12+\n" +
+	"\x06health\x182 \x01(\v2\x13.dtkv.v1.NodeHealthR\x06health\x12(\n" +
+	"\x10next_first_index\x18< \x01(\x04R\x0enextFirstIndex\"\xdb\x02\n" +
 	"\n" +
 	"NodeHealth\x12\x1a\n" +
 	"\bstopping\x18\x01 \x01(\bR\bstopping\x12 \n" +
@@ -5755,7 +6209,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06groups\x18\x01 \x03(\v2\x14.dtkv.v1.GroupStatusR\x06groups\"I\n" +
 	"\x12GroupStatusRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x18\n" +
-	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xa1\n" +
+	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xc2\n" +
 	"\n" +
 	"\vGroupStatus\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x17\n" +
@@ -5803,7 +6257,9 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"used_bytes\x18% \x01(\x04R\tusedBytes\x12\x1b\n" +
 	"\tpinned_ms\x18F \x01(\x04R\bpinnedMs\x12$\n" +
-	"\x0ecommit_wait_ms\x182 \x01(\x04R\fcommitWaitMs\"\x9e\x01\n" +
+	"\x0ecommit_wait_ms\x182 \x01(\x04R\fcommitWaitMs\x12\x1f\n" +
+	"\vfirst_index\x18< \x01(\x04R\n" +
+	"firstIndex\"\x9e\x01\n" +
 	"\fPeerProgress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vmatch_index\x18\x02 \x01(\x04R\n" +
@@ -5903,7 +6359,17 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x10TombstoneRequest\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\x13\n" +
-	"\x11TombstoneResponse\"\xa7\x01\n" +
+	"\x11TombstoneResponse\"y\n" +
+	"\n" +
+	"KnownGroup\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x16\n" +
+	"\x06voters\x18\x02 \x01(\rR\x06voters\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\rR\brevision\x12\x1c\n" +
+	"\tdestroyed\x18\x04 \x01(\bR\tdestroyed\"X\n" +
+	"\x13RecordGroupsRequest\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12+\n" +
+	"\x06groups\x18\x02 \x03(\v2\x13.dtkv.v1.KnownGroupR\x06groups\"\x16\n" +
+	"\x14RecordGroupsResponse\"\xa7\x01\n" +
 	"\x11AcceptLossRequest\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\rR\agroupId\x12\x1d\n" +
@@ -6018,13 +6484,29 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\fnewest_at_ms\x18\x02 \x01(\x04R\n" +
 	"newestAtMs\x12$\n" +
 	"\x0erestored_at_ms\x18\x03 \x01(\x04R\frestoredAtMs\x12#\n" +
-	"\rrestored_from\x18\x04 \x01(\tR\frestoredFrom\":\n" +
+	"\rrestored_from\x18\x04 \x01(\tR\frestoredFrom\"\x8f\x01\n" +
+	"\fRestoreState\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12'\n" +
+	"\x0fformer_clusters\x18\x02 \x03(\tR\x0eformerClusters\x12:\n" +
+	"\n" +
+	"unfinished\x18\x03 \x01(\v2\x1a.dtkv.v1.UnfinishedRestoreR\n" +
+	"unfinished\"\x96\x01\n" +
+	"\x11UnfinishedRestore\x12\x16\n" +
+	"\x06backup\x18\x01 \x01(\tR\x06backup\x12\x16\n" +
+	"\x06groups\x18\x02 \x03(\rR\x06groups\x12\x1c\n" +
+	"\tkeyspaces\x18\x03 \x03(\tR\tkeyspaces\x12\x17\n" +
+	"\ais_open\x18\x04 \x01(\bR\x06isOpen\x12\x1a\n" +
+	"\breplaces\x18\x05 \x03(\tR\breplaces\"3\n" +
+	"\x14ListDestroyedRequest\x12\x1b\n" +
+	"\tgroup_ids\x18\x01 \x03(\rR\bgroupIds\"9\n" +
+	"\x15ListDestroyedResponse\x12 \n" +
+	"\vgenerations\x18\x01 \x03(\x04R\vgenerations\":\n" +
 	"\x13RecordBackupRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"P\n" +
 	"\x14RecordRestoreRequest\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x04R\x04atMs\x12#\n" +
-	"\rrestored_from\x18\x02 \x01(\tR\frestoredFrom\"\x8b\x03\n" +
+	"\rrestored_from\x18\x02 \x01(\tR\frestoredFrom\"\xac\x03\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12*\n" +
@@ -6035,7 +6517,10 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"quotaBytes\x12-\n" +
 	"\x05state\x18\a \x01(\x0e2\x17.dtkv.v1.Keyspace.StateR\x05state\x12:\n" +
 	"\rfirst_members\x18\b \x03(\v2\x15.dtkv.v1.FirstMembersR\ffirstMembers\x12\x16\n" +
-	"\x06backup\x18\t \x01(\tR\x06backup\"\x10\n" +
+	"\x06backup\x18\t \x01(\tR\x06backup\x12\x1f\n" +
+	"\vfirst_index\x18\n" +
+	" \x01(\x04R\n" +
+	"firstIndex\"\x10\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04TREE\x10\x00\"0\n" +
 	"\x05State\x12\f\n" +
@@ -6077,7 +6562,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x15INTEGRITY_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fINTEGRITY_SOUND\x10\x01\x12\x15\n" +
 	"\x11INTEGRITY_DAMAGED\x10\x02\x12\x16\n" +
-	"\x12INTEGRITY_DISPUTED\x10\x032\xcc\x14\n" +
+	"\x12INTEGRITY_DISPUTED\x10\x032\xaa\x16\n" +
 	"\x05Admin\x12?\n" +
 	"\bIdentity\x12\x18.dtkv.v1.IdentityRequest\x1a\x19.dtkv.v1.IdentityResponse\x129\n" +
 	"\x06WhoAmI\x12\x16.dtkv.v1.WhoAmIRequest\x1a\x17.dtkv.v1.WhoAmIResponse\x129\n" +
@@ -6099,7 +6584,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\vSetDraining\x12\x1b.dtkv.v1.SetDrainingRequest\x1a\x1c.dtkv.v1.SetDrainingResponse\x12Q\n" +
 	"\x0eDestroyReplica\x12\x1e.dtkv.v1.DestroyReplicaRequest\x1a\x1f.dtkv.v1.DestroyReplicaResponse\x12K\n" +
 	"\fDestroyGroup\x12\x1c.dtkv.v1.DestroyGroupRequest\x1a\x1d.dtkv.v1.DestroyGroupResponse\x12B\n" +
-	"\tTombstone\x12\x19.dtkv.v1.TombstoneRequest\x1a\x1a.dtkv.v1.TombstoneResponse\x12E\n" +
+	"\tTombstone\x12\x19.dtkv.v1.TombstoneRequest\x1a\x1a.dtkv.v1.TombstoneResponse\x12K\n" +
+	"\fRecordGroups\x12\x1c.dtkv.v1.RecordGroupsRequest\x1a\x1d.dtkv.v1.RecordGroupsResponse\x12E\n" +
 	"\n" +
 	"AcceptLoss\x12\x1a.dtkv.v1.AcceptLossRequest\x1a\x1b.dtkv.v1.AcceptLossResponse\x12E\n" +
 	"\n" +
@@ -6112,9 +6598,11 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\fRestoreGroup\x12\x1c.dtkv.v1.RestoreGroupRequest\x1a\x1d.dtkv.v1.RestoreGroupResponse(\x01\x12F\n" +
 	"\rTombstoneLost\x12\x19.dtkv.v1.TombstoneRequest\x1a\x1a.dtkv.v1.TombstoneResponse\x12H\n" +
 	"\vReviveGroup\x12\x1b.dtkv.v1.ReviveGroupRequest\x1a\x1c.dtkv.v1.ReviveGroupResponse\x12U\n" +
-	"\x11DestroyGeneration\x12!.dtkv.v1.DestroyGenerationRequest\x1a\x1d.dtkv.v1.DestroyGroupResponse\x12D\n" +
+	"\x11DestroyGeneration\x12!.dtkv.v1.DestroyGenerationRequest\x1a\x1d.dtkv.v1.DestroyGroupResponse\x12N\n" +
+	"\rListDestroyed\x12\x1d.dtkv.v1.ListDestroyedRequest\x1a\x1e.dtkv.v1.ListDestroyedResponse\x12D\n" +
 	"\fRecordBackup\x12\x1c.dtkv.v1.RecordBackupRequest\x1a\x16.dtkv.v1.BackupHistory\x12F\n" +
-	"\rRecordRestore\x12\x1d.dtkv.v1.RecordRestoreRequest\x1a\x16.dtkv.v1.BackupHistory\x12=\n" +
+	"\rRecordRestore\x12\x1d.dtkv.v1.RecordRestoreRequest\x1a\x16.dtkv.v1.BackupHistory\x12?\n" +
+	"\x0fSetRestoreState\x12\x15.dtkv.v1.RestoreState\x1a\x15.dtkv.v1.RestoreState\x12=\n" +
 	"\vGetKeyspace\x12\x1b.dtkv.v1.GetKeyspaceRequest\x1a\x11.dtkv.v1.Keyspace\x12N\n" +
 	"\rListKeyspaces\x12\x1d.dtkv.v1.ListKeyspacesRequest\x1a\x1e.dtkv.v1.ListKeyspacesResponse\x12H\n" +
 	"\vDefineShard\x12\x1b.dtkv.v1.DefineShardRequest\x1a\x1c.dtkv.v1.DefineShardResponseB8\n" +
@@ -6133,7 +6621,7 @@ func file_dtkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_dtkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
+var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_dtkv_v1_admin_proto_goTypes = []any{
 	(Role)(0),                             // 0: dtkv.v1.Role
 	(Integrity)(0),                        // 1: dtkv.v1.Integrity
@@ -6184,153 +6672,170 @@ var file_dtkv_v1_admin_proto_goTypes = []any{
 	(*DestroyGroupResponse)(nil),          // 46: dtkv.v1.DestroyGroupResponse
 	(*TombstoneRequest)(nil),              // 47: dtkv.v1.TombstoneRequest
 	(*TombstoneResponse)(nil),             // 48: dtkv.v1.TombstoneResponse
-	(*AcceptLossRequest)(nil),             // 49: dtkv.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),            // 50: dtkv.v1.AcceptLossResponse
-	(*TreeDigestRequest)(nil),             // 51: dtkv.v1.TreeDigestRequest
-	(*TreeDigestResponse)(nil),            // 52: dtkv.v1.TreeDigestResponse
-	(*RepairReplicaRequest)(nil),          // 53: dtkv.v1.RepairReplicaRequest
-	(*RepairReplicaResponse)(nil),         // 54: dtkv.v1.RepairReplicaResponse
-	(*SetAside)(nil),                      // 55: dtkv.v1.SetAside
-	(*ListSetAsideRequest)(nil),           // 56: dtkv.v1.ListSetAsideRequest
-	(*ListSetAsideResponse)(nil),          // 57: dtkv.v1.ListSetAsideResponse
-	(*ReadSetAsideRequest)(nil),           // 58: dtkv.v1.ReadSetAsideRequest
-	(*ReadSetAsideResponse)(nil),          // 59: dtkv.v1.ReadSetAsideResponse
-	(*RemoveSetAsideRequest)(nil),         // 60: dtkv.v1.RemoveSetAsideRequest
-	(*RemoveSetAsideResponse)(nil),        // 61: dtkv.v1.RemoveSetAsideResponse
-	(*GroupOrigin)(nil),                   // 62: dtkv.v1.GroupOrigin
-	(*BackupGroupRequest)(nil),            // 63: dtkv.v1.BackupGroupRequest
-	(*BackupChunk)(nil),                   // 64: dtkv.v1.BackupChunk
-	(*BackupHeader)(nil),                  // 65: dtkv.v1.BackupHeader
-	(*RecordsSum)(nil),                    // 66: dtkv.v1.RecordsSum
-	(*RestoreGroupRequest)(nil),           // 67: dtkv.v1.RestoreGroupRequest
-	(*RestoreHeader)(nil),                 // 68: dtkv.v1.RestoreHeader
-	(*RestoreGroupResponse)(nil),          // 69: dtkv.v1.RestoreGroupResponse
-	(*ReviveGroupRequest)(nil),            // 70: dtkv.v1.ReviveGroupRequest
-	(*ReviveGroupResponse)(nil),           // 71: dtkv.v1.ReviveGroupResponse
-	(*DestroyGenerationRequest)(nil),      // 72: dtkv.v1.DestroyGenerationRequest
-	(*BackupHistory)(nil),                 // 73: dtkv.v1.BackupHistory
-	(*RecordBackupRequest)(nil),           // 74: dtkv.v1.RecordBackupRequest
-	(*RecordRestoreRequest)(nil),          // 75: dtkv.v1.RecordRestoreRequest
-	(*Keyspace)(nil),                      // 76: dtkv.v1.Keyspace
-	(*FirstMembers)(nil),                  // 77: dtkv.v1.FirstMembers
-	(*Shard)(nil),                         // 78: dtkv.v1.Shard
-	(*GetKeyspaceRequest)(nil),            // 79: dtkv.v1.GetKeyspaceRequest
-	(*ListKeyspacesRequest)(nil),          // 80: dtkv.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),         // 81: dtkv.v1.ListKeyspacesResponse
-	(*DefineShardRequest)(nil),            // 82: dtkv.v1.DefineShardRequest
-	(*DefineShardResponse)(nil),           // 83: dtkv.v1.DefineShardResponse
-	(*NodeAddress)(nil),                   // 84: dtkv.v1.NodeAddress
+	(*KnownGroup)(nil),                    // 49: dtkv.v1.KnownGroup
+	(*RecordGroupsRequest)(nil),           // 50: dtkv.v1.RecordGroupsRequest
+	(*RecordGroupsResponse)(nil),          // 51: dtkv.v1.RecordGroupsResponse
+	(*AcceptLossRequest)(nil),             // 52: dtkv.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),            // 53: dtkv.v1.AcceptLossResponse
+	(*TreeDigestRequest)(nil),             // 54: dtkv.v1.TreeDigestRequest
+	(*TreeDigestResponse)(nil),            // 55: dtkv.v1.TreeDigestResponse
+	(*RepairReplicaRequest)(nil),          // 56: dtkv.v1.RepairReplicaRequest
+	(*RepairReplicaResponse)(nil),         // 57: dtkv.v1.RepairReplicaResponse
+	(*SetAside)(nil),                      // 58: dtkv.v1.SetAside
+	(*ListSetAsideRequest)(nil),           // 59: dtkv.v1.ListSetAsideRequest
+	(*ListSetAsideResponse)(nil),          // 60: dtkv.v1.ListSetAsideResponse
+	(*ReadSetAsideRequest)(nil),           // 61: dtkv.v1.ReadSetAsideRequest
+	(*ReadSetAsideResponse)(nil),          // 62: dtkv.v1.ReadSetAsideResponse
+	(*RemoveSetAsideRequest)(nil),         // 63: dtkv.v1.RemoveSetAsideRequest
+	(*RemoveSetAsideResponse)(nil),        // 64: dtkv.v1.RemoveSetAsideResponse
+	(*GroupOrigin)(nil),                   // 65: dtkv.v1.GroupOrigin
+	(*BackupGroupRequest)(nil),            // 66: dtkv.v1.BackupGroupRequest
+	(*BackupChunk)(nil),                   // 67: dtkv.v1.BackupChunk
+	(*BackupHeader)(nil),                  // 68: dtkv.v1.BackupHeader
+	(*RecordsSum)(nil),                    // 69: dtkv.v1.RecordsSum
+	(*RestoreGroupRequest)(nil),           // 70: dtkv.v1.RestoreGroupRequest
+	(*RestoreHeader)(nil),                 // 71: dtkv.v1.RestoreHeader
+	(*RestoreGroupResponse)(nil),          // 72: dtkv.v1.RestoreGroupResponse
+	(*ReviveGroupRequest)(nil),            // 73: dtkv.v1.ReviveGroupRequest
+	(*ReviveGroupResponse)(nil),           // 74: dtkv.v1.ReviveGroupResponse
+	(*DestroyGenerationRequest)(nil),      // 75: dtkv.v1.DestroyGenerationRequest
+	(*BackupHistory)(nil),                 // 76: dtkv.v1.BackupHistory
+	(*RestoreState)(nil),                  // 77: dtkv.v1.RestoreState
+	(*UnfinishedRestore)(nil),             // 78: dtkv.v1.UnfinishedRestore
+	(*ListDestroyedRequest)(nil),          // 79: dtkv.v1.ListDestroyedRequest
+	(*ListDestroyedResponse)(nil),         // 80: dtkv.v1.ListDestroyedResponse
+	(*RecordBackupRequest)(nil),           // 81: dtkv.v1.RecordBackupRequest
+	(*RecordRestoreRequest)(nil),          // 82: dtkv.v1.RecordRestoreRequest
+	(*Keyspace)(nil),                      // 83: dtkv.v1.Keyspace
+	(*FirstMembers)(nil),                  // 84: dtkv.v1.FirstMembers
+	(*Shard)(nil),                         // 85: dtkv.v1.Shard
+	(*GetKeyspaceRequest)(nil),            // 86: dtkv.v1.GetKeyspaceRequest
+	(*ListKeyspacesRequest)(nil),          // 87: dtkv.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),         // 88: dtkv.v1.ListKeyspacesResponse
+	(*DefineShardRequest)(nil),            // 89: dtkv.v1.DefineShardRequest
+	(*DefineShardResponse)(nil),           // 90: dtkv.v1.DefineShardResponse
+	(*NodeAddress)(nil),                   // 91: dtkv.v1.NodeAddress
 }
 var file_dtkv_v1_admin_proto_depIdxs = []int32{
-	84, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
+	91, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
 	8,  // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
 	10, // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
-	73, // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
-	6,  // 4: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
-	7,  // 5: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
-	9,  // 6: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
-	9,  // 7: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
-	18, // 8: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
-	0,  // 9: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
-	19, // 10: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
-	1,  // 11: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
-	62, // 12: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
-	78, // 13: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
-	22, // 14: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
-	84, // 15: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
-	84, // 16: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	25, // 17: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
-	25, // 18: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
-	84, // 19: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	84, // 20: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
-	55, // 21: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
-	65, // 22: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
-	66, // 23: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
-	78, // 24: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
-	68, // 25: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
-	62, // 26: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
-	65, // 27: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
-	66, // 28: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
-	2,  // 29: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
-	3,  // 30: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
-	77, // 31: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
-	76, // 32: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
-	78, // 33: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
-	4,  // 34: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
-	11, // 35: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
-	13, // 36: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
-	15, // 37: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
-	17, // 38: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
-	20, // 39: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
-	23, // 40: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
-	26, // 41: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
-	28, // 42: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
-	30, // 43: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
-	32, // 44: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
-	34, // 45: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
-	35, // 46: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
-	37, // 47: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
-	39, // 48: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
-	41, // 49: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
-	43, // 50: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
-	45, // 51: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
-	47, // 52: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
-	49, // 53: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
-	51, // 54: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
-	53, // 55: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
-	56, // 56: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
-	58, // 57: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
-	60, // 58: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
-	63, // 59: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
-	67, // 60: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
-	47, // 61: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
-	70, // 62: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
-	72, // 63: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
-	74, // 64: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
-	75, // 65: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
-	79, // 66: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
-	80, // 67: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
-	82, // 68: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
-	5,  // 69: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
-	12, // 70: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
-	14, // 71: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
-	16, // 72: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
-	18, // 73: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
-	21, // 74: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
-	24, // 75: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
-	27, // 76: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
-	29, // 77: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
-	31, // 78: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
-	33, // 79: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
-	36, // 80: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
-	36, // 81: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
-	38, // 82: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
-	40, // 83: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
-	42, // 84: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
-	44, // 85: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
-	46, // 86: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
-	48, // 87: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
-	50, // 88: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
-	52, // 89: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
-	54, // 90: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
-	57, // 91: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
-	59, // 92: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
-	61, // 93: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
-	64, // 94: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
-	69, // 95: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
-	48, // 96: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
-	71, // 97: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
-	46, // 98: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
-	73, // 99: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
-	73, // 100: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
-	76, // 101: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
-	81, // 102: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
-	83, // 103: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
-	69, // [69:104] is the sub-list for method output_type
-	34, // [34:69] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	76, // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
+	77, // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
+	49, // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
+	6,  // 6: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
+	7,  // 7: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
+	9,  // 8: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
+	9,  // 9: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
+	18, // 10: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
+	0,  // 11: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
+	19, // 12: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
+	1,  // 13: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
+	65, // 14: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
+	85, // 15: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
+	22, // 16: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
+	91, // 17: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
+	91, // 18: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	25, // 19: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
+	25, // 20: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
+	91, // 21: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	91, // 22: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
+	49, // 23: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
+	58, // 24: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
+	68, // 25: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
+	69, // 26: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
+	85, // 27: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
+	71, // 28: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
+	65, // 29: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
+	68, // 30: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
+	69, // 31: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
+	78, // 32: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
+	2,  // 33: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
+	3,  // 34: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
+	84, // 35: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
+	83, // 36: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
+	85, // 37: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
+	4,  // 38: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
+	11, // 39: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
+	13, // 40: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
+	15, // 41: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
+	17, // 42: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
+	20, // 43: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
+	23, // 44: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
+	26, // 45: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
+	28, // 46: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
+	30, // 47: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
+	32, // 48: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
+	34, // 49: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
+	35, // 50: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
+	37, // 51: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
+	39, // 52: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
+	41, // 53: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
+	43, // 54: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
+	45, // 55: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
+	47, // 56: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
+	50, // 57: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
+	52, // 58: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
+	54, // 59: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
+	56, // 60: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
+	59, // 61: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
+	61, // 62: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
+	63, // 63: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
+	66, // 64: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
+	70, // 65: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
+	47, // 66: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
+	73, // 67: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
+	75, // 68: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
+	79, // 69: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
+	81, // 70: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
+	82, // 71: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
+	77, // 72: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
+	86, // 73: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
+	87, // 74: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
+	89, // 75: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
+	5,  // 76: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
+	12, // 77: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
+	14, // 78: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
+	16, // 79: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
+	18, // 80: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
+	21, // 81: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
+	24, // 82: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
+	27, // 83: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
+	29, // 84: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
+	31, // 85: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
+	33, // 86: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
+	36, // 87: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
+	36, // 88: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
+	38, // 89: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
+	40, // 90: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
+	42, // 91: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
+	44, // 92: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
+	46, // 93: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
+	48, // 94: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
+	51, // 95: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
+	53, // 96: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
+	55, // 97: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
+	57, // 98: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
+	60, // 99: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
+	62, // 100: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
+	64, // 101: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
+	67, // 102: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
+	72, // 103: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
+	48, // 104: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
+	74, // 105: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
+	46, // 106: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
+	80, // 107: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
+	76, // 108: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
+	76, // 109: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
+	77, // 110: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
+	83, // 111: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
+	88, // 112: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
+	90, // 113: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
+	76, // [76:114] is the sub-list for method output_type
+	38, // [38:76] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_dtkv_v1_admin_proto_init() }
@@ -6340,7 +6845,7 @@ func file_dtkv_v1_admin_proto_init() {
 	}
 	file_dtkv_v1_kv_proto_init()
 	file_dtkv_v1_admin_proto_msgTypes[30].OneofWrappers = []any{}
-	file_dtkv_v1_admin_proto_msgTypes[60].OneofWrappers = []any{
+	file_dtkv_v1_admin_proto_msgTypes[63].OneofWrappers = []any{
 		(*BackupChunk_Header)(nil),
 		(*BackupChunk_Records)(nil),
 		(*BackupChunk_End)(nil),
@@ -6351,7 +6856,7 @@ func file_dtkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_dtkv_v1_admin_proto_rawDesc), len(file_dtkv_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   80,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

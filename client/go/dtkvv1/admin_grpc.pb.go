@@ -38,6 +38,7 @@ const (
 	Admin_DestroyReplica_FullMethodName        = "/dtkv.v1.Admin/DestroyReplica"
 	Admin_DestroyGroup_FullMethodName          = "/dtkv.v1.Admin/DestroyGroup"
 	Admin_Tombstone_FullMethodName             = "/dtkv.v1.Admin/Tombstone"
+	Admin_RecordGroups_FullMethodName          = "/dtkv.v1.Admin/RecordGroups"
 	Admin_AcceptLoss_FullMethodName            = "/dtkv.v1.Admin/AcceptLoss"
 	Admin_TreeDigest_FullMethodName            = "/dtkv.v1.Admin/TreeDigest"
 	Admin_RepairReplica_FullMethodName         = "/dtkv.v1.Admin/RepairReplica"
@@ -49,8 +50,10 @@ const (
 	Admin_TombstoneLost_FullMethodName         = "/dtkv.v1.Admin/TombstoneLost"
 	Admin_ReviveGroup_FullMethodName           = "/dtkv.v1.Admin/ReviveGroup"
 	Admin_DestroyGeneration_FullMethodName     = "/dtkv.v1.Admin/DestroyGeneration"
+	Admin_ListDestroyed_FullMethodName         = "/dtkv.v1.Admin/ListDestroyed"
 	Admin_RecordBackup_FullMethodName          = "/dtkv.v1.Admin/RecordBackup"
 	Admin_RecordRestore_FullMethodName         = "/dtkv.v1.Admin/RecordRestore"
+	Admin_SetRestoreState_FullMethodName       = "/dtkv.v1.Admin/SetRestoreState"
 	Admin_GetKeyspace_FullMethodName           = "/dtkv.v1.Admin/GetKeyspace"
 	Admin_ListKeyspaces_FullMethodName         = "/dtkv.v1.Admin/ListKeyspaces"
 	Admin_DefineShard_FullMethodName           = "/dtkv.v1.Admin/DefineShard"
@@ -148,7 +151,7 @@ type AdminClient interface {
 	// target is no voter, is not up to date, or does not respond).
 	// Repeated: the pin starts again, and with `to` = 0 leadership moves again.
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
-	// Makes this node transfer its leaderships for `ttl_ms`, wherever another voter can lead. 0 ends this.
+	// Makes this node transfer its leaderships for `ttl_ms`, wherever another voter takes leaders. 0 ends this.
 	//
 	// Returns at once, with the number of groups that it still leads.
 	// Repeated: the time starts again.
@@ -175,6 +178,12 @@ type AdminClient interface {
 	// node).
 	// Repeated: changes nothing.
 	Tombstone(ctx context.Context, in *TombstoneRequest, opts ...grpc.CallOption) (*TombstoneResponse, error)
+	// Records that groups exist, and how many voters they should have. Send it to every node, so that a group is missed
+	// when all its replicas are away. DestroyGroup marks the record as destroyed.
+	//
+	// Returns nothing. Fails with INVALID_ARGUMENT (the id 0, or more than 200,000 groups).
+	// Repeated: changes nothing.
+	RecordGroups(ctx context.Context, in *RecordGroupsRequest, opts ...grpc.CallOption) (*RecordGroupsResponse, error)
 	// Lets this node's replica of a group vote again, although its disk went back in time and it has not caught up.
 	// Acknowledged writes may be lost. It is for groups that have no majority without such replicas.
 	//
@@ -236,6 +245,11 @@ type AdminClient interface {
 	// Returns whether there was one. Fails with PRECONDITION for another cluster id.
 	// Repeated: `destroyed` is false.
 	DestroyGeneration(ctx context.Context, in *DestroyGenerationRequest, opts ...grpc.CallOption) (*DestroyGroupResponse, error)
+	// Returns the generations of these groups that DestroyGroup has destroyed, as far as this node knows. For shards, it
+	// also returns those that a revival has replaced.
+	//
+	// Fails with INVALID_ARGUMENT (more than 1,000 ids). Safe to retry.
+	ListDestroyed(ctx context.Context, in *ListDestroyedRequest, opts ...grpc.CallOption) (*ListDestroyedResponse, error)
 	// Records that a backup of all groups is complete. Send it to every node. Needs the right to read all keys.
 	//
 	// Returns what the node knows then. Fails with INVALID_ARGUMENT.
@@ -247,6 +261,11 @@ type AdminClient interface {
 	// Returns what the node knows then. Fails with INVALID_ARGUMENT.
 	// Repeated: changes nothing.
 	RecordRestore(ctx context.Context, in *RecordRestoreRequest, opts ...grpc.CallOption) (*BackupHistory, error)
+	// Records that a restore has begun or ended, unless the node has this revision or a later one. Send it to every node.
+	//
+	// Returns what the node knows then. Fails with INVALID_ARGUMENT (it is larger than 1 MiB).
+	// Repeated: changes nothing.
+	SetRestoreState(ctx context.Context, in *RestoreState, opts ...grpc.CallOption) (*RestoreState, error)
 	// Returns a keyspace that is ready. Needs any right in it, or the right to operate. The node answers from its copy of
 	// the catalog; it reads the catalog first if the copy has no such keyspace.
 	//
@@ -463,6 +482,16 @@ func (c *adminClient) Tombstone(ctx context.Context, in *TombstoneRequest, opts 
 	return out, nil
 }
 
+func (c *adminClient) RecordGroups(ctx context.Context, in *RecordGroupsRequest, opts ...grpc.CallOption) (*RecordGroupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecordGroupsResponse)
+	err := c.cc.Invoke(ctx, Admin_RecordGroups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) AcceptLoss(ctx context.Context, in *AcceptLossRequest, opts ...grpc.CallOption) (*AcceptLossResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AcceptLossResponse)
@@ -585,6 +614,16 @@ func (c *adminClient) DestroyGeneration(ctx context.Context, in *DestroyGenerati
 	return out, nil
 }
 
+func (c *adminClient) ListDestroyed(ctx context.Context, in *ListDestroyedRequest, opts ...grpc.CallOption) (*ListDestroyedResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListDestroyedResponse)
+	err := c.cc.Invoke(ctx, Admin_ListDestroyed_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) RecordBackup(ctx context.Context, in *RecordBackupRequest, opts ...grpc.CallOption) (*BackupHistory, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BackupHistory)
@@ -599,6 +638,16 @@ func (c *adminClient) RecordRestore(ctx context.Context, in *RecordRestoreReques
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BackupHistory)
 	err := c.cc.Invoke(ctx, Admin_RecordRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetRestoreState(ctx context.Context, in *RestoreState, opts ...grpc.CallOption) (*RestoreState, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestoreState)
+	err := c.cc.Invoke(ctx, Admin_SetRestoreState_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -727,7 +776,7 @@ type AdminServer interface {
 	// target is no voter, is not up to date, or does not respond).
 	// Repeated: the pin starts again, and with `to` = 0 leadership moves again.
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
-	// Makes this node transfer its leaderships for `ttl_ms`, wherever another voter can lead. 0 ends this.
+	// Makes this node transfer its leaderships for `ttl_ms`, wherever another voter takes leaders. 0 ends this.
 	//
 	// Returns at once, with the number of groups that it still leads.
 	// Repeated: the time starts again.
@@ -754,6 +803,12 @@ type AdminServer interface {
 	// node).
 	// Repeated: changes nothing.
 	Tombstone(context.Context, *TombstoneRequest) (*TombstoneResponse, error)
+	// Records that groups exist, and how many voters they should have. Send it to every node, so that a group is missed
+	// when all its replicas are away. DestroyGroup marks the record as destroyed.
+	//
+	// Returns nothing. Fails with INVALID_ARGUMENT (the id 0, or more than 200,000 groups).
+	// Repeated: changes nothing.
+	RecordGroups(context.Context, *RecordGroupsRequest) (*RecordGroupsResponse, error)
 	// Lets this node's replica of a group vote again, although its disk went back in time and it has not caught up.
 	// Acknowledged writes may be lost. It is for groups that have no majority without such replicas.
 	//
@@ -815,6 +870,11 @@ type AdminServer interface {
 	// Returns whether there was one. Fails with PRECONDITION for another cluster id.
 	// Repeated: `destroyed` is false.
 	DestroyGeneration(context.Context, *DestroyGenerationRequest) (*DestroyGroupResponse, error)
+	// Returns the generations of these groups that DestroyGroup has destroyed, as far as this node knows. For shards, it
+	// also returns those that a revival has replaced.
+	//
+	// Fails with INVALID_ARGUMENT (more than 1,000 ids). Safe to retry.
+	ListDestroyed(context.Context, *ListDestroyedRequest) (*ListDestroyedResponse, error)
 	// Records that a backup of all groups is complete. Send it to every node. Needs the right to read all keys.
 	//
 	// Returns what the node knows then. Fails with INVALID_ARGUMENT.
@@ -826,6 +886,11 @@ type AdminServer interface {
 	// Returns what the node knows then. Fails with INVALID_ARGUMENT.
 	// Repeated: changes nothing.
 	RecordRestore(context.Context, *RecordRestoreRequest) (*BackupHistory, error)
+	// Records that a restore has begun or ended, unless the node has this revision or a later one. Send it to every node.
+	//
+	// Returns what the node knows then. Fails with INVALID_ARGUMENT (it is larger than 1 MiB).
+	// Repeated: changes nothing.
+	SetRestoreState(context.Context, *RestoreState) (*RestoreState, error)
 	// Returns a keyspace that is ready. Needs any right in it, or the right to operate. The node answers from its copy of
 	// the catalog; it reads the catalog first if the copy has no such keyspace.
 	//
@@ -909,6 +974,9 @@ func (UnimplementedAdminServer) DestroyGroup(context.Context, *DestroyGroupReque
 func (UnimplementedAdminServer) Tombstone(context.Context, *TombstoneRequest) (*TombstoneResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Tombstone not implemented")
 }
+func (UnimplementedAdminServer) RecordGroups(context.Context, *RecordGroupsRequest) (*RecordGroupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecordGroups not implemented")
+}
 func (UnimplementedAdminServer) AcceptLoss(context.Context, *AcceptLossRequest) (*AcceptLossResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AcceptLoss not implemented")
 }
@@ -942,11 +1010,17 @@ func (UnimplementedAdminServer) ReviveGroup(context.Context, *ReviveGroupRequest
 func (UnimplementedAdminServer) DestroyGeneration(context.Context, *DestroyGenerationRequest) (*DestroyGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DestroyGeneration not implemented")
 }
+func (UnimplementedAdminServer) ListDestroyed(context.Context, *ListDestroyedRequest) (*ListDestroyedResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListDestroyed not implemented")
+}
 func (UnimplementedAdminServer) RecordBackup(context.Context, *RecordBackupRequest) (*BackupHistory, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecordBackup not implemented")
 }
 func (UnimplementedAdminServer) RecordRestore(context.Context, *RecordRestoreRequest) (*BackupHistory, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecordRestore not implemented")
+}
+func (UnimplementedAdminServer) SetRestoreState(context.Context, *RestoreState) (*RestoreState, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetRestoreState not implemented")
 }
 func (UnimplementedAdminServer) GetKeyspace(context.Context, *GetKeyspaceRequest) (*Keyspace, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetKeyspace not implemented")
@@ -1320,6 +1394,24 @@ func _Admin_Tombstone_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_RecordGroups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecordGroupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RecordGroups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RecordGroups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RecordGroups(ctx, req.(*RecordGroupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_AcceptLoss_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AcceptLossRequest)
 	if err := dec(in); err != nil {
@@ -1500,6 +1592,24 @@ func _Admin_DestroyGeneration_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_ListDestroyed_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListDestroyedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListDestroyed(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListDestroyed_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListDestroyed(ctx, req.(*ListDestroyedRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_RecordBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RecordBackupRequest)
 	if err := dec(in); err != nil {
@@ -1532,6 +1642,24 @@ func _Admin_RecordRestore_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).RecordRestore(ctx, req.(*RecordRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetRestoreState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestoreState)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetRestoreState(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetRestoreState_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetRestoreState(ctx, req.(*RestoreState))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1674,6 +1802,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_Tombstone_Handler,
 		},
 		{
+			MethodName: "RecordGroups",
+			Handler:    _Admin_RecordGroups_Handler,
+		},
+		{
 			MethodName: "AcceptLoss",
 			Handler:    _Admin_AcceptLoss_Handler,
 		},
@@ -1710,12 +1842,20 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_DestroyGeneration_Handler,
 		},
 		{
+			MethodName: "ListDestroyed",
+			Handler:    _Admin_ListDestroyed_Handler,
+		},
+		{
 			MethodName: "RecordBackup",
 			Handler:    _Admin_RecordBackup_Handler,
 		},
 		{
 			MethodName: "RecordRestore",
 			Handler:    _Admin_RecordRestore_Handler,
+		},
+		{
+			MethodName: "SetRestoreState",
+			Handler:    _Admin_SetRestoreState_Handler,
 		},
 		{
 			MethodName: "GetKeyspace",

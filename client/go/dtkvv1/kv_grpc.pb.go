@@ -163,6 +163,9 @@ type KvClient interface {
 	// their number; if it is lower than you expect, something has expired. Call it in a loop, every third of
 	// the shortest TTL, and count each TTL from when you sent the last call that succeeded.
 	//
+	// What is from before a restore or revival counts only once the caller has put, requested or renewed it by name. Until
+	// then, such a temporary node is still renewed, but such a lock is not.
+	//
 	// Codes: SUCCESS; FORBIDDEN if the caller may no longer write some of them. Those expire; the others were renewed.
 	// Repeated: the TTLs start again, which is harmless. It needs no sequence.
 	KeepAlive(ctx context.Context, in *KeepAliveRequest, opts ...grpc.CallOption) (*OwnedResponse, error)
@@ -609,6 +612,9 @@ type KvServer interface {
 	// Renews everything that the caller owns in the group: temporary nodes and locks that it holds. Returns
 	// their number; if it is lower than you expect, something has expired. Call it in a loop, every third of
 	// the shortest TTL, and count each TTL from when you sent the last call that succeeded.
+	//
+	// What is from before a restore or revival counts only once the caller has put, requested or renewed it by name. Until
+	// then, such a temporary node is still renewed, but such a lock is not.
 	//
 	// Codes: SUCCESS; FORBIDDEN if the caller may no longer write some of them. Those expire; the others were renewed.
 	// Repeated: the TTLs start again, which is harmless. It needs no sequence.

@@ -38,7 +38,7 @@ class IdentityRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class IdentityResponse(_message.Message):
-    __slots__ = ("cluster_id", "node_id", "incarnation", "version", "disk_format_version", "operator_epoch", "draining", "evicting_leaders", "durability", "address", "uptime_ms", "groups", "leaders", "disk_free_bytes", "disk_reserve_bytes", "disk_low", "memory_bytes", "problems", "memory_limit_bytes", "memory_low", "tls", "access", "states_set_aside", "resigned_recently", "backups", "knows_catalog", "unoptimized", "health")
+    __slots__ = ("cluster_id", "node_id", "incarnation", "version", "disk_format_version", "operator_epoch", "draining", "evicting_leaders", "durability", "address", "uptime_ms", "groups", "leaders", "disk_free_bytes", "disk_reserve_bytes", "disk_low", "memory_bytes", "problems", "memory_limit_bytes", "memory_low", "tls", "access", "states_set_aside", "resigned_recently", "backups", "knows_catalog", "unoptimized", "restore", "awaits_restore", "known_groups", "health", "next_first_index")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
@@ -66,7 +66,11 @@ class IdentityResponse(_message.Message):
     BACKUPS_FIELD_NUMBER: _ClassVar[int]
     KNOWS_CATALOG_FIELD_NUMBER: _ClassVar[int]
     UNOPTIMIZED_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_RESTORE_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_GROUPS_FIELD_NUMBER: _ClassVar[int]
     HEALTH_FIELD_NUMBER: _ClassVar[int]
+    NEXT_FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     node_id: int
     incarnation: str
@@ -94,8 +98,12 @@ class IdentityResponse(_message.Message):
     backups: BackupHistory
     knows_catalog: bool
     unoptimized: bool
+    restore: RestoreState
+    awaits_restore: bool
+    known_groups: _containers.RepeatedCompositeFieldContainer[KnownGroup]
     health: NodeHealth
-    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: bool = ..., evicting_leaders: bool = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: bool = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: bool = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: bool = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: bool = ..., unoptimized: bool = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ...) -> None: ...
+    next_first_index: int
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: bool = ..., evicting_leaders: bool = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: bool = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: bool = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: bool = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: bool = ..., unoptimized: bool = ..., restore: _Optional[_Union[RestoreState, _Mapping]] = ..., awaits_restore: bool = ..., known_groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., next_first_index: _Optional[int] = ...) -> None: ...
 
 class NodeHealth(_message.Message):
     __slots__ = ("stopping", "disk_wait_ms", "disk_stalled", "replicas_gone_back", "overload", "certificate_problem", "rules_problem", "links", "rules_warning")
@@ -272,7 +280,7 @@ class GroupStatusRequest(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., confirm: bool = ...) -> None: ...
 
 class GroupStatus(_message.Message):
-    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "pinned_ms", "commit_wait_ms")
+    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "pinned_ms", "commit_wait_ms", "first_index")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -312,6 +320,7 @@ class GroupStatus(_message.Message):
     USED_BYTES_FIELD_NUMBER: _ClassVar[int]
     PINNED_MS_FIELD_NUMBER: _ClassVar[int]
     COMMIT_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
     group_id: int
     node_id: int
     role: Role
@@ -351,7 +360,8 @@ class GroupStatus(_message.Message):
     used_bytes: int
     pinned_ms: int
     commit_wait_ms: int
-    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ...) -> None: ...
+    first_index: int
+    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ...) -> None: ...
 
 class PeerProgress(_message.Message):
     __slots__ = ("node_id", "match_index", "last_contact_ms", "snapshot_in_flight")
@@ -597,6 +607,30 @@ class TombstoneResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class KnownGroup(_message.Message):
+    __slots__ = ("group_id", "voters", "revision", "destroyed")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    VOTERS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    DESTROYED_FIELD_NUMBER: _ClassVar[int]
+    group_id: int
+    voters: int
+    revision: int
+    destroyed: bool
+    def __init__(self, group_id: _Optional[int] = ..., voters: _Optional[int] = ..., revision: _Optional[int] = ..., destroyed: bool = ...) -> None: ...
+
+class RecordGroupsRequest(_message.Message):
+    __slots__ = ("epoch", "groups")
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    epoch: int
+    groups: _containers.RepeatedCompositeFieldContainer[KnownGroup]
+    def __init__(self, epoch: _Optional[int] = ..., groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ...) -> None: ...
+
+class RecordGroupsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class AcceptLossRequest(_message.Message):
     __slots__ = ("epoch", "group_id", "cluster_id", "newest_term", "newest_index")
     EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -837,6 +871,42 @@ class BackupHistory(_message.Message):
     restored_from: str
     def __init__(self, newest_id: _Optional[str] = ..., newest_at_ms: _Optional[int] = ..., restored_at_ms: _Optional[int] = ..., restored_from: _Optional[str] = ...) -> None: ...
 
+class RestoreState(_message.Message):
+    __slots__ = ("revision", "former_clusters", "unfinished")
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    FORMER_CLUSTERS_FIELD_NUMBER: _ClassVar[int]
+    UNFINISHED_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    former_clusters: _containers.RepeatedScalarFieldContainer[str]
+    unfinished: UnfinishedRestore
+    def __init__(self, revision: _Optional[int] = ..., former_clusters: _Optional[_Iterable[str]] = ..., unfinished: _Optional[_Union[UnfinishedRestore, _Mapping]] = ...) -> None: ...
+
+class UnfinishedRestore(_message.Message):
+    __slots__ = ("backup", "groups", "keyspaces", "is_open", "replaces")
+    BACKUP_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    KEYSPACES_FIELD_NUMBER: _ClassVar[int]
+    IS_OPEN_FIELD_NUMBER: _ClassVar[int]
+    REPLACES_FIELD_NUMBER: _ClassVar[int]
+    backup: str
+    groups: _containers.RepeatedScalarFieldContainer[int]
+    keyspaces: _containers.RepeatedScalarFieldContainer[str]
+    is_open: bool
+    replaces: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, backup: _Optional[str] = ..., groups: _Optional[_Iterable[int]] = ..., keyspaces: _Optional[_Iterable[str]] = ..., is_open: bool = ..., replaces: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ListDestroyedRequest(_message.Message):
+    __slots__ = ("group_ids",)
+    GROUP_IDS_FIELD_NUMBER: _ClassVar[int]
+    group_ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, group_ids: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ListDestroyedResponse(_message.Message):
+    __slots__ = ("generations",)
+    GENERATIONS_FIELD_NUMBER: _ClassVar[int]
+    generations: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, generations: _Optional[_Iterable[int]] = ...) -> None: ...
+
 class RecordBackupRequest(_message.Message):
     __slots__ = ("id", "at_ms")
     ID_FIELD_NUMBER: _ClassVar[int]
@@ -854,7 +924,7 @@ class RecordRestoreRequest(_message.Message):
     def __init__(self, at_ms: _Optional[int] = ..., restored_from: _Optional[str] = ...) -> None: ...
 
 class Keyspace(_message.Message):
-    __slots__ = ("name", "number", "kind", "partition_depth", "shards", "quota_bytes", "state", "first_members", "backup")
+    __slots__ = ("name", "number", "kind", "partition_depth", "shards", "quota_bytes", "state", "first_members", "backup", "first_index")
     class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         TREE: _ClassVar[Keyspace.Kind]
@@ -876,6 +946,7 @@ class Keyspace(_message.Message):
     STATE_FIELD_NUMBER: _ClassVar[int]
     FIRST_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     BACKUP_FIELD_NUMBER: _ClassVar[int]
+    FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
     name: str
     number: int
     kind: Keyspace.Kind
@@ -885,7 +956,8 @@ class Keyspace(_message.Message):
     state: Keyspace.State
     first_members: _containers.RepeatedCompositeFieldContainer[FirstMembers]
     backup: str
-    def __init__(self, name: _Optional[str] = ..., number: _Optional[int] = ..., kind: _Optional[_Union[Keyspace.Kind, str]] = ..., partition_depth: _Optional[int] = ..., shards: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., state: _Optional[_Union[Keyspace.State, str]] = ..., first_members: _Optional[_Iterable[_Union[FirstMembers, _Mapping]]] = ..., backup: _Optional[str] = ...) -> None: ...
+    first_index: int
+    def __init__(self, name: _Optional[str] = ..., number: _Optional[int] = ..., kind: _Optional[_Union[Keyspace.Kind, str]] = ..., partition_depth: _Optional[int] = ..., shards: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., state: _Optional[_Union[Keyspace.State, str]] = ..., first_members: _Optional[_Iterable[_Union[FirstMembers, _Mapping]]] = ..., backup: _Optional[str] = ..., first_index: _Optional[int] = ...) -> None: ...
 
 class FirstMembers(_message.Message):
     __slots__ = ("nodes",)
