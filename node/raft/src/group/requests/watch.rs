@@ -1,7 +1,7 @@
 //! Connects a replica to its watches, and ends watches for an index that the group has not reached.
 
 use crate::group::Group;
-use dtkv_contract::v1::Consistency;
+use dtkv_contract::v1::{Consistency, WatchMode};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
@@ -23,7 +23,12 @@ impl Group {
     ///
     /// # Errors
     /// When the replica is gone, the id is in use, or the stream has too many watches.
-    pub fn watch(&self, request: WatchRequest, outbox: &Arc<Outbox>) -> Result<(), Failure> {
+    pub fn watch(&self, mut request: WatchRequest, outbox: &Arc<Outbox>) -> Result<(), Failure> {
+        // No event has ever had index 1, so it is no position in an earlier group, and asks for all events of this one.
+        let asks_for_all = request.mode == WatchMode::WatchEvents && matches!(request.index, Some(0 | 1));
+        if asks_for_all && self.0.first_index > 0 {
+            request.index = Some(self.0.first_index + 1);
+        }
         let hub = self.0.replica.hub();
         if outbox.watch(request, hub, Arc::new(self.clone()))? {
             tokio::spawn(hub.clone().run());
