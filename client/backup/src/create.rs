@@ -120,7 +120,7 @@ pub async fn create(
     };
     let due = Mutex::new(Instant::now());
     let run = Run { admin, cluster_id, nodes: &nodes, folder: folder.clone(), options, progress, due };
-    if let Err(error) = run.fill(&mut manifest, history.newest_at_ms > 0).await {
+    if let Err(error) = run.fill(&mut manifest, history.newest_at_ms).await {
         // If this fails too, pruning removes it.
         let _ = folder.delete_folder().await;
         return Err(error);
@@ -178,7 +178,7 @@ pub(crate) async fn write_part(file: Location, chunks: Vec<Bytes>, key: Option<K
 
 impl Run<'_> {
     /// Copies the contents, and describes them in the manifest.
-    async fn fill(&self, manifest: &mut Manifest, was_backed_up: bool) -> Result<()> {
+    async fn fill(&self, manifest: &mut Manifest, newest_at_ms: u64) -> Result<()> {
         self.folder.make_private().await?;
         // First, so that no group of these backups can be newer than its copy.
         let catalog = Catalog::read(&self.folder.parent()).await?;
@@ -191,7 +191,7 @@ impl Run<'_> {
         self.copy_all(&selection, manifest).await?;
         manifest.ended_at = Timestamp::now();
         let destroyed = self.destroyed(compare::vanished(manifest, &earlier)).await;
-        let facts = Facts { destroyed, accepted: self.options.accepted_losses.clone(), was_backed_up };
+        let facts = Facts { destroyed, accepted: self.options.accepted_losses.clone(), newest_at_ms };
         compare::compare(manifest, &earlier, &facts);
         Ok(())
     }

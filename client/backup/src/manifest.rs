@@ -189,6 +189,11 @@ impl Manifest {
         self.is_of_cluster() && self.missing.iter().all(|missing| missing.is_keyspace)
     }
 
+    /// False for releases up to 0.24.0, whose empty `life` says nothing.
+    pub(crate) fn notes_life(&self) -> bool {
+        !self.nodes.is_empty()
+    }
+
     /// The names of what is missing.
     pub fn missing_names(&self) -> String {
         some_of(self.missing.iter().map(|missing| &missing.name))

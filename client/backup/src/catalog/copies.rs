@@ -34,6 +34,13 @@ impl State {
     }
 }
 
+/// The index of each group and shard, by [`State::key`].
+pub(crate) type Indexes = BTreeMap<(u32, u64), u64>;
+
+pub(crate) fn indexes(states: &[State]) -> Indexes {
+    states.iter().map(|state| (state.key(), state.index)).collect()
+}
+
 /// A state that no newer backup continues.
 pub(crate) struct LastCopy<'a> {
     pub backup: &'a Listed,

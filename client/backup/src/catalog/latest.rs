@@ -1,6 +1,6 @@
 //! What `latest` names. If two backups could be meant, a person must choose. Pure.
 
-use super::copies::{LastCopy, last_copies};
+use super::copies::{LastCopy, indexes, last_copies};
 use super::{Catalog, LATEST, Listed, time_of};
 use crate::{Error, Result};
 use jiff::{SignedDuration, Timestamp};
@@ -78,9 +78,16 @@ impl Catalog {
     fn check_lives(&self, newest: &Listed) -> Result<()> {
         let id = &newest.manifest.cluster_id;
         let own = Vec::from_iter(self.backups.iter().filter(|backup| backup.manifest.cluster_id == *id));
-        let is_rival = |copy: &LastCopy<'_>| {
-            !copy.has_ended && copy.backup.manifest.whole && copy.backup.manifest.life != newest.manifest.life
+        let indexes = indexes(&newest.states);
+        let is_continued = |copy: &LastCopy<'_>| match newest.manifest.notes_life() {
+            true => copy.backup.manifest.life == newest.manifest.life,
+            false => {
+                copy.backup.manifest.life.is_empty()
+                    || indexes.get(&copy.state.key()) >= Some(&copy.state.index)
+            }
         };
+        let is_rival =
+            |copy: &LastCopy<'_>| !copy.has_ended && copy.backup.manifest.whole && !is_continued(copy);
         match last_copies(&own).into_iter().find(is_rival) {
             Some(rival) => Err(Error::Refused(format!(
                 "{} and {} are backups of two clusters with the same id; name one of them",

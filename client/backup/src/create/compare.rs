@@ -4,10 +4,10 @@
 //! with its old id has the old ones.
 
 use crate::catalog::Listed;
-use crate::catalog::copies::{LastCopy, State, last_copies};
+use crate::catalog::copies::{Indexes, LastCopy, State, indexes, last_copies};
 use crate::manifest::{Group, Manifest, Missing, generation_text};
 use dtkv_client::keyspace::GIVEN_UP;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// What is known besides the backups.
 #[derive(Default)]
@@ -16,35 +16,37 @@ pub(crate) struct Facts {
     pub destroyed: BTreeSet<u64>,
     /// The groups, keyspaces and backups whose loss a person accepts.
     pub accepted: BTreeSet<String>,
-    /// Whether the nodes remember an earlier whole backup.
-    pub was_backed_up: bool,
-}
-
-/// The index of each group and shard, by [`State::key`].
-type Indexes = BTreeMap<(u32, u64), u64>;
-
-fn indexes(manifest: &Manifest) -> Indexes {
-    State::all_of(manifest).iter().map(|state| (state.key(), state.index)).collect()
+    /// When the newest whole backup began that the nodes remember; 0 if there is none.
+    pub newest_at_ms: u64,
 }
 
 /// The ids for which [`Facts::destroyed`] matters.
 pub(crate) fn vanished(new: &Manifest, earlier: &[&Listed]) -> BTreeSet<u32> {
-    let indexes = indexes(new);
+    let indexes = indexes(&State::all_of(new));
     let states = last_copies(earlier).into_iter().filter(|copy| !copy.has_ended).map(|copy| copy.state);
     states.filter(|state| !indexes.contains_key(&state.key())).map(|state| state.id).collect()
 }
 
 /// Sets `life` and `ended`, and adds to `missing`. `earlier` were complete before the copying began; the oldest is first.
 pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
-    let indexes = indexes(new);
+    let indexes = indexes(&State::all_of(new));
     new.life = life(new, &indexes, earlier, facts);
+    let of_life =
+        earlier.iter().filter(|it| it.manifest.life == new.life || lies_between(it, new, &indexes, earlier));
+    let of_life = BTreeSet::from_iter(of_life.map(|it| &it.manifest.id));
+    let is_own = |copy: &LastCopy<'_>| of_life.contains(&copy.backup.manifest.id);
     let is_continued = |copy: &LastCopy<'_>| {
         copy.backup.manifest.life == new.life && indexes.contains_key(&copy.state.key())
     };
     let (ended, lost): (Vec<_>, Vec<_>) = last_copies(earlier)
         .into_iter()
         .filter(|copy| !is_continued(copy))
-        .partition(|copy| copy.has_ended || ends(copy, new, earlier, facts));
+        // Pruning does not see that a backup without a life is continued, so that is recorded as an end.
+        .partition(|copy| {
+            copy.has_ended
+                || is_own(copy) && indexes.contains_key(&copy.state.key())
+                || ends(copy, is_own(copy), new, earlier, facts)
+        });
     new.ended = ended.iter().map(LastCopy::end).collect();
     if !new.is_of_cluster() {
         return;
@@ -56,7 +58,7 @@ pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
     let since = own.or(whole().next()).map(|it| it.began_at);
     for copy in lost {
         let (name, Listed { location, manifest, .. }) = (copy.name(), copy.backup);
-        let is_own = manifest.life == new.life;
+        let is_own = is_own(&copy);
         let counts = Some(manifest.began_at) >= since && (is_own || own.is_none());
         if counts && new.missing.iter().all(|missing| missing.name != name) {
             let why = match is_own {
@@ -76,10 +78,31 @@ pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
     new.whole = new.missing.is_empty();
 }
 
-/// The newest life that the backup continues, or a new one.
+/// Whether a release up to 0.24.0 took this backup between one of the same life and the new one.
+fn lies_between(backup: &Listed, new: &Manifest, new_indexes: &Indexes, earlier: &[&Listed]) -> bool {
+    if backup.manifest.notes_life() {
+        return false;
+    }
+    let own_indexes = indexes(&backup.states);
+    let is_before = |it: &&Listed| {
+        it.manifest.life == new.life
+            && it.manifest.began_at < backup.manifest.began_at
+            && it.states.iter().any(|state| own_indexes.contains_key(&state.key()))
+            && !is_behind(&own_indexes, it)
+    };
+    !is_behind(new_indexes, backup) && earlier.iter().any(is_before)
+}
+
+fn is_behind(indexes: &Indexes, backup: &Listed) -> bool {
+    backup.states.iter().any(|state| indexes.get(&state.key()).is_some_and(|index| *index < state.index))
+}
+
+/// The newest life that the backup continues, or a new one. Backups that note none come last.
 fn life(new: &Manifest, indexes: &Indexes, earlier: &[&Listed], facts: &Facts) -> String {
     let mut lives = BTreeSet::new();
-    for life in earlier.iter().rev().map(|backup| &backup.manifest.life) {
+    let (noted, others): (Vec<_>, Vec<_>) =
+        earlier.iter().rev().map(|backup| &backup.manifest).partition(|manifest| manifest.notes_life());
+    for life in noted.into_iter().chain(others).map(|manifest| &manifest.life) {
         if lives.insert(life) {
             let backups = Vec::from_iter(earlier.iter().copied().filter(|it| it.manifest.life == *life));
             if continues(new, indexes, &backups, facts) {
@@ -95,12 +118,12 @@ fn life(new: &Manifest, indexes: &Indexes, earlier: &[&Listed], facts: &Facts) -
 /// Whether it is of the same cluster as the backups of one life, and nowhere behind them.
 fn continues(new: &Manifest, indexes: &Indexes, backups: &[&Listed], facts: &Facts) -> bool {
     let states = || backups.iter().flat_map(|backup| &backup.states);
-    if states().any(|state| indexes.get(&state.key()).is_some_and(|index| *index < state.index)) {
+    if backups.iter().any(|backup| is_behind(indexes, backup)) {
         return false;
     }
     let Some(old) = backups.iter().map(|it| &it.manifest.nodes).rfind(|nodes| !nodes.is_empty()) else {
         // Releases up to 0.24.0 did not note the nodes, but told them of each whole backup.
-        return facts.was_backed_up || backups.iter().all(|backup| !backup.manifest.whole);
+        return facts.newest_at_ms > 0 || backups.iter().all(|backup| !backup.manifest.whole);
     };
     let nodes = || new.nodes.iter().filter(|(_, incarnation)| !incarnation.is_empty());
     // All nodes may have been replaced since. Then they have new ids, and the groups of the old ones.
@@ -112,7 +135,7 @@ fn continues(new: &Manifest, indexes: &Indexes, backups: &[&Listed], facts: &Fac
 }
 
 /// Whether the new backup shows that a last copy may go.
-fn ends(copy: &LastCopy<'_>, new: &Manifest, earlier: &[&Listed], facts: &Facts) -> bool {
+fn ends(copy: &LastCopy<'_>, is_own: bool, new: &Manifest, earlier: &[&Listed], facts: &Facts) -> bool {
     let (name, old) = (copy.name(), &copy.backup.manifest);
     if new.missing.iter().any(|left_out| left_out.name == name) {
         return false;
@@ -121,7 +144,7 @@ fn ends(copy: &LastCopy<'_>, new: &Manifest, earlier: &[&Listed], facts: &Facts)
         return true;
     }
     let is_replaced = || successor(copy, new).is_some_and(|group| replaces(group, copy, earlier));
-    old.life == new.life && (was_destroyed(copy, new, facts) || is_replaced())
+    is_own && (was_destroyed(copy, new, facts) || is_replaced())
 }
 
 fn was_destroyed(copy: &LastCopy<'_>, new: &Manifest, facts: &Facts) -> bool {
@@ -130,10 +153,12 @@ fn was_destroyed(copy: &LastCopy<'_>, new: &Manifest, facts: &Facts) -> bool {
     // A shard of a keyspace that stays is destroyed in order to restore it.
     let stays = new.keyspaces.iter().any(|keyspace| keyspace.number == number);
     let is_known = new.is_of_cluster() || new.keyspaces.iter().any(|keyspace| keyspace.name == copy.name());
-    // Only a catalog that was revived or rebuilt can have lost an entry.
+    // A catalog can have lost an entry only if it was revived or rebuilt, or if the disks went back in time. Then the nodes
+    // have forgotten the backup too.
     let is_same_catalog = new.catalog_generation.is_some()
         && new.catalog_generation == copy.backup.manifest.catalog_generation
-        && number <= new.last_keyspace_number;
+        && number <= new.last_keyspace_number
+        && copy.backup.manifest.began_at.as_millisecond() <= facts.newest_at_ms as i64;
     is_known && !stays && (has_tombstone || is_same_catalog)
 }
 

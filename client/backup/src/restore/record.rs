@@ -6,7 +6,7 @@ use crate::manifest::{Manifest, Missing};
 use crate::{Error, Progress, Result};
 use dtkv_client::admin::{Admin, GroupInfo, backup_history, restore_state};
 use dtkv_client::v1::keyspace::State;
-use dtkv_client::v1::{IdentityResponse, RestoreState, UnfinishedRestore};
+use dtkv_client::v1::{IdentityResponse, Keyspace, RestoreState, UnfinishedRestore};
 use jiff::Timestamp;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -57,6 +57,18 @@ impl Parts {
         Parts {
             groups: options.groups.values().copied().collect(),
             keyspaces: options.keyspaces.iter().map(|name| options.name_for(name).to_owned()).collect(),
+        }
+    }
+
+    /// What somebody has created empty under the same id or name has no origin, and does not count.
+    fn remove_restored(&mut self, existing: &[GroupInfo], entries: &[Keyspace]) {
+        let restored = existing.iter().filter(|group| group.replicas.iter().any(|it| it.origin.is_some()));
+        let restored = BTreeSet::from_iter(restored.map(|group| group.group_id));
+        self.groups.retain(|id| !restored.contains(id));
+        for entry in entries.iter().filter(|entry| entry.state() == State::Ready) {
+            if entry.group_ids().any(|id| restored.contains(&id)) {
+                self.keyspaces.remove(&entry.name);
+            }
         }
     }
 
@@ -193,16 +205,9 @@ async fn lacking(admin: &Admin, restore: &UnfinishedRestore, existing: &[GroupIn
         groups: restore.groups.iter().copied().collect(),
         keyspaces: restore.keyspaces.iter().cloned().collect(),
     };
-    for group in existing.iter().filter(|group| group.is_numbered()) {
-        parts.groups.remove(&group.group_id);
-    }
-    if !parts.keyspaces.is_empty() {
-        for entry in
-            admin.keyspaces(true).await?.keyspaces.iter().filter(|entry| entry.state() == State::Ready)
-        {
-            parts.keyspaces.remove(&entry.name);
-        }
-    }
+    let entries =
+        if parts.keyspaces.is_empty() { Vec::new() } else { admin.keyspaces(true).await?.keyspaces };
+    parts.remove_restored(existing, &entries);
     Ok(parts)
 }
 
@@ -305,6 +310,7 @@ pub async fn finish(admin: &Admin, options: &Finish, progress: &Progress) -> Res
 mod tests {
     use super::*;
     use crate::manifest::Group;
+    use dtkv_client::v1::{GroupOrigin, GroupStatus};
 
     /// A backup of the cluster b, which has replaced a.
     fn manifest(whole: bool, groups: &[u32]) -> Manifest {
@@ -350,6 +356,35 @@ mod tests {
                 "{:?}",
                 options.groups
             );
+        }
+    }
+
+    #[test]
+    fn what_was_created_empty_does_not_end_a_restore() {
+        let entry = Keyspace {
+            name: "carts".into(),
+            number: 1,
+            shards: 1,
+            state: State::Ready.into(),
+            ..Default::default()
+        };
+        for origin in [None, Some(GroupOrigin::default())] {
+            let group = |group_id| {
+                let replicas = vec![GroupStatus { origin: origin.clone(), ..Default::default() }];
+                GroupInfo {
+                    group_id,
+                    leader: None,
+                    term: 1,
+                    voters: vec![],
+                    learners: vec![],
+                    replicas,
+                    missing: vec![],
+                }
+            };
+            let needed = Parts { groups: [2].into(), keyspaces: ["carts".to_owned()].into() };
+            let mut lacking = needed.clone();
+            lacking.remove_restored(&[2, entry.group_id(0)].map(group), std::slice::from_ref(&entry));
+            assert_eq!(lacking, if origin.is_some() { Parts::default() } else { needed });
         }
     }
 

@@ -44,6 +44,7 @@ impl Storage {
     fn with_backup() -> Storage {
         let mut storage = Storage::new();
         assert_eq!(storage.back_up(), "");
+        storage.facts.newest_at_ms = storage.next.began_at.as_millisecond() as u64;
         storage
     }
 
@@ -90,7 +91,7 @@ type Change = fn(&mut Storage);
 #[tokio::test]
 async fn what_is_lost_stays_until_a_person_names_it() {
     let all = "g1, g2, carts";
-    let losses: [(&str, Change); 9] = [
+    let losses: [(&str, Change); 10] = [
         ("g2", |it| it.next.groups.truncate(1)),
         // Created again, or restored from another backup.
         ("g2", |it| it.next.groups[1] = group(2, 22, 900)),
@@ -104,9 +105,14 @@ async fn what_is_lost_stays_until_a_person_names_it() {
         }),
         // The disks went back in time.
         (all, |it| it.next.groups[0].index = 4),
+        // The same, before carts was created. Another keyspace has raised the last number again.
+        ("carts", |it| (it.next.keyspaces, it.facts.newest_at_ms) = (vec![], 1)),
         // Set up again with the old id, and so with the old generations.
         (all, |it| it.next.nodes = [(1, "second".into())].into()),
-        (all, Storage::make_old),
+        (all, |it| {
+            it.make_old();
+            it.facts.newest_at_ms = 0;
+        }),
         // A copy on other nodes.
         (all, |it| {
             let restored_from = Some(format!("{}/g1", it.first().name()));
@@ -122,7 +128,7 @@ async fn what_is_lost_stays_until_a_person_names_it() {
             for _ in 0..3 {
                 assert_eq!(storage.nightly().await, (names.into(), 2), "{case}");
                 storage.next.groups[0].index += 10;
-                storage.facts.was_backed_up = true;
+                storage.facts.newest_at_ms = 1;
             }
             assert_eq!(storage.first().manifest.id, id);
             refused(storage.latest(), &format!("lacks {names}"));
@@ -150,7 +156,7 @@ async fn what_was_continued_destroyed_or_replaced_is_pruned() {
         |it| {
             it.make_old();
             it.next.keyspaces.clear();
-            (it.facts.was_backed_up, it.facts.destroyed) = (true, [101].into());
+            it.facts.destroyed = [101].into();
         },
     ];
     for (case, change) in changes.into_iter().enumerate() {
@@ -187,9 +193,31 @@ async fn pruning_keeps_what_an_earlier_release_has_lost() {
     storage.back_up();
     storage.make_old();
     let manifest = &mut storage.catalog.backups[1].manifest;
-    (manifest.whole, manifest.missing, storage.facts.was_backed_up) = (true, vec![], true);
+    (manifest.whole, manifest.missing, storage.facts.newest_at_ms) = (true, vec![], 1);
     assert_eq!(storage.nightly().await, (String::new(), 2));
     assert_eq!(storage.first().groups, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_backup_of_an_earlier_release_belongs_to_the_life_around_it() {
+    for (index, is_lost, missing, left) in [(6, false, "", 1), (6, true, "g3", 2), (4, false, "", 2)] {
+        let mut storage = Storage::with_backup();
+        storage.next.groups[0].index = index;
+        storage.next.groups.push(group(3, 13, 5));
+        storage.back_up();
+        let old = &mut storage.catalog.backups[1].manifest;
+        (old.life, old.nodes, old.catalog_generation) = Default::default();
+        (old.whole, old.missing) = (true, vec![]);
+        // One that is behind may be of another cluster.
+        assert_eq!(storage.latest().is_ok(), index > 5);
+        storage.next.groups[0].index = 7;
+        storage.next.groups.truncate(if is_lost { 2 } else { 3 });
+        for _ in 0..2 {
+            storage.facts.newest_at_ms = 1;
+            assert_eq!(storage.nightly().await, (missing.into(), left), "{index}");
+        }
+        assert_eq!(storage.latest().is_ok(), left == 1);
+    }
 }
 
 #[tokio::test]
