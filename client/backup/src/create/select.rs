@@ -53,7 +53,6 @@ impl Run<'_> {
         self.drop_destroyed(&mut report.groups, &listed).await;
         let numbered = report.groups.iter().filter(|group| group.is_numbered());
         let groups: BTreeMap<_, _> = numbered.map(|group| (group.group_id, generation(group))).collect();
-        let mut missing = Vec::new();
         // Silent nodes can have all replicas of a group.
         if silent > 0 || !report.unreachable.is_empty() {
             let previous = earlier.iter().rfind(|backup| backup.manifest.is_of_cluster());
@@ -67,8 +66,8 @@ impl Run<'_> {
                     "{why}; bring them back, restore those groups, or name the others"
                 )));
             }
-            missing = self.recorded_but_absent(&groups).await;
         }
+        let mut missing = self.recorded_but_absent(&groups, earlier).await;
         if listed.hidden > 0 {
             return Err(Error::Refused(format!(
                 "this caller may not read {}; give it a rule with keyspaces = [\"*\"], or name what to back up",
@@ -119,17 +118,32 @@ impl Run<'_> {
             || backup.manifest.last_keyspace_number > listed.last_number
     }
 
-    /// The groups that the nodes have recorded, but that none of those that answer has.
-    async fn recorded_but_absent(&self, groups: &BTreeMap<u32, Option<u64>>) -> Vec<Missing> {
-        let recorded = self.nodes.iter().flat_map(|node| &node.known_groups).map(|group| group.group_id);
-        let absent: BTreeSet<u32> =
-            recorded.filter(|id| *id < CATALOG_GROUP && !groups.contains_key(id)).collect();
+    /// The groups that the nodes have recorded, but that none of those that answer has. The comparison with the earlier
+    /// backups reports those that one of them knows.
+    async fn recorded_but_absent(
+        &self,
+        groups: &BTreeMap<u32, Option<u64>>,
+        earlier: &[&Listed],
+    ) -> Vec<Missing> {
+        let is_compared = |id: &u32| {
+            let has_ended = |backup: &Listed| backup.manifest.ended.iter().any(|end| end.group == *id);
+            earlier.iter().any(|backup| backup.groups.contains(id) || has_ended(backup))
+        };
+        let mut records = Vec::from_iter(self.nodes.iter().flat_map(|node| &node.known_groups));
+        records.sort_by_key(|record| record.revision);
+        let newest: BTreeMap<_, _> = records.into_iter().map(|record| (record.group_id, record)).collect();
+        let existing = newest.values().filter(|record| !record.destroyed).map(|record| record.group_id);
+        let absent: Vec<u32> =
+            existing.filter(|id| *id < CATALOG_GROUP && !groups.contains_key(id)).collect();
         let mut missing = Vec::new();
-        for id in absent {
+        for id in absent.into_iter().filter(|id| !is_compared(id)) {
+            let name = format!("g{id}");
             // A node with an older disk may not know of a destroy.
-            if self.destroyed([id]).await.is_empty() {
-                let why = "no node that answers has it; see dtkv status".to_owned();
-                missing.push(Missing { name: format!("g{id}"), is_keyspace: false, is_lost: false, why });
+            if !self.options.accepted_losses.contains(&name) && self.destroyed([id]).await.is_empty() {
+                let why = format!(
+                    "no node that answers has it; see dtkv status, or give it up with dtkv group destroy {id}"
+                );
+                missing.push(Missing { name, is_keyspace: false, is_lost: false, why });
             }
         }
         missing

@@ -54,5 +54,11 @@ async fn the_last_copy_is_pruned_only_after_a_destroy_or_an_accepted_loss() -> R
     promise!(backups(&shell).await? == 2, "an empty cluster has pruned the last copy");
     shell.run(&format!("{NIGHTLY} --accept-loss g1,g2,g3,g4; dtkv backup verify b/latest")).await?;
     ensure!(backups(&shell).await? == 1, "an accepted loss is kept");
+
+    // Without an earlier backup, only the records of the nodes show that a group is gone.
+    cluster.client().admin().record_groups(&[9], None).await;
+    shell.fails("dtkv backup create elsewhere --rate 0", 5, "it lacks g9").await?;
+    let give_up = format!("dtkv group destroy 9 --confirm {}", cluster.cluster_id());
+    shell.run(&format!("{give_up}; dtkv backup create elsewhere --rate 0")).await?;
     cluster.finish()
 }
