@@ -92,25 +92,30 @@ pub async fn write_cluster(
 ) -> Result<(), Failure> {
     let (name, now) = (cluster.name_any(), Instant::now());
     let live = || cluster.status.as_ref().map(|status| without(status, &KEPT_OF_CLUSTER));
-    if refusals.held(&ApiRequest::NewFields, now).is_none() {
-        match write::<DtKvCluster>(api, &name, live(), status).await {
-            Err(failure) if !undeclared(&failure.to_string()).is_empty() => {
+    loop {
+        let answers = refusals.held(&ApiRequest::NewFields, now).unwrap_or_default();
+        let (declared, is_whole) = (without(status, &undeclared(answers)), answers.is_empty());
+        match write::<DtKvCluster>(api, &name, live(), &declared).await {
+            Err(failure) if failure.is_refusal() && without_refused(&declared, &failure).is_some() => {
                 tracing::info!(cluster = name, %failure, "the definitions are older than the operator");
                 refusals.note(ApiRequest::NewFields, &failure, now);
             }
-            Ok(()) => {
+            Ok(()) if is_whole => {
                 refusals.granted(&ApiRequest::NewFields);
                 return Ok(());
             }
             outcome => return outcome,
         }
     }
-    let answer = refusals.held(&ApiRequest::NewFields, now).unwrap_or_default();
-    write::<DtKvCluster>(api, &name, live(), &without(status, &undeclared(answer))).await
+}
+
+/// The status without the fields that this failure names as undeclared; `None` if it has none of them.
+fn without_refused(status: &Value, failure: &Failure) -> Option<Value> {
+    Some(without(status, &undeclared(&failure.to_string()))).filter(|rest| rest != status)
 }
 
 /// Fields of a status that older definitions lack. The API server refuses the whole status because of one such field,
-/// and lists them all.
+/// and stops looking there, so the next attempt may be refused for another.
 pub(super) fn undeclared(answer: &str) -> Vec<&str> {
     let refused = answer.split(".status.").skip(1).filter(|rest| rest.contains(": field not declared"));
     refused.filter_map(|rest| rest.split([':', '.', '[']).next()).collect()
@@ -127,16 +132,13 @@ pub async fn write_declared<K: crate::api::Kind>(
 ) -> Result<K, Failure> {
     let name = object.name_any();
     let version = object.resource_version();
-    let failure = match api.apply_status(&name, names::MANAGER_STATUS, version.as_deref(), status).await {
-        Ok(written) => return Ok(written),
-        Err(failure) => failure,
-    };
-    let answer = failure.to_string();
-    let lacking = undeclared(&answer);
-    if lacking.is_empty() {
-        return Err(failure);
+    let mut declared = without(status, &[]);
+    loop {
+        match api.apply_status(&name, names::MANAGER_STATUS, version.as_deref(), &declared).await {
+            Ok(written) => return Ok(written),
+            Err(failure) => declared = without_refused(&declared, &failure).ok_or(failure)?,
+        }
     }
-    api.apply_status(&name, names::MANAGER_STATUS, version.as_deref(), &without(status, &lacking)).await
 }
 
 pub(super) async fn write<K: crate::api::Kind>(

@@ -90,7 +90,10 @@ impl Refusals {
         let failures = self.0.get(&asked).map_or(0, |refusal| refusal.failures).saturating_add(1);
         let is_seldom = asked.is_dispensable() && (failure.is_denial() || asked == ApiRequest::NewFields);
         let delay = if is_seldom { SELDOM } else { backoff::delay(failures, rand::random()) };
-        self.0.insert(asked, Refusal { failures, until: now + delay, why: failure.to_string() });
+        // Each answer names only one of the fields that the definitions lack.
+        let earlier = self.held(&asked, now).filter(|_| asked == ApiRequest::NewFields);
+        let why = format!("{}{failure}", earlier.unwrap_or_default());
+        self.0.insert(asked, Refusal { failures, until: now + delay, why });
     }
 
     /// Does the work, unless it was refused recently and its delay has not passed.

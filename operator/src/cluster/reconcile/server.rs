@@ -266,10 +266,9 @@ impl State {
         let manager = call.address.split("fieldManager=").nth(1).unwrap_or_default();
         let manager = manager.split('&').next().unwrap_or_default().to_owned();
         let new: Map<String, Value> = body["status"].as_object().cloned().unwrap_or_default();
-        let lacks = new.keys().filter(|field| self.undeclared.contains(field));
-        let why: String =
-            lacks.map(|field| format!("\n  .status.{field}: field not declared in schema")).collect();
-        if !why.is_empty() {
+        // Like the real one, it names only the first.
+        if let Some(field) = new.keys().find(|field| self.undeclared.contains(field)) {
+            let why = format!(".status.{field}: field not declared in schema");
             return Err(refusal(StatusCode::INTERNAL_SERVER_ERROR, &why));
         }
         let fields = new.keys().cloned().collect();
