@@ -3,8 +3,8 @@
 
 use crate::decision::OperationKind::{Bootstrap, Frozen};
 use crate::decision::ProblemKind;
-use crate::draft::{Draft, list};
-use crate::observed::{Cluster, Node, NodeId, Process};
+use crate::draft::{Draft, list, nodes};
+use crate::observed::{Cluster, Node, NodeId, Process, Volume};
 use crate::ops::OperationState;
 use crate::ops::shared::found;
 use crate::planted::{Mistake, has};
@@ -34,6 +34,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
     if cluster.identity.cluster_id.is_none() {
         let adopt = ids.into_iter().next();
+        if adopt.is_none() && !unnamed(cluster).is_empty() {
+            return report_unnamed(draft);
+        }
         let groups = adopt.as_deref().map_or(0, |id| found::noted_groups(cluster, id));
         return draft.begin(Bootstrap, "record the cluster id", Step::RecordClusterId { adopt, groups });
     }
@@ -50,6 +53,27 @@ fn found_ids(cluster: &Cluster) -> BTreeSet<String> {
     let volumes = volumes.filter(|volume| !volume.retired).filter_map(|volume| volume.cluster_id.clone());
     let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
     volumes.chain(stores.filter_map(|store| store.cluster_id.clone())).collect()
+}
+
+/// Nodes whose volume claims have no cluster id, because a person has made them, as for volumes that were retained.
+fn unnamed(cluster: &Cluster) -> Vec<NodeId> {
+    let is_unnamed = |volume: &Volume| volume.cluster_id.is_none() && !volume.retired && !volume.terminating;
+    let found = cluster.nodes.iter().filter(|(_, node)| node.volume.as_ref().is_some_and(is_unnamed));
+    found.map(|(id, _)| *id).collect()
+}
+
+fn report_unnamed(draft: &mut Draft) -> OperationState {
+    let text = format!(
+        "the volume claims of {} have no cluster id and may have data, so no empty cluster is created beside them; \
+         annotate each with dtkv.dev/cluster-id=ID to use it, or with dtkv.dev/retired=true to give it up",
+        nodes(unnamed(draft.cluster()))
+    );
+    draft.raise(ProblemKind::ConflictingIdentities, text.clone());
+    OperationState::blocked(
+        Frozen,
+        "volumes without a cluster id",
+        format!("a person to resolve this: {text}"),
+    )
 }
 
 /// The lowest node id above all that anything names.

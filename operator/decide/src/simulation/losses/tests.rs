@@ -84,6 +84,22 @@ fn claims_that_are_deleted_after_their_id_was_taken_cause_no_empty_groups() {
 }
 
 #[test]
+fn claims_that_were_made_by_hand_cause_no_empty_groups() {
+    let (mut world, mut operator) = settled(policy(3, 2, 3));
+    let id = world.identity.cluster_id.clone();
+    live_through(&mut world, &mut operator, &[Event::Recreate]);
+    world.volumes.values_mut().for_each(|volume| (volume.cluster_id, volume.groups) = (None, 0));
+    events(&mut world, &mut operator, 30);
+    assert_eq!(state(&mut world, &mut operator, "Degraded"), (Truth::True, "ConflictingIdentities"));
+    assert_eq!((world.identity.cluster_id.as_ref(), world.volumes.len()), (None, 3));
+    // As the message advises.
+    world.volumes.values_mut().for_each(|volume| volume.cluster_id.clone_from(&id));
+    settle(&mut world, &mut operator);
+    assert_wanted(&world, &mut operator);
+    assert_eq!(world.identity.cluster_id, id);
+}
+
+#[test]
 fn deleted_claims_that_still_serve_call_for_a_backup() {
     let (mut world, mut operator) = settled(policy(3, 2, 3));
     world.volumes.values_mut().for_each(|volume| volume.terminating = true);
