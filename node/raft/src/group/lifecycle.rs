@@ -230,7 +230,7 @@ impl Group {
     /// When the members are invalid or the replica stops.
     pub async fn initialize(&self, members: BTreeSet<NodeId>) -> Result<(), Failure> {
         if self.awaits_first_leader() {
-            self.elect().await;
+            self.elect_first().await;
         }
         // A replica with entries may rest, and then openraft takes no calls.
         if !self.may_campaign() || self.0.first_index > 0 || self.0.log.last_index() > 0 {

@@ -28,6 +28,8 @@ use std::time::{Duration, Instant};
 const TURN: Duration = Duration::from_millis(200);
 /// How long a parked group leaves the processor to others before it looks for a leader.
 const TURN_OF_PARKED: Duration = Duration::from_millis(500);
+/// How long the members of a new group leave the first election to its preferred leader.
+const TURN_OF_PREFERRED: Duration = Duration::from_secs(10);
 /// How long the other replicas may take to say whether they would vote, unless their nodes are known to be slow.
 pub const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -35,6 +37,8 @@ pub const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub struct Search {
     is_running: AtomicBool,
+    /// The creator of the group has asked this replica to lead first.
+    is_preferred: AtomicBool,
     /// The last vote of this replica, and when it was seen first. A recent vote means that an election is running, so
     /// the replica waits.
     last_vote: Mutex<Option<(Vote, Instant)>>,
@@ -146,6 +150,16 @@ impl Group {
         if !self.has_leader() && self.ask_for_votes().await {
             self.campaign().await;
         }
+    }
+
+    /// Begins the first election of a group whose members all know the voters.
+    pub(in crate::group) async fn elect_first(&self) {
+        self.0.search.is_preferred.store(true, Ordering::SeqCst);
+        self.elect().await;
+    }
+
+    fn defers_to_preferred(&self) -> bool {
+        self.awaits_first_leader() && !self.0.search.is_preferred.load(Ordering::SeqCst) && !self.is_stopped()
     }
 
     /// Begins an election, once no leader relies on this replica any more.
@@ -278,9 +292,8 @@ impl Group {
     fn next_attempt(&self, attempt: u32) -> Instant {
         let voted = self.0.search.last_vote.lock().map(|(_, at)| at + TURN);
         // A damaged replica is the last resort: it alone may have the newest entries, which it then passes on.
-        // In a new group, the preferred leader goes first.
-        let defers = self.is_damaged() || (attempt == 0 && self.awaits_first_leader());
-        let later = Duration::from_millis(if defers { self.0.options.election_timeout_max_ms } else { 0 });
+        let later =
+            Duration::from_millis(if self.is_damaged() { self.0.options.election_timeout_max_ms } else { 0 });
         // A leader that has given up has the longest log, so it would win again unless it left the others some time.
         let offered = self.0.quorum.offered_at().filter(|_| self.0.raft.is_leader());
         let earliest = [voted, offered.map(|at| at + self.0.options.silence_max())].into_iter().flatten();
@@ -313,6 +326,10 @@ fn is_quorum(members: &Membership, nodes: &BTreeSet<NodeId>) -> bool {
 
 /// Holds the replica only while it works.
 async fn search(group: Weak<Inner>) {
+    let deferred_until = clock::now() + TURN_OF_PREFERRED;
+    while clock::now() < deferred_until && group.upgrade().is_some_and(|it| Group(it).defers_to_preferred()) {
+        tokio::time::sleep(TURN).await;
+    }
     let mut attempt = 0;
     loop {
         let (due, vote) = {
