@@ -3,6 +3,9 @@
 use super::known::Census;
 use crate::placement::{GroupPlacement, first_index};
 
+/// Once a node writes this data format, all nodes of its cluster know first indexes.
+const FORMAT_OF_FIRST_INDEXES: u32 = 9;
+
 /// How a group begins, or has begun. The default is for a new cluster.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Beginning {
@@ -24,8 +27,41 @@ impl Census {
                 decider: Some(replica.node_id),
             };
         }
+        // A member of an earlier release would get a replica of another generation, which never catches up.
+        let answers = |id: &u64| self.nodes.iter().any(|node| node.node_id == *id);
+        let are_upgraded = self.nodes.iter().any(|node| node.disk_format_version >= FORMAT_OF_FIRST_INDEXES);
+        if !are_upgraded && !group.members.iter().all(answers) {
+            return Beginning::default();
+        }
         let first_index = first_index::choose(self.nodes.iter().map(|node| node.next_first_index));
         let decider = group.members.first().copied().filter(|_| first_index > 0);
         Beginning { first_index, has_begun: false, decider }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::GroupsReport;
+    use crate::admin::health::Reports;
+    use crate::v1::IdentityResponse;
+    use dtkv_health::KnownGroups;
+
+    #[test]
+    fn a_silent_member_may_be_of_an_earlier_release() {
+        let first_index = |disk_format_version, members: &[u64]| {
+            let node = IdentityResponse {
+                node_id: 1,
+                next_first_index: 7,
+                disk_format_version,
+                ..Default::default()
+            };
+            let report = GroupsReport::default();
+            let known = KnownGroups::new(&Reports::new(&[], &report));
+            let census = Census { nodes: vec![node], silent: vec![2], report, known };
+            let group = GroupPlacement { group_id: 9, members: members.to_vec(), preferred_leader: 1 };
+            census.beginning(&group).first_index
+        };
+        assert_eq!([first_index(8, &[1, 2]), first_index(8, &[1]), first_index(9, &[1, 2])], [0, 7, 7]);
     }
 }

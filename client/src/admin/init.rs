@@ -239,7 +239,7 @@ impl Admin {
     /// destroyed: the indexes of the new one are higher.
     ///
     /// # Errors
-    /// `Precondition` if the group exists with other members, or may exist on nodes that do not answer.
+    /// `Precondition` if the group exists with other members, or may have replicas on nodes that do not answer.
     pub async fn bootstrap_group(&self, cluster_id: &str, group: &GroupPlacement) -> Result<bool, Error> {
         let (census, at) = (self.census().await?, BTreeMap::new());
         census.check_bootstrap(group)?;
@@ -396,21 +396,34 @@ impl Admin {
         }
     }
 
+    /// Checks that [`Admin::group_destroy`] accepts this id, once the nodes of [`Admin::with_lost`] are removed.
+    ///
+    /// # Errors
+    /// The refusals of that call.
+    #[doc(hidden)]
+    pub async fn check_group_destroy(&self, group_id: u32) -> Result<(), Error> {
+        if group_id < CATALOG_GROUP {
+            return Ok(());
+        }
+        let nodes = self.nodes().await?.into_iter().filter(|node| !node.tombstone);
+        if !nodes.flat_map(|node| node.identity).any(|node| node.knows_catalog) {
+            return Ok(());
+        }
+        let numbered = Admin { lists_shards: false, ..self.clone() }.groups().await?.groups;
+        if numbered.iter().any(|group| group.group_id == group_id) {
+            return Ok(());
+        }
+        self.check_left_over(group_id).await
+    }
+
     /// Destroys a group with all its data, on every node. Returns the number of destroyed replicas.
     ///
     /// # Errors
     /// `OutcomeUnknown` if a node does not answer: only its replica remains. Repeat the call when the node is back.
     /// `InvalidArgument` for the catalog, and for a shard unless it has outlived its keyspace or its majority.
     pub async fn group_destroy(&self, group_id: u32) -> Result<usize, Error> {
+        self.check_group_destroy(group_id).await?;
         let nodes: Vec<_> = self.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();
-        if group_id >= CATALOG_GROUP
-            && nodes.iter().flat_map(|node| &node.identity).any(|node| node.knows_catalog)
-        {
-            let numbered = Admin { lists_shards: false, ..self.clone() }.groups().await?.groups;
-            if !numbered.iter().any(|group| group.group_id == group_id) {
-                self.check_left_over(group_id).await?;
-            }
-        }
         let identities = nodes.iter().filter_map(|node| node.identity.as_ref().ok());
         let cluster_id = identities.map(|identity| identity.cluster_id.clone()).max().unwrap_or_default();
         let calls = nodes.iter().map(|node| {

@@ -21,7 +21,7 @@ pub struct Endangered {
     pub missing: Vec<(u32, String)>,
     /// Those that have replicas on other nodes, but no leader there. These replicas may be outdated.
     pub leaderless: Vec<(u32, String)>,
-    /// Whether there may be more, because nodes do not answer and the others have no record of the groups.
+    /// Whether there may be more, because nodes do not answer and the others lack records of groups.
     pub is_partial: bool,
 }
 
@@ -29,6 +29,8 @@ pub struct Endangered {
 pub(super) struct Census {
     /// The nodes of the cluster that answer.
     pub nodes: Vec<IdentityResponse>,
+    /// Those that do not.
+    pub silent: Vec<u64>,
     pub report: GroupsReport,
     pub known: KnownGroups,
 }
@@ -59,9 +61,35 @@ impl Census {
                     silent.join(", ")
                 )
             }
+            // That replica could then only be destroyed together with the new group.
+            None if id < CATALOG_GROUP && self.known.records.contains_key(&id) && !self.silent.is_empty() => {
+                format!(
+                    "was destroyed, but may have a replica left on {}; use another id, or try again when every node is \
+                     back or removed for good",
+                    text::nodes(&self.silent)
+                )
+            }
             None => return Ok(()),
         };
         Err(Error::did_not_happen(Reason::Precondition, format!("group {id} {why}")))
+    }
+
+    /// Whether the nodes may have groups without a record, as an earlier release has created them.
+    fn lacks_records(&self) -> bool {
+        let mut numbered =
+            self.report.groups.iter().map(|group| group.group_id).filter(|id| *id < CATALOG_GROUP);
+        self.known.records.is_empty() || numbered.any(|id| !self.known.records.contains_key(&id))
+    }
+
+    /// The groups that may get a record now. While nodes may hide some, the records must not look complete, so only those
+    /// whose node is about to leave get one. The catalog lists the shards.
+    fn to_record(&self) -> Vec<u32> {
+        let is_draining = |id: u64| self.nodes.iter().any(|node| node.node_id == id && node.draining);
+        let is_due = |group: &&GroupInfo| {
+            !self.report.is_partial || group.replicas.iter().any(|it| is_draining(it.node_id))
+        };
+        let ids = self.report.groups.iter().filter(is_due).map(|group| group.group_id);
+        ids.filter(|id| *id <= CATALOG_GROUP).collect()
     }
 }
 
@@ -87,7 +115,9 @@ impl Admin {
         let admin = self.clone().with_shards();
         let (nodes, report) = tokio::try_join!(admin.nodes(), admin.groups())?;
         let known = KnownGroups::new(&Reports::new(&nodes, &report));
-        Ok(Census { nodes: members(nodes), report, known })
+        let silent = nodes.iter().filter(|node| !node.tombstone && node.identity.is_err());
+        let silent = silent.map(|node| node.address.node_id).collect();
+        Ok(Census { nodes: members(nodes), silent, report, known })
     }
 
     /// Records groups that have just been created or restored, with the number of voters that was asked for. Nodes that
@@ -110,9 +140,9 @@ impl Admin {
     /// copy of the catalog. Nodes that fail are left out.
     #[doc(hidden)]
     pub async fn share_groups(&self) {
-        let Ok(Census { nodes, report, known }) = self.census().await else { return };
-        // The catalog lists the shards.
-        let ids = report.groups.iter().map(|group| group.group_id).filter(|id| *id <= CATALOG_GROUP);
+        let Ok(census) = self.census().await else { return };
+        let ids = census.to_record().into_iter();
+        let Census { nodes, known, .. } = census;
         let records =
             ids.map(|id| known.first_record(id, 0)).chain(known.records.values().copied()).collect();
         let _ = self.send_records(&nodes, records).await;
@@ -148,7 +178,7 @@ impl Admin {
     /// `DidNotHappen` if no node answers, or none returns its copy of the catalog.
     pub async fn endangered_by(&self, lost: &[u64]) -> Result<Endangered, Error> {
         let (census, listed) = (self.census().await?, self.keyspaces(false).await?);
-        let Census { nodes, report, known } = &census;
+        let Census { nodes, report, known, .. } = &census;
         let mut expected: Vec<(u32, String)> =
             known.missing(&report.groups).into_iter().map(|id| (id, format!("g{id}"))).collect();
         if known.exists(CATALOG_GROUP) || nodes.iter().any(|node| node.knows_catalog) {
@@ -159,7 +189,7 @@ impl Admin {
             expected.extend(entry.group_ids().zip(0..).map(name));
         }
         expected.retain(|(id, _)| census.group(*id).is_none());
-        let is_partial = report.is_partial && known.records.is_empty();
+        let is_partial = report.is_partial && census.lacks_records();
         let mut endangered = Endangered { missing: expected, leaderless: Vec::new(), is_partial };
         for group in &report.groups {
             if group.replicas.iter().all(|replica| lost.contains(&replica.node_id)) {

@@ -314,6 +314,7 @@ async fn destroy(context: &Context, id: u32, confirm: &str, lost: &[u64]) -> Res
             // A mistyped id must not cost any node.
             find_group(context, id).await?;
         }
+        admin.clone().with_lost(lost.iter().copied()).check_group_destroy(id).await?;
         node::remove_lost(&admin, lost).await?;
         let removed = |error| CommandError::after(&error, format!("removed for good: {}", nodes(lost)));
         admin.group_destroy(id).await.map_err(removed)?

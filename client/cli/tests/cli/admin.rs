@@ -198,7 +198,11 @@ fn a_tombstone_takes_the_last_copy_only_if_its_loss_is_named() {
         user.world.addresses.lock().insert(id, "127.0.0.1:1".parse().unwrap());
     }
     user.fails("node tombstone 2", 1, "--give-up unknown");
-    user.fake.settings().identity.known_groups = vec![KnownGroup { group_id: 9, ..KnownGroup::default() }];
+    // This records groups, but none of those that only n2 has.
+    user.done("group grow 1 --replicas 1");
+    user.fails("node tombstone 2", 1, "--give-up unknown");
+    let known = |group_id| KnownGroup { group_id, ..KnownGroup::default() };
+    user.fake.settings().identity.known_groups = [1, 2, 9].map(known).into();
     user.world.leaders.lock().remove(&2);
     user.fails("node tombstone 2", 1, "No other node reports a replica of g9.");
     user.fails("node tombstone 2 --give-up 9", 1, "No other node leads g2.");
@@ -207,6 +211,18 @@ fn a_tombstone_takes_the_last_copy_only_if_its_loss_is_named() {
     assert!(user.fake.calls().is_empty());
     user.fails("node tombstone 2 --give-up 9,2", 4, "some nodes still accept it; repeat the command: n3: ");
     assert_eq!(user.fake.calls(), ["tombstone 2"]);
+}
+
+#[test]
+fn a_destroyed_group_is_not_created_again_while_a_node_may_have_a_replica() {
+    let user = User::new();
+    user.world.addresses.lock().insert(3, "127.0.0.1:1".parse().unwrap());
+    // One node cannot hide a group of three voters.
+    user.world.members.lock().values_mut().for_each(|voters| *voters = vec![1, 2, 3]);
+    let destroyed = KnownGroup { group_id: 9, revision: 1, destroyed: true, voters: 0 };
+    user.fake.settings().identity.known_groups = vec![destroyed];
+    user.fails("group create 9 --members 1", 3, "may have a replica left on n3");
+    assert!(user.fake.calls().is_empty());
 }
 
 #[test]

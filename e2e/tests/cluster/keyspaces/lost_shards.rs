@@ -4,6 +4,7 @@ use super::admin::{admin, shards};
 use crate::cluster::backups::command::{Shell, value};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::NewKeyspace;
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -42,6 +43,8 @@ async fn a_lost_shard_is_given_up_and_an_outdated_one_is_restored_alone() -> Res
     promise!(refused.is_err(), "a shard was given up while n4 may have it");
     let destroy = |id: &u32| format!("dtkv group destroy {id} --confirm {}", cluster.cluster_id());
     shell.fails(&destroy(&without_majority[0]), 2, "lost for good").await?;
+    // Exit code 2: the refusal comes before n4 is removed.
+    shell.fails(&format!("{} --lost 4", destroy(&CATALOG_GROUP)), 2, "belong to keyspaces").await?;
 
     let give_up = "dtkv keyspace repair --accept-loss single --lost 4";
     wait_until("n4 to count as lost", PATIENCE, async || Ok(Some(shell.run(give_up).await?))).await?;
