@@ -155,8 +155,9 @@ pub async fn release(keeper: &Keeper<'_>, holder: &Holder, in_use: &mut Stored) 
     // The operator may not delete Secrets, so it removes the key.
     match holder.read_issued(keeper).await {
         Ok(mut issued) if issued.exists() => issued.write(keeper, BLANK, &[(REQUESTS, None)]).await?,
-        Ok(_) | Err(Failure::Foreign(_)) => {}
-        Err(failure) => return Err(failure),
+        Err(failure) if !failure.is_denial() => return Err(failure),
+        // A role that names its Secrets need not name this one.
+        _ => {}
     }
     in_use.write(keeper, &[], &[(MANAGED, None)]).await
 }

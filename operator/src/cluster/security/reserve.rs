@@ -31,8 +31,7 @@ impl Withdrawn {
         trust: &Trust,
         secrets: &[&Stored],
     ) -> Result<Option<Withdrawn>, Failure> {
-        let (name, cluster) = (names::ca_secret(&keeper.name), owner(&keeper.objects.cluster));
-        let mut stored = match Stored::read(keeper, &name, secret::TLS, cluster).await {
+        let mut stored = match read(keeper).await {
             // The issuer's own CA may have this name.
             Err(Failure::Foreign(_)) => return Ok(None),
             stored => stored?,
@@ -75,9 +74,16 @@ pub async fn prepare(keeper: &Keeper<'_>, trust: &Trust) -> Result<(), Failure> 
     if keeper.issuance(|known| known.has_reserve) {
         return Ok(());
     }
-    match Authorities::keep(keeper, trust).await {
-        Ok(_) | Err(Failure::Foreign(_)) => keeper.issuance(|known| known.has_reserve = true),
+    match read(keeper).await {
+        Ok(stored) if !stored.exists() => drop(Authorities::keep(keeper, trust).await?),
+        // The issuer may sign with what the Secret holds now, even if the operator has created it.
+        Ok(_) | Err(Failure::Foreign(_)) => {}
         Err(failure) => return Err(failure),
     }
+    keeper.issuance(|known| known.has_reserve = true);
     Ok(())
+}
+
+async fn read(keeper: &Keeper<'_>) -> Result<Stored, Failure> {
+    Stored::read(keeper, &names::ca_secret(&keeper.name), secret::TLS, owner(&keeper.objects.cluster)).await
 }

@@ -3,8 +3,10 @@
 use anyhow::Result;
 use dtkv_credentials::issue::Pair;
 use dtkv_credentials::{CERTIFICATE, KEY};
+use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::cluster::host;
 use dtkv_e2e::kubernetes::Namespace;
+use dtkv_e2e::kubernetes::managed::LONG;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use std::fs::File;
@@ -15,8 +17,14 @@ const INSTALLER: &str = "e2e/tools/cert-manager.sh";
 /// Installs the definitions, and starts the controllers. They stop when the result is dropped.
 pub async fn start(namespace: &Namespace, options: &[&str]) -> Result<Child> {
     let definitions = host::installed("cert-manager/crds", INSTALLER)?.display().to_string();
-    namespace.kubectl(&["apply", "--server-side", "-f", &definitions]).await?;
-    namespace.kubectl(&["wait", "--for=condition=Established", "--timeout=120s", "-f", &definitions]).await?;
+    // Other tests do the same meanwhile, and `kubectl` finds a new kind only some time after it is established.
+    let install = async || {
+        namespace.kubectl(&["apply", "--server-side", "-f", &definitions]).await?;
+        let kinds =
+            "issuers.cert-manager.io,certificates.cert-manager.io,certificaterequests.cert-manager.io";
+        namespace.kubectl(&["get", kinds]).await.map(Some)
+    };
+    poll_slowly("the kinds of cert-manager are served", LONG, install).await?;
     let path = namespace.cluster().logs().join(format!("cert-manager-{}.log", namespace.name()));
     let log = File::options().create(true).append(true).open(path)?;
     let mut command = Command::new(host::installed("cert-manager/bin/cert-manager", INSTALLER)?);

@@ -17,7 +17,9 @@ impl Certificate {
         now: Seconds,
     ) -> Result<(), Failure> {
         let name = self.name_any();
-        if let Some(failed) = self.condition("Issuing", "False").filter(|it| self.is_current(it)) {
+        // With its feature ServerSideApply, cert-manager leaves this condition after a success too.
+        let has_failed = |it: &&Value| self.is_current(it) && it["reason"] != "Issued";
+        if let Some(failed) = self.condition("Issuing", "False").filter(has_failed) {
             let why = failed["message"].as_str().unwrap_or_default();
             return Err(Failure::Unusable(format!("cert-manager cannot issue Certificate {name}: {why}")));
         }

@@ -224,6 +224,36 @@ async fn a_renewal_that_fails_or_is_overdue_is_a_condition_an_event_and_a_metric
 }
 
 #[tokio::test]
+async fn a_finished_issuance_is_no_failure() {
+    let (server, context) = started(Some(&Ca::new())).await;
+    let finished = json!({"type": "Issuing", "status": "False", "reason": "Issued"});
+    set_status(&server, NODES[0], json!({"conditions": [{"type": "Ready", "status": "True"}, finished]}));
+    once(&context).await.expect("a reconcile");
+    assert!(events(&server, "CertificatesFailed").is_empty() && !is_alerting(&context));
+}
+
+#[tokio::test]
+async fn an_issuer_may_keep_its_ca_in_the_secret_that_the_operator_has_created() {
+    let ca = Ca::new();
+    let (server, _) = started(Some(&ca)).await;
+    let mut live: Secret = server.get("orders-ca").expect("a Secret");
+    let root = k8s_openapi::ByteString(ca.root.clone().into_bytes());
+    live.data.get_or_insert_default().insert(CERTIFICATE.to_owned(), root);
+    server.put(&live);
+    once(&patient(&server)).await.expect("a reconcile");
+    assert_eq!(secret(&server, "orders-ca").certificate, Some(ca.root));
+}
+
+#[tokio::test]
+async fn the_operator_signs_without_a_right_to_the_secrets_of_cert_manager() {
+    let (server, _) = started(None).await;
+    server.refuse(Method::GET, "secrets/orders-1-tls.dtkv-issued");
+    server.remove::<Secret>(NODES[0]);
+    once(&patient(&server)).await.expect("a reconcile");
+    assert!(server.get::<Secret>(NODES[0]).is_some());
+}
+
+#[tokio::test]
 async fn the_ca_of_a_client_stays_trusted_while_its_renewal_fails() {
     let (old, new) = (Ca::new(), Ca::new());
     let (server, context) = started(Some(&old)).await;
