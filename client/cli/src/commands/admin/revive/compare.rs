@@ -55,6 +55,9 @@ impl Comparison {
         }
         if !outdated.is_empty() {
             lines.push(
+                "Pause scheduled backups now: pruning removes the backups of a destroyed group.".into(),
+            );
+            lines.push(
                 "Restore the groups that are older than the backup, after any others are revived:".into(),
             );
             lines.extend(restore_commands(&url.to_string(), proposal, &outdated));
