@@ -1,4 +1,5 @@
 mod cost;
+mod inherited;
 mod shards;
 mod together;
 

@@ -1,8 +1,10 @@
 //! TTLs after a restore or a revival.
 
-use super::*;
 use crate::machine::{Inheritance, Machine};
+use crate::tree::tests::{Fixture, ME, OTHER, by, expiry, op, with_ttl};
 use dtkv_contract::packed::lock::entry_key;
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::Code;
 use dtkv_node_base::disk_format::{FORMAT_INHERITED_TTLS, FORMAT_VERSION};
 
 const HOLD_MS: u64 = 500;
