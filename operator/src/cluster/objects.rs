@@ -68,7 +68,7 @@ impl Objects {
             external: External::recorded(&cluster, &nodes),
             nodes,
             pods: by_id(pods, |id| names::node(&name, id)),
-            volumes: by_id(volumes, |id| names::volume(&name, id)),
+            volumes: volumes_of(&name, volumes),
             rebalances: rebalances.into_iter().map(|it| (it.name_any(), it)).collect(),
             keyspaces,
             recoveries,
@@ -203,6 +203,12 @@ fn readable<K: Resource<DynamicType = ()>>(guard: DeserializeGuard<K>) -> Result
         object: format!("{} {}", K::kind(&()), invalid.metadata.name.unwrap_or_default()),
         problem: invalid.error,
     })
+}
+
+/// The volume claims of one cluster, by their names, because one that a person has made may lack the label of its node.
+fn volumes_of(cluster: &str, claims: Vec<PersistentVolumeClaim>) -> BTreeMap<NodeId, PersistentVolumeClaim> {
+    let id = |claim: &PersistentVolumeClaim| names::node_id(cluster, claim.name_any().strip_prefix("data-")?);
+    claims.into_iter().filter_map(|claim| Some((id(&claim)?, claim))).collect()
 }
 
 /// Objects by the node id in their label. Ignores those whose name does not fit it.

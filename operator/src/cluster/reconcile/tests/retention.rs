@@ -42,6 +42,18 @@ fn apply_again(server: &Server) -> Arc<Context> {
 }
 
 #[tokio::test]
+async fn claims_with_only_the_label_of_the_cluster_prevent_an_empty_one() {
+    let (server, _) = made().await;
+    change_claims(&server, |claim| {
+        claim.labels_mut().retain(|label, _| label == names::LABEL_CLUSTER);
+        claim.annotations_mut().clear();
+    });
+    often(&apply_again(&server)).await;
+    assert_eq!(kept(&server).cluster_id, None);
+    assert!(server.names::<Pod>().is_empty());
+}
+
+#[tokio::test]
 async fn retain_holds_while_the_cluster_is_paused_or_invalid() {
     let obstacles: [fn(&mut DtKvClusterSpec); 2] =
         [|spec| spec.paused = true, |spec| spec.resources.requests = quantities("memory", "much")];
