@@ -211,6 +211,8 @@ async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() ->
         ClusterOptions { program: Some(earlier.clone()), ..ClusterOptions::new(3, 4).in_plaintext() };
     let mut cluster = Cluster::start("upgrade", "the test changes the release of its nodes", options).await?;
     let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
+    // Replicas are compared when the version changes, and that happens only with a release.
+    let is_same_version = cluster.admin(1).identity().await?.version == env!("CARGO_PKG_VERSION");
     // An upgrade can be taken back until the last node has it.
     for (program, nodes) in [(None, vec![1, 2]), (Some(earlier), vec![2, 1]), (None, cluster.node_ids())] {
         for node in nodes {
@@ -242,8 +244,8 @@ async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() ->
         for node in cluster.node_ids() {
             wait_until("the comparison after the upgrade", Duration::from_secs(60), async || {
                 let status = cluster.client().admin().node(node).group_status(group, false).await?;
-                let is_compared = status.integrity() == Integrity::Sound && status.compared_index > 0;
-                Ok(if is_compared { Ok(()) } else { Err(status) })
+                let is_compared = is_same_version || status.compared_index > 0;
+                Ok(if is_compared && status.integrity() == Integrity::Sound { Ok(()) } else { Err(status) })
             })
             .await?;
         }
