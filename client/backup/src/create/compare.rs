@@ -122,7 +122,7 @@ fn continues(new: &Manifest, indexes: &Indexes, backups: &[&Listed], facts: &Fac
         return false;
     }
     let Some(old) = backups.iter().map(|it| &it.manifest.nodes).rfind(|nodes| !nodes.is_empty()) else {
-        // Releases up to 0.24.0 did not note the nodes, but told them of each whole backup.
+        // Releases up to 0.24.0 did not note the nodes, but recorded each whole backup on them.
         return facts.newest_at_ms > 0 || backups.iter().all(|backup| !backup.manifest.whole);
     };
     let nodes = || new.nodes.iter().filter(|(_, incarnation)| !incarnation.is_empty());

@@ -39,7 +39,7 @@ impl Store {
         self.record_end(&end).await?;
         for node in self.connected_peers() {
             let message = peer::Message { body: Some(Body::GroupEnd(end)), ..Default::default() };
-            // Every other member tells them too.
+            // Every other member notifies them too.
             let _ = self.0.transport.send(node, peer::Lane::Control, message);
         }
         Ok(())

@@ -1,5 +1,5 @@
 //! Remembers the groups of the cluster, also those without a replica on this node. Otherwise a group whose nodes are all
-//! away could not be told from one that has never existed.
+//! away would look like one that has never existed.
 
 use super::Store;
 use super::identity::NodeIdentity;

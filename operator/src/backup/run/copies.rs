@@ -1,4 +1,4 @@
-//! Tells a new `DtKvBackup` from the copy of one that has run. Tools like Velero restore objects without their status.
+//! Recognizes the copy of a `DtKvBackup` that has run. Tools like Velero restore objects without their status.
 //! Each copy would run again, and together they would prune all earlier backups within seconds.
 
 use crate::api::{Named, Namespaced};
