@@ -6,3 +6,4 @@ pub(crate) mod format;
 pub(crate) mod inspect;
 pub(crate) mod manifest;
 pub(crate) mod watermark;
+pub(crate) mod write_ahead;

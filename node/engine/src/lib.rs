@@ -32,7 +32,7 @@ pub use options::{EngineOptions, FailStop, OPEN_TABLES_MAX};
 pub use write::settle::Mark;
 
 use databases::{Databases, Scan, StateBatch};
-use directory::{foreign, format, inspect, watermark};
+use directory::{foreign, format, inspect, manifest, watermark, write_ahead};
 use health::space::SpaceWatch;
 use health::stall::StallWatch;
 use housekeeping::Housekeeping;
@@ -155,6 +155,7 @@ impl Engine {
             Some(format) => {
                 let file = watermark::WatermarkFile::open(&options.path, false)?;
                 file.lock()?;
+                write_ahead::disarm(&options.path.join(manifest::DATABASES[0]))?;
                 inspect::used(&options, format, file.stored())?;
                 file
             }

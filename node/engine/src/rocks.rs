@@ -2,6 +2,7 @@
 
 pub(crate) mod cursor;
 pub(crate) mod scan;
+pub(crate) mod seal;
 pub(crate) mod tuning;
 
 use super::{EngineError, EngineOptions, Write, WriteOp};
@@ -10,6 +11,7 @@ use crate::directory::format;
 use crate::directory::inspect::incomplete;
 use crate::directory::manifest::DATABASES;
 use dtkv_node_base::disk_format::{Family, KeyRange, MetaKey};
+use parking_lot::Mutex;
 use rocksdb::properties::{
     CUR_SIZE_ACTIVE_MEM_TABLE, CUR_SIZE_ALL_MEM_TABLES, NUM_IMMUTABLE_MEM_TABLE, PropName,
     TOTAL_SST_FILES_SIZE,
@@ -18,6 +20,7 @@ use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, Direction, FlushOptions, IteratorMode,
     Options, ReadOptions, WriteBatch,
 };
+use seal::Seal;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,6 +35,8 @@ pub(super) struct Rocks {
     path: PathBuf,
     log: DB,
     state: DB,
+    /// Held during a write to the log. RocksDB would merge concurrent batches into one record, which has no valid seal.
+    seal: Mutex<Seal>,
     log_buffer_bytes: usize,
     log_buffers_max: u8,
     logged_bytes: AtomicU64,
@@ -48,6 +53,7 @@ impl Rocks {
             path: options.path.clone(),
             log: open(Family::Log)?,
             state: open(Family::State)?,
+            seal: Mutex::new(Seal::random()),
             log_buffer_bytes: options.write_buffer_bytes,
             log_buffers_max: options.write_buffers_max,
             logged_bytes: AtomicU64::new(0),
@@ -64,6 +70,18 @@ impl Rocks {
 
     fn logged_families(&self) -> [&ColumnFamily; Family::LOGGED.len()] {
         Family::LOGGED.map(|family| self.family(family))
+    }
+
+    /// The only way to write to the database of the log. Returns the size of the batch.
+    fn write_sealed(&self, bytes: usize, fill: impl FnOnce(&mut WriteBatch)) -> io::Result<usize> {
+        let seal = self.seal.lock();
+        let batch = seal.batch(bytes, fill);
+        if batch.is_empty() {
+            return Ok(0);
+        }
+        let size = batch.size_in_bytes();
+        self.log.write(batch).map_err(io_error)?;
+        Ok(size)
     }
 
     fn property(&self, family: Family, name: &PropName) -> io::Result<u64> {
@@ -136,7 +154,7 @@ impl Rocks {
     /// Continues the write-ahead log in the next recycled file. RocksDB cuts the current one to what it has written there.
     pub(super) fn switch_log_file(&self) -> io::Result<()> {
         // RocksDB stays in a file that is empty. No record has this key.
-        self.log.delete_cf(self.family(Family::Meta), b"").map_err(io_error)?;
+        self.write_sealed(0, |batch| batch.delete_cf(self.family(Family::Meta), b""))?;
         self.log.flush_cfs_opt(&self.logged_families(), &FlushOptions::default()).map_err(io_error)
     }
 
@@ -178,14 +196,11 @@ impl Databases for Rocks {
     fn write(&self, writes: &[Write], bytes: usize) -> io::Result<usize> {
         // Three lookups instead of one for each of thousands of operations.
         let handles = self.logged_families();
-        let mut batch = WriteBatch::with_capacity_bytes(bytes + 64);
-        for op in writes.iter().flat_map(|write| &write.ops) {
-            add(&mut batch, handles[op.family() as usize], op);
-        }
-        let size = batch.size_in_bytes();
-        if !batch.is_empty() {
-            self.log.write(batch).map_err(io_error)?;
-        }
+        let size = self.write_sealed(bytes, |batch| {
+            for op in writes.iter().flat_map(|write| &write.ops) {
+                add(batch, handles[op.family() as usize], op);
+            }
+        })?;
         self.logged_bytes.fetch_add(size as u64, Ordering::Relaxed);
         Ok(size)
     }

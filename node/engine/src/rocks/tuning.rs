@@ -44,7 +44,7 @@ pub(crate) fn log_database(options: &EngineOptions, threads: &Env) -> Options {
     db.set_manual_wal_flush(true);
     // Syncing an overwritten file needs no journal commit, which doubles the number of syncs per second. The
     // stricter recovery modes disable recycling. The watermark detects what point-in-time recovery silently
-    // drops.
+    // drops, and `directory::write_ahead` keeps it from replaying old bytes.
     db.set_recycle_log_file_num(RECYCLED_FILES);
     db.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     // Records in the small families must not keep old log files from being recycled. If those families were flushed on
