@@ -400,7 +400,8 @@ fn raft_config(options: &GroupOptions) -> io::Result<openraft::Config> {
         enable_tick: false,
         election_timeout_min: vote_timeout(options).as_millis() as u64,
         election_timeout_max: FOREVER_MS,
-        heartbeat_interval: options.heartbeat_interval_ms,
+        // `heartbeat` decides when to send one. This is how long its answer counts, so it must outlast any round trip.
+        heartbeat_interval: vote_timeout(options).as_millis() as u64 / 2,
         // `upkeep` triggers checkpoints and purges by bytes and time.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,

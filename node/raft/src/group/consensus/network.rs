@@ -166,7 +166,7 @@ impl NetworkClient {
         let shown = *self.shown.lock();
         let progress = shown.and_then(|(clock_ms, at)| self.network.leader_view.progress_for(clock_ms, at));
         let body = Body::Append(pb::AppendRequest { progress, ..append_to_pb(&rpc, &self.network) });
-        match self.ask(RPCTypes::AppendEntries, body, option.soft_ttl()).await? {
+        match self.ask(RPCTypes::AppendEntries, body, option.hard_ttl()).await? {
             Body::AppendReply(reply) => {
                 *self.shown.lock() = reply.clock_ms.map(|clock_ms| (clock_ms, clock::now()));
                 self.append_result(&sent, &reply)

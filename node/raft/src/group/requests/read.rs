@@ -18,10 +18,11 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake, Spot};
 use dtkv_node_machine::tree::Lookahead;
-use openraft::LinearizerOption;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{Fatal, LinearizableReadError, RaftError};
+use openraft::{LinearizerOption, Raft};
 use parking_lot::Mutex;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -54,7 +55,7 @@ struct Queue {
 pub struct Patience {
     /// How long a leader may answer alone after a quorum last confirmed it. Shorter than the vote hold of its voters.
     pub lease: Duration,
-    /// After this time without an answer, the leader asks the quorum again.
+    /// After this time without an answer, the leader asks the quorum again. Answers to earlier questions still count.
     pub round: Duration,
     /// After this time, the leader cannot reach a quorum.
     pub rounds: Duration,
@@ -237,18 +238,16 @@ impl Reads {
         }
         let began = clock::now();
         loop {
-            let question =
-                LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(self.patience.round);
-            let round =
-                tokio::time::timeout_at(deadline.into(), self.raft.get().ensure_linearizable(question)).await;
+            let time_left = self.patience.rounds.saturating_sub(began.elapsed()).max(self.patience.round);
+            let question = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(time_left);
+            let raft = self.raft.get();
+            let round = tokio::select! {
+                biased;
+                round = tokio::time::timeout_at(deadline.into(), raft.ensure_linearizable(question)) => round,
+                never = self.repeat_heartbeats(&raft) => match never {},
+            };
             let read_log_id = match round.map_err(|_| self.unconfirmed())? {
                 Ok(read_log_id) => read_log_id,
-                // The question or its answers may have been lost.
-                Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))
-                    if began.elapsed() < self.patience.rounds =>
-                {
-                    continue;
-                }
                 Err(RaftError::Fatal(Fatal::Stopped)) if self.raft.is_resting() => {
                     let message = format!("{} is being woken", self.group);
                     let failure = Failure::new(Reason::GroupNotReady, message);
@@ -263,6 +262,15 @@ impl Reads {
                 self.confirmed_term.store(term, Ordering::Release);
                 return Ok(());
             }
+        }
+    }
+
+    /// The heartbeats of a round, or their answers, may have been lost.
+    async fn repeat_heartbeats(&self, raft: &Raft<TypeConfig, StateMachine>) -> Infallible {
+        loop {
+            tokio::time::sleep(self.patience.round).await;
+            // If openraft has stopped, the round fails too.
+            let _ = raft.trigger().heartbeat().await;
         }
     }
 
