@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 const DRAINED_AT_ONCE: usize = 64;
 /// A checkpoint sleeps this many times as long as it works, because clients need the processor as well.
 const REST: u32 = 2;
+/// But no longer than this at a time. A piece that seems to have taken long has included a pause of the process.
+const REST_MAX: Duration = Duration::from_millis(5);
 /// Number of comparisons whose tallies a replica keeps for those that reach them later.
 const COMPARED_MAX: usize = 4;
 /// How often an awaited checkpoint checks whether the detached nodes have been freed.
@@ -157,7 +159,7 @@ impl Replica {
                 planted::pause(Spot::Checkpoint);
                 // Unless changes arrive faster than they are written, or entries wait for this checkpoint.
                 if self.unsaved_bytes() < frozen_bytes && frozen_bytes < self.memory().unsaved_bytes_max() {
-                    dtkv_host::thread::sleep(worked * REST);
+                    dtkv_host::thread::sleep(REST_MAX.min(worked * REST));
                 }
             }
             let (began, mut changes) = (clock::now(), Changes::default());
