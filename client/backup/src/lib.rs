@@ -18,7 +18,7 @@ pub mod restore;
 
 pub use error::{Error, Result};
 pub use key::Key;
-pub use location::{Access, Location};
+pub use location::{Access, Location, WAIT_BRIEFLY, WAIT_FOR_OUTAGE};
 pub use progress::Progress;
 pub use read::Backup;
 

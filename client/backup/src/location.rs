@@ -4,9 +4,10 @@ mod cloud;
 mod retry;
 
 pub use cloud::Access;
+pub use retry::{WAIT_BRIEFLY, WAIT_FOR_OUTAGE};
 
 use crate::error::damaged;
-use crate::{Error, Result, blocking};
+use crate::{Error, Progress, Result, blocking};
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -15,6 +16,7 @@ use retry::Patience;
 use std::fmt;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Object stores may answer with whole pages.
 const CAUSE_CHARS_MAX: usize = 700;
@@ -50,7 +52,7 @@ impl Location {
             let path = Path::from_absolute_path(path).map_err(|error| invalid(&error))?;
             return Ok(Location {
                 store: Arc::new(LocalFileSystem::new().with_fsync(true)),
-                patience: Arc::default(),
+                patience: Arc::new(Patience::new(String::new())),
                 bucket: String::new(),
                 path,
             });
@@ -61,19 +63,25 @@ impl Location {
             return Err(invalid(&"the name of a bucket must follow ://; name a server with --endpoint"));
         }
         let path = Path::parse(path).map_err(|error| invalid(&error))?;
-        Ok(Location {
-            store: cloud::open(&scheme, bucket, access)?,
-            patience: Arc::default(),
-            bucket: format!("{scheme}://{bucket}"),
-            path,
-        })
+        let store = cloud::open(&scheme, bucket, access)?;
+        let bucket = format!("{scheme}://{bucket}");
+        let server =
+            access.endpoint_for(&scheme).map(|endpoint| format!(" at {endpoint}")).unwrap_or_default();
+        Ok(Location { store, patience: Arc::new(Patience::new(format!("{bucket}{server}"))), bucket, path })
+    }
+
+    /// Waits this long, instead of [`WAIT_BRIEFLY`], for an object store that has not answered yet. `progress` shows
+    /// every wait for the store.
+    #[must_use]
+    pub fn waiting(self, at_first: Duration, progress: &Progress) -> Location {
+        Location { patience: Arc::new(self.patience.with(at_first, progress.outages())), ..self }
     }
 
     /// An empty store in memory, for simulations.
     pub fn in_memory() -> Location {
         Location {
             store: Arc::new(object_store::memory::InMemory::new()),
-            patience: Arc::default(),
+            patience: Arc::new(Patience::new(String::new())),
             bucket: "memory:/".into(),
             path: Path::default(),
         }

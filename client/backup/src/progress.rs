@@ -3,10 +3,17 @@
 use dtkv_client::text;
 use parking_lot::Mutex;
 use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// How far long work has come. Display it from time to time.
 #[derive(Default)]
-pub struct Progress(Mutex<State>);
+pub struct Progress {
+    state: Mutex<State>,
+    outages: Outages,
+}
 
 #[derive(Default)]
 struct State {
@@ -17,33 +24,74 @@ struct State {
     has_changed: bool,
 }
 
+/// A request that is being repeated.
+pub(crate) struct Outage {
+    pub store: String,
+    pub cause: String,
+    pub began: Instant,
+    pub limit: Duration,
+}
+
+/// Where the requests to an object store note that they wait. Of several, the one that has failed last is shown.
+#[derive(Clone, Default)]
+pub(crate) struct Outages {
+    current: Arc<Mutex<Option<Outage>>>,
+    begins: Arc<Notify>,
+}
+
+impl Outages {
+    pub fn note(&self, outage: Outage) {
+        if self.current.lock().replace(outage).is_none() {
+            self.begins.notify_one();
+        }
+    }
+
+    /// The request that began at this time has ended.
+    pub fn end(&self, began: Instant) {
+        self.current.lock().take_if(|outage| outage.began == began);
+    }
+}
+
 impl Progress {
+    pub(crate) fn outages(&self) -> Outages {
+        self.outages.clone()
+    }
+
+    /// Returns when the work begins to wait for an object store, which is worth displaying at once.
+    pub async fn outage_begins(&self) {
+        self.outages.begins.notified().await;
+    }
+
     pub(crate) fn begin(&self, step: &'static str, groups: usize) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         *state = State { step, groups, has_changed: state.has_changed, ..State::default() };
     }
 
     pub(crate) fn note_change(&self) {
-        self.0.lock().has_changed = true;
+        self.state.lock().has_changed = true;
     }
 
     /// Whether the work has changed the cluster, so that a failure no longer means that nothing has happened.
     pub fn has_changed(&self) -> bool {
-        self.0.lock().has_changed
+        self.state.lock().has_changed
     }
 
     pub(crate) fn add_bytes(&self, bytes: usize) {
-        self.0.lock().bytes += bytes as u64;
+        self.state.lock().bytes += bytes as u64;
     }
 
     pub(crate) fn add_group(&self) {
-        self.0.lock().groups_done += 1;
+        self.state.lock().groups_done += 1;
     }
 }
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self.0.lock() {
+        if let Some(Outage { store, cause, began, limit }) = &*self.outages.current.lock() {
+            let left = limit.as_secs().saturating_sub(began.elapsed().as_secs());
+            return write!(f, "waiting up to {left} s more for {store}: {cause}");
+        }
+        match *self.state.lock() {
             State { step: "", .. } => f.write_str("waiting for the storage or the nodes"),
             State { step, groups, groups_done, bytes, .. } => {
                 write!(f, "{groups_done} of {groups} groups, {} ({step})", text::size(bytes))

@@ -1,6 +1,7 @@
 //! Builds the pods that run `dtkv backup`. Pure.
 
 use super::access::{Purpose, has_tls};
+use super::outcome::ATTEMPTS;
 use crate::cluster::build::Blueprint;
 use crate::cluster::build::pod::{container_security, pod_security};
 use dtkv_crds::{BackupLocation, BackupSource, DtKvBackup, DtKvCluster, names};
@@ -48,6 +49,11 @@ impl Pods<'_> {
             self.pod(name, backup, Purpose::Backup, &spec.to, arguments("create", &spec.to.url, options));
         pod["spec"]["restartPolicy"] = json!("Never");
         pod["spec"]["activeDeadlineSeconds"] = json!(BACKUP_SECONDS_MAX);
+        // The status shows an error only when a pod has ended, so only the last attempt waits for minutes.
+        let earlier = backup.status.as_ref().and_then(|status| status.attempts).unwrap_or_default();
+        if earlier + 1 < ATTEMPTS {
+            wait_for_bucket(&mut pod, "5s");
+        }
         pod
     }
 
@@ -63,6 +69,10 @@ impl Pods<'_> {
         let mut pod =
             self.pod(&name(self.cluster, "restore"), self.cluster, Purpose::Restore, &source.from, arguments);
         pod["spec"]["restartPolicy"] = json!("OnFailure");
+        // A test ends with its first reported failure, and nobody waits for it.
+        if self.cluster.is_restore_test() {
+            wait_for_bucket(&mut pod, "5m");
+        }
         pod
     }
 
@@ -130,6 +140,13 @@ impl Pods<'_> {
     }
 }
 
+/// For a bucket that has not answered yet. It is a variable, because earlier releases would refuse an option.
+fn wait_for_bucket(pod: &mut Value, time: &str) {
+    if let Some(variables) = pod["spec"]["containers"][0]["env"].as_array_mut() {
+        variables.push(json!({"name": "DTKV_BACKUP_WAIT", "value": time}));
+    }
+}
+
 fn options_of(location: &BackupLocation) -> impl Iterator<Item = String> {
     let all = [
         option("endpoint", location.endpoint.as_ref()),
@@ -167,6 +184,7 @@ fn secret(volume: &str, path: &str, name: &str) -> (Value, Value) {
 mod tests {
     use super::*;
     use dtkv_crds::DtKvClusterSpec;
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
     #[test]
     fn a_backup_expects_all_groups_and_gets_no_more_than_its_object_names() {
@@ -187,5 +205,22 @@ mod tests {
         assert_eq!(pod["spec"]["containers"][0]["args"], json!(expected));
         assert_eq!(pod["metadata"]["labels"], json!(names::backup_labels("orders")));
         assert_eq!(pod["spec"]["volumes"], json!([]));
+    }
+
+    #[test]
+    fn only_a_pod_whose_failure_would_be_final_waits_minutes_for_its_bucket() {
+        let wait = |pod: Value| pod["spec"]["containers"][0]["env"][1]["value"].clone();
+        let mut cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.20.0"));
+        let pods = Pods { cluster: &cluster, node_image: "node", are_users_assigned: false };
+        let mut backup = DtKvBackup::new("now", Default::default());
+        for (earlier, expected) in [(None, json!("5s")), (Some(2), json!("5s")), (Some(3), Value::Null)] {
+            backup.status.get_or_insert_default().attempts = earlier;
+            assert_eq!(wait(pods.backup("now-1", &backup)), expected, "{earlier:?}");
+        }
+        assert_eq!(wait(pods.restore(&BackupSource::default())), Value::Null);
+        let schedule = OwnerReference { kind: "DtKvBackupSchedule".into(), ..Default::default() };
+        cluster.metadata.owner_references = Some(vec![schedule]);
+        let pods = Pods { cluster: &cluster, node_image: "node", are_users_assigned: false };
+        assert_eq!(wait(pods.restore(&BackupSource::default())), "5m");
     }
 }

@@ -63,6 +63,12 @@ impl Access {
         self.variables.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 
+    /// None for the server of the provider.
+    pub(super) fn endpoint_for(&self, scheme: &str) -> Option<&str> {
+        let mut named = ENDPOINTS.iter().filter(|(of, _)| *of == scheme);
+        self.endpoint.as_deref().or_else(|| named.find_map(|(_, name)| self.variable(name)))
+    }
+
     /// Passes the variables with this prefix to a builder, except those that options decide.
     fn configure<B, K: FromStr>(&self, builder: B, prefix: &str, set: impl Fn(B, K, String) -> B) -> B {
         let is_option = |name: &str| {
@@ -140,8 +146,7 @@ pub(super) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<Arc<dy
             "{CA_VARIABLE} must have the text of certificates in PEM, not a file name"
         )));
     }
-    let mut named = ENDPOINTS.iter().filter(|(of, _)| *of == scheme);
-    let endpoint = access.endpoint.as_deref().or_else(|| named.find_map(|(_, name)| access.variable(name)));
+    let endpoint = access.endpoint_for(scheme);
     let is_plain = endpoint.map_or(Ok(false), |endpoint| access.check_endpoint(endpoint))?;
     // It fails only if there is one already.
     let _ = rustls::crypto::ring::default_provider().install_default();

@@ -1,5 +1,7 @@
 //! Repeats requests while an object store is away. Its own retries are counted, not timed, and end within seconds.
 
+use super::cloud::without_secrets;
+use crate::progress::{Outage, Outages};
 use http::StatusCode;
 use object_store::client::{HttpError, HttpErrorKind};
 use object_store::{Error, RetryError};
@@ -7,56 +9,95 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Until the server has answered, its address may be wrong.
-const AT_FIRST: Duration = Duration::from_secs(5);
-/// A node waits as long for the other end of a stream.
-const OUTAGE_MAX: Duration = Duration::from_secs(300);
+/// For work that a person waits for: until the server has answered, its address may be wrong.
+pub const WAIT_BRIEFLY: Duration = Duration::from_secs(5);
+/// For unattended work, and once the server has answered. A node waits as long for the other end of a stream.
+pub const WAIT_FOR_OUTAGE: Duration = Duration::from_secs(300);
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The cause is part of a line of progress.
+const CAUSE_CHARS_MAX: usize = 200;
 
 /// For how long the requests to one store are repeated.
-pub(super) struct Patience(Mutex<Duration>);
+pub(super) struct Patience {
+    /// The bucket and its server, for people.
+    store: String,
+    /// The limit until the server has answered.
+    at_first: Duration,
+    outages: Outages,
+    contact: Mutex<Contact>,
+}
 
-impl Default for Patience {
-    fn default() -> Patience {
-        Patience(Mutex::new(AT_FIRST))
-    }
+#[derive(Clone, Copy, PartialEq)]
+enum Contact {
+    Never,
+    Answered,
+    /// A request has waited in vain. Each of the following ones would wait as long again.
+    GivenUp,
 }
 
 impl Patience {
+    pub fn new(store: String) -> Patience {
+        Patience {
+            store,
+            at_first: WAIT_BRIEFLY,
+            outages: Outages::default(),
+            contact: Contact::Never.into(),
+        }
+    }
+
+    /// Another one for the same store.
+    pub fn with(&self, at_first: Duration, outages: Outages) -> Patience {
+        Patience { at_first, outages, ..Patience::new(self.store.clone()) }
+    }
+
     /// The request must be safe to repeat.
     pub async fn retry<T, F>(&self, request: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
         let (began, mut pause) = (Instant::now(), PAUSE_MIN);
-        loop {
+        let answer = loop {
             let error = match request().await {
                 Err(error) if may_pass(&error) => error,
                 answer => {
-                    *self.0.lock() = OUTAGE_MAX;
-                    return answer;
+                    *self.contact.lock() = Contact::Answered;
+                    break answer;
                 }
             };
-            if !self.lasts(&error, began.elapsed()) {
-                return Err(error);
-            }
+            let Some(limit) = self.limit(&error, began.elapsed()) else { break Err(error) };
+            self.outages.note(Outage { store: self.store.clone(), cause: root_cause(&error), began, limit });
             tokio::time::sleep(pause).await;
             pause = (2 * pause).min(PAUSE_MAX);
-        }
+        };
+        self.outages.end(began);
+        answer
     }
 
-    fn lasts(&self, error: &Error, waited: Duration) -> bool {
-        let mut limit = self.0.lock();
-        if *limit == AT_FIRST && status(error).is_some() {
-            *limit = OUTAGE_MAX;
+    /// For how long a request with this error is repeated; None if that time is over.
+    fn limit(&self, error: &Error, waited: Duration) -> Option<Duration> {
+        let mut contact = self.contact.lock();
+        if *contact == Contact::Never && status(error).is_some() {
+            *contact = Contact::Answered;
         }
-        if waited >= *limit {
-            // Otherwise each of the following requests would wait as long again.
-            *limit = Duration::ZERO;
+        let limit = match *contact {
+            Contact::Never => self.at_first,
+            Contact::Answered => self.at_first.max(WAIT_FOR_OUTAGE),
+            Contact::GivenUp => Duration::ZERO,
+        };
+        if waited >= limit {
+            *contact = Contact::GivenUp;
+            return None;
         }
-        !limit.is_zero()
+        Some(limit)
     }
+}
+
+/// It may quote the server, and so contain anything.
+fn root_cause(error: &Error) -> String {
+    let first: &(dyn std::error::Error + 'static) = error;
+    let root = std::iter::successors(Some(first), |error| error.source()).last().unwrap_or(first);
+    without_secrets(&root.to_string()).chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect()
 }
 
 fn cause<T: std::error::Error + 'static>(error: &Error) -> Option<&T> {
@@ -80,6 +121,7 @@ fn may_pass(error: &Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Progress;
     use std::io::ErrorKind;
 
     /// Whether a request that fails in this way for so many seconds succeeds, and the seconds that it takes.
@@ -97,13 +139,35 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_server_that_has_answered_is_waited_for_and_only_once() {
-        let (patience, away) = (Patience::default(), HttpErrorKind::Connect);
+    async fn by_default_only_a_server_that_has_answered_is_waited_for_and_only_once() {
+        let (patience, away) = (Patience::new(String::new()), HttpErrorKind::Connect);
         assert_eq!(during(&patience, away, 60).await, (false, 6));
         assert_eq!(during(&patience, away, 0).await, (true, 0));
         assert_eq!(during(&patience, away, 290).await, (true, 291));
         assert_eq!(during(&patience, HttpErrorKind::InvalidRequest, 60).await, (false, 0));
         assert_eq!(during(&patience, away, 900).await, (false, 301));
         assert_eq!(during(&patience, away, 900).await, (false, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unattended_work_waits_for_a_server_that_has_never_answered_and_says_so() {
+        let (progress, away) = (Progress::default(), HttpErrorKind::Connect);
+        let patience = || Patience::new("s3://b".into()).with(WAIT_FOR_OUTAGE, progress.outages());
+        let watch = async {
+            progress.outage_begins().await;
+            let first = progress.to_string();
+            tokio::time::sleep(Duration::from_secs(100)).await;
+            [first, progress.to_string()]
+        };
+        let first = patience();
+        let (ended, shown) = tokio::join!(during(&first, away, 290), watch);
+        assert_eq!(ended, (true, 291));
+        assert!(shown[0].starts_with("waiting up to 300 s more for s3://b: "), "{shown:?}");
+        assert!(shown[1].contains("200 s more") && shown[1].ends_with("connection refused"), "{shown:?}");
+        assert_eq!(progress.to_string(), Progress::default().to_string());
+
+        let second = patience();
+        assert_eq!(during(&second, away, 900).await, (false, 301));
+        assert_eq!(during(&second, away, 900).await, (false, 0));
     }
 }

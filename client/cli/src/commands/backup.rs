@@ -12,11 +12,12 @@ use crate::output;
 use crate::settings::Settings;
 use dtkv_backup::catalog::{Catalog, LATEST};
 use dtkv_backup::restore::{Options, begun_from};
-use dtkv_backup::{Access, Backup, Key, Location, Progress, create};
+use dtkv_backup::{Access, Backup, Key, Location, Progress, WAIT_BRIEFLY, WAIT_FOR_OUTAGE, create};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_cli::report::Confirmation;
 use dtkv_client::admin::Admin;
+use dtkv_client::text::parse_duration;
 use prune::{Pruned, WARNING, prune};
 use serde_json::json;
 use std::pin::pin;
@@ -25,6 +26,9 @@ use std::time::Duration;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// Kubernetes keeps 4 KiB of the result of a container.
 const ERROR_CHARS_MAX: usize = 1_000;
+/// How long to wait for an object store that has not answered yet. The operator sets it, and earlier releases would
+/// refuse an option.
+const WAIT_VARIABLE: &str = "DTKV_BACKUP_WAIT";
 
 type Outcome = Result<(Confirmation, Exit), CommandError>;
 
@@ -40,10 +44,13 @@ pub async fn run(settings: &Settings, args: BackupArgs) -> Result<Exit, CommandE
     let prints_keys = matches!(args.command, BackupCommand::LsKeys(_) | BackupCommand::Get(_));
     let mut work = pin!(dispatch(settings, &args, &progress));
     let outcome = loop {
-        match tokio::time::timeout(PROGRESS_INTERVAL, &mut work).await {
-            Ok(outcome) => break outcome,
-            Err(_) if prints_keys => {}
-            Err(_) => eprintln!("{progress}"),
+        tokio::select! {
+            biased;
+            outcome = &mut work => break outcome,
+            _ = tokio::time::timeout(PROGRESS_INTERVAL, progress.outage_begins()) => {}
+        }
+        if !prints_keys {
+            eprintln!("{progress}");
         }
     };
     if let Some(file) = &args.result_file {
@@ -97,7 +104,8 @@ async fn dispatch(settings: &Settings, args: &BackupArgs, progress: &Progress) -
             report::verified(&backup)
         }
         BackupCommand::Prune { root, keep, dry_run } => {
-            let pruned = prune(&Location::open(root, &run.access)?, keep, *dry_run).await?;
+            let root = run.locate(root, if *dry_run { WAIT_BRIEFLY } else { WAIT_FOR_OUTAGE })?;
+            let pruned = prune(&root, keep, *dry_run).await?;
             return Ok(prune::report(&pruned, *dry_run));
         }
         BackupCommand::Restore(args) if args.if_exists && run.has_no_backup(&args.url).await? => {
@@ -120,9 +128,18 @@ impl Run<'_> {
         Context::connect(self.settings.clone(), false).await
     }
 
+    /// `wait` is what suits the command, unless the environment has another time.
+    fn locate(&self, url: &str, wait: Duration) -> Result<Location, CommandError> {
+        let named =
+            self.access.variables.get(WAIT_VARIABLE).map(|text| text.trim()).filter(|text| !text.is_empty());
+        let wait = named.map_or(Ok(wait), parse_duration);
+        let wait = wait.map_err(|why| CommandError::usage(why).at(WAIT_VARIABLE))?;
+        Ok(Location::open(url, &self.access)?.waiting(wait, self.progress))
+    }
+
     /// For a cluster that is being restored, `latest` stays the backup that it has begun with.
     async fn open(&self, url: &str, restoring: Option<(&Admin, &Options)>) -> Result<Backup, CommandError> {
-        let mut location = Location::open(url, &self.access)?;
+        let mut location = self.locate(url, WAIT_BRIEFLY)?;
         if location.name() == LATEST {
             let catalog = Catalog::read(&location.parent()).await?;
             let none =
@@ -140,7 +157,7 @@ impl Run<'_> {
 
     /// Whether the root of `ROOT/latest` was read, and is empty.
     async fn has_no_backup(&self, url: &str) -> Result<bool, CommandError> {
-        let location = Location::open(url, &self.access)?;
+        let location = self.locate(url, WAIT_BRIEFLY)?;
         if location.name() != LATEST {
             return Err(CommandError::usage("--if-exists needs a URL that ends with /latest"));
         }
@@ -148,7 +165,7 @@ impl Run<'_> {
     }
 
     async fn create(&self, args: &CreateArgs) -> Outcome {
-        let root = Location::open(&args.root, &self.access)?;
+        let root = self.locate(&args.root, WAIT_FOR_OUTAGE)?;
         if (1..create::RATE_MIN).contains(&(args.rate.0 as u64)) {
             return Err(CommandError::usage(
                 "--rate must be 0, or at least 64KiB; give it a unit, like 100MiB",
@@ -184,7 +201,7 @@ impl Run<'_> {
     }
 
     async fn ls(&self, root: &str) -> Outcome {
-        let catalog = Catalog::read(&Location::open(root, &self.access)?).await?;
+        let catalog = Catalog::read(&self.locate(root, WAIT_BRIEFLY)?).await?;
         for (_, error) in &catalog.unreadable {
             eprintln!("dtkv: note: {}", output::show(error.to_string().as_bytes()));
         }

@@ -10,6 +10,7 @@ mod integrity;
 mod keys;
 mod lock;
 mod no_backup;
+mod outages;
 mod owners;
 mod settings;
 mod texts;
