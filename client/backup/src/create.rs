@@ -225,6 +225,7 @@ impl Run<'_> {
             ReceiverStream::new(received).enumerate().map(write).buffered(PARTS_AT_ONCE).try_collect();
         let (RecordsSum { records, bytes, digest }, parts) =
             futures::try_join!(self.receive(stream, sender), parts)?;
+        let voters = voters_to_restore(self.nodes, &leader);
         let origin = leader.origin.unwrap_or_default();
         Ok(Group {
             id,
@@ -234,8 +235,7 @@ impl Run<'_> {
             revived_from: Some(origin.replaced_generation).filter(|it| *it != 0).map(generation_text),
             term: header.term,
             index: header.index,
-            // A restored or revived group may not have its voters yet.
-            voters: self.voters_asked_for(id).unwrap_or(origin.voters).max(leader.voters.len() as u32),
+            voters,
             data_format: header.data_format,
             memory_bytes: header.memory_bytes,
             records,
@@ -243,12 +243,6 @@ impl Run<'_> {
             digest,
             parts,
         })
-    }
-
-    fn voters_asked_for(&self, id: u32) -> Option<u32> {
-        let records = self.nodes.iter().flat_map(|node| &node.known_groups).filter(|it| it.group_id == id);
-        let (_, voters) = records.map(|record| (record.revision, record.voters)).max()?;
-        Some(voters).filter(|voters| *voters > 0)
     }
 
     /// Begins the stream of the first replica that can deliver all that the leader has committed.
@@ -312,6 +306,16 @@ impl Run<'_> {
             tokio::time::sleep_until(due).await;
         }
     }
+}
+
+/// The number of voters that a restore gives the group. A restored or revived group may not have its voters yet.
+pub(crate) fn voters_to_restore(nodes: &[IdentityResponse], leader: &GroupStatus) -> u32 {
+    let records =
+        nodes.iter().flat_map(|node| &node.known_groups).filter(|it| it.group_id == leader.group_id);
+    let newest = records.map(|record| (record.revision, record.voters)).max();
+    let asked_for = newest.map(|(_, voters)| voters).filter(|voters| *voters > 0);
+    let of_origin = leader.origin.as_ref().map_or(0, |origin| origin.voters);
+    asked_for.unwrap_or(of_origin).max(leader.voters.len() as u32)
 }
 
 /// The replicas to ask: followers that are up to date, then the leader, then the rest. Each attempt begins with another.

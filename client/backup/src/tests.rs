@@ -8,7 +8,7 @@ use crate::*;
 use bytes::Bytes;
 use dtkv_client::admin::{GroupInfo, GroupsReport};
 use dtkv_client::keyspace::CATALOG_GROUP;
-use dtkv_client::v1::{GroupStatus, PeerProgress, RecordsSum};
+use dtkv_client::v1::{GroupStatus, IdentityResponse, KnownGroup, PeerProgress, RecordsSum};
 use dtkv_contract::records::{Hasher, head};
 use jiff::{Timestamp, ToSpan};
 use std::fs;
@@ -299,4 +299,23 @@ fn current_followers_are_asked_first_and_each_attempt_begins_elsewhere() {
     let peers = vec![peer(2, 0, 0), peer(3, 5_000, 0), peer(4, 5_000, u64::MAX)];
     let leader = GroupStatus { node_id: 1, commit_index: 5_000, peers, ..Default::default() };
     assert_eq!([0, 1].map(|attempt| create::sources(&leader, attempt)), [[3, 1, 2], [1, 3, 2]]);
+}
+
+#[test]
+fn a_backup_records_the_voters_that_a_group_should_have() {
+    // Each node has one record: group, revision and voters.
+    let recorded = |has: u64, of_origin: u32, records: &[(u32, u32, u32)]| {
+        let mut leader = GroupStatus { group_id: 1, voters: (1..=has).collect(), ..Default::default() };
+        leader.origin.get_or_insert_default().voters = of_origin;
+        let node = |&(group_id, revision, voters): &(u32, u32, u32)| IdentityResponse {
+            known_groups: vec![KnownGroup { group_id, revision, voters, ..Default::default() }],
+            ..Default::default()
+        };
+        create::voters_to_restore(&Vec::from_iter(records.iter().map(node)), &leader)
+    };
+    assert_eq!(recorded(3, 0, &[]), 3, "nodes of earlier releases have no records");
+    assert_eq!(recorded(1, 3, &[(1, 1, 0), (2, 9, 5)]), 3, "it is restored, and has not grown yet");
+    assert_eq!(recorded(2, 0, &[(1, 1, 3)]), 3, "it has lost a voter");
+    assert_eq!(recorded(1, 3, &[(1, 1, 3), (1, 2, 1), (1, 1, 3)]), 1, "it was shrunk on purpose");
+    assert_eq!(recorded(5, 3, &[(1, 1, 3)]), 5, "it has grown");
 }

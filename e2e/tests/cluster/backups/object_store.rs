@@ -19,8 +19,19 @@ const UNAVAILABLE: &[u8] = b"HTTP/1.1 503 Slow Down\r\ncontent-length: 0\r\nconn
 /// These requests fail in a row. They are all attempts of the first one.
 const OUTAGE: Range<usize> = 0..12;
 
+/// This many downloads of parts break off in the middle. That is more than the library of the store resumes by itself.
+const BROKEN_DOWNLOADS: usize = 7;
+
+/// What the relay has seen.
+#[derive(Default)]
+struct Counts {
+    requests: AtomicUsize,
+    downloads: AtomicUsize,
+}
+
 /// Passes one request on. Of every six, one fails before the server has it, and one afterwards. Early on, all do.
-async fn relay(client: TcpStream, server: SocketAddr, number: usize) -> Result<()> {
+async fn relay(client: TcpStream, server: SocketAddr, counts: Arc<Counts>) -> Result<()> {
+    let number = counts.requests.fetch_add(1, Ordering::Relaxed);
     let (mut client, mut head) = (BufReader::new(client), String::new());
     while client.read_line(&mut head).await? > "\r\n".len() {}
     let length =
@@ -34,18 +45,23 @@ async fn relay(client: TcpStream, server: SocketAddr, number: usize) -> Result<(
             .await?;
         server.read_to_end(&mut answer).await?;
     }
-    Ok(client
-        .write_all(if number % 3 == 2 || OUTAGE.contains(&number) { UNAVAILABLE } else { &answer })
-        .await?)
+    if number % 3 == 2 || OUTAGE.contains(&number) {
+        return Ok(client.write_all(UNAVAILABLE).await?);
+    }
+    let is_download = head.starts_with("GET ") && head.contains("/g1/");
+    if is_download && counts.downloads.fetch_add(1, Ordering::Relaxed) < BROKEN_DOWNLOADS {
+        answer.truncate(answer.len() / 2);
+    }
+    Ok(client.write_all(&answer).await?)
 }
 
-/// Returns the endpoint of a server that fails every third request, and their number.
-async fn unreliable(server: SocketAddr) -> Result<(String, Arc<AtomicUsize>)> {
-    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await?, Arc::<AtomicUsize>::default());
-    let answer = (format!("http://{}", listener.local_addr()?), requests.clone());
+/// Returns the endpoint of a server that fails every third request, and what it has seen.
+async fn unreliable(server: SocketAddr) -> Result<(String, Arc<Counts>)> {
+    let (listener, counts) = (TcpListener::bind("127.0.0.1:0").await?, Arc::<Counts>::default());
+    let answer = (format!("http://{}", listener.local_addr()?), counts.clone());
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
-            tokio::spawn(relay(client, server, requests.fetch_add(1, Ordering::Relaxed)));
+            tokio::spawn(relay(client, server, counts.clone()));
         }
     });
     Ok(answer)
@@ -73,7 +89,7 @@ async fn a_bucket_that_fails_sometimes_is_used_and_one_that_always_fails_is_name
     ensure!(shell.run("cat result").await?.starts_with(r#"{"error":"the backup has failed"#));
     shell.fails("dtkv backup restore $ROOT/latest", 1, "no complete backup").await?;
 
-    let (endpoint, requests) = unreliable(s3.address).await?;
+    let (endpoint, counts) = unreliable(s3.address).await?;
     shell.set("AWS_ENDPOINT_URL", endpoint);
     shell.run("head -c 32 /dev/urandom | base64 >key; dtkv backup create $ROOT").await?;
     let second = shell.json("dtkv backup create $ROOT --key-file key").await?;
@@ -87,7 +103,8 @@ async fn a_bucket_that_fails_sometimes_is_used_and_one_that_always_fails_is_name
         cluster.same_digest(3, &[1]).await?.digest == cluster.same_digest(1, &[1]).await?.digest,
         "g3 differs"
     );
-    ensure!(requests.load(Ordering::Relaxed) > 30);
+    ensure!(counts.requests.load(Ordering::Relaxed) > 30);
+    ensure!(counts.downloads.load(Ordering::Relaxed) > BROKEN_DOWNLOADS);
     cluster.finish()
 }
 

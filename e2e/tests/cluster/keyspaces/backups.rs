@@ -177,9 +177,9 @@ async fn a_backup_of_format_2_is_restored_under_an_operator_and_without_a_lost_n
     })
     .await?;
     std::fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/backup-2.tar.gz"), shell.path("fixture"))?;
-    shell
-        .run("tar -xzf fixture; dtkv backup restore plain/latest --seeds-only --group-count 1 --lost 2")
-        .await?;
+    let restore = "dtkv backup restore plain/latest --seeds-only --group-count 1 --lost 2";
+    shell.fails(&format!("tar -xzf fixture; {restore}"), 1, "add --give-up unknown").await?;
+    shell.run(&format!("{restore} --give-up unknown")).await?;
     let values = shell
         .run("for n in $(seq 8); do dtkv -K carts get cart.$n.book; done; dtkv -K config get db.url")
         .await?;
@@ -200,10 +200,13 @@ async fn a_restore_to_too_few_nodes_says_so_and_a_repetition_grows_the_catalog_t
     let [first, second, third] = [1, 2, 3].map(|node| cluster.node(node).client_address());
     let said = shell.run(&format!("dtkv -e {first} backup restore b/latest")).await?;
     ensure!(said.contains("1 group with 1 of 3 voters\nthere are too few nodes (n1)"), "{said}");
+    shell.run(&format!("dtkv -e {first} backup create small -K config")).await?;
     shell.run(&format!("dtkv -e {first} cluster add-nodes {second} {third}")).await?;
     ensure!(shell.run("dtkv backup restore b/latest").await?.contains("1 group with 3 voters"));
     let catalog =
         cluster.new_client().await?.admin().group_status(dtkv_client::keyspace::CATALOG_GROUP, true).await?;
     promise!(catalog.voters == [1, 2, 3], "the catalog has the voters {:?}", catalog.voters);
+    let said = shell.run("dtkv backup restore small/*/* -K config --as copy").await?;
+    promise!(said.contains("1 group with 3 voters"), "a backup of one voter of three has lost two: {said}");
     cluster.finish()
 }
