@@ -42,7 +42,9 @@ impl Node {
             let named = self.world.rumours.lock().get(&group).copied().or(leader);
             self.group_status(group, voters, named)
         };
-        members.into_iter().filter(|(_, voters)| voters.contains(&self.id)).map(describe).collect()
+        let leftovers = self.settings.lock().leftovers.clone();
+        let own = members.into_iter().filter(|(_, voters)| voters.contains(&self.id));
+        own.map(describe).chain(leftovers).collect()
     }
 }
 
@@ -174,7 +176,8 @@ impl Admin for Service {
         self.0.leads(group_id).map_err(status)?;
         self.0.note(format!("transfer_leader {group_id} to {to}"));
         let leader_id = if to == 0 { self.0.id } else { to };
-        self.0.world.lead(group_id, leader_id);
+        let next_leader = self.0.settings.lock().next_leader;
+        self.0.world.lead(group_id, next_leader.unwrap_or(leader_id));
         Ok(Response::new(TransferLeaderResponse { leader_id, term: self.0.world.term(), pinned_ms }))
     }
 

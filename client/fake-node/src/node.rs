@@ -72,6 +72,10 @@ pub struct Settings {
     pub external: Vec<ExternalAddress>,
     /// It forwards frames if it is asked to. Releases up to 0.10.0 name the leader instead.
     pub forwards_frames: bool,
+    /// Replicas that it lists although it is no member of their groups.
+    pub leftovers: Vec<GroupStatus>,
+    /// The node that wins an election right after this one has transferred leadership.
+    pub next_leader: Option<u64>,
 }
 
 #[derive(Default)]

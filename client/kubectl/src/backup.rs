@@ -1,7 +1,7 @@
 //! `backup`: creates and shows `DtKvBackup` objects.
 
 use crate::args::{BackupArgs, BackupCommand, Global};
-use crate::error::{CommandError, Exit, from_api};
+use crate::error::{CommandError, Exit, after, from_api};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Confirmation};
 use crate::view::age_ms;
@@ -48,7 +48,7 @@ async fn create(kubernetes: &Kubernetes, args: BackupArgs) -> Result<Confirmatio
             shown = line;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        backup = kubernetes.get(&name).await?;
+        backup = kubernetes.get(&name).await.map_err(|error| after(error, format!("{name} was created")))?;
     }
     match backup.phase() {
         BackupPhase::Failed => Err(CommandError::failed(format!("{name} has failed: {}", message(&backup)))),

@@ -1,7 +1,7 @@
 //! `drain` and `undrain`: have the operator move all groups away from a node, or allow them again.
 
 use crate::args::{DrainArgs, Global, NodeArg};
-use crate::error::{CommandError, Exit, from_api};
+use crate::error::{CommandError, Exit, after, from_api};
 use crate::kubernetes::{Kubernetes, Objects, cluster_of};
 use crate::output::{self, Confirmation};
 use dtkv_client::text::count;
@@ -84,7 +84,9 @@ async fn wait(kubernetes: &Kubernetes, name: &str, timeout: Duration) -> Result<
     let deadline = Instant::now() + timeout;
     let mut shown = None;
     loop {
-        let node = kubernetes.api::<DtKvNode>().get(name).await.map_err(from_api)?;
+        let node = kubernetes.api::<DtKvNode>().get(name).await;
+        let node =
+            node.map_err(|error| after(from_api(error), format!("the operator was asked to drain {name}")))?;
         let status = node.status.unwrap_or_default();
         if node.spec.offline && condition::is_true(&status.conditions, condition::DRAINED) {
             return Ok(());

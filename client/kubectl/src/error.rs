@@ -12,6 +12,11 @@ pub fn from_api(error: kube::Error) -> CommandError {
     }
 }
 
+/// A later step has failed, so the exit code must not say that nothing has happened. `done` says what has.
+pub fn after(error: CommandError, done: impl std::fmt::Display) -> CommandError {
+    CommandError::unfinished(error.message).at(done)
+}
+
 fn from_server(status: &kube::core::Status) -> CommandError {
     let message = match status.message.trim() {
         "" => format!("HTTP {}", status.code),

@@ -1,9 +1,11 @@
 //! `move`: moves one replica of a group to another node, while the operator is paused.
 
 mod next;
+#[cfg(test)]
+mod tests;
 
 use crate::args::{Global, MoveArgs};
-use crate::error::{CommandError, Exit};
+use crate::error::{CommandError, Exit, after};
 use crate::kubernetes::{Kubernetes, Objects, cluster_of};
 use crate::output::{self, Confirmation};
 use crate::paused;
@@ -29,21 +31,32 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Re
     let (from, to) = (objects.node_id(&args.from)?, objects.node_id(&args.to)?);
     let store = Store::open(kubernetes, &objects, global).await?;
     let plan = Move { group: store.group_id(&args.group).await?, from, to };
-    let to = target(&store, &objects, plan).await?;
+    carry_out(kubernetes, global, &objects, &store, plan, &args).await
+}
+
+async fn carry_out(
+    kubernetes: &Kubernetes,
+    global: &Global,
+    objects: &Objects,
+    store: &Store,
+    plan: Move,
+    args: &MoveArgs,
+) -> Result<Exit, CommandError> {
+    let to = target(store, objects, plan).await?;
     // Check the move before pausing anything.
     next::next(plan, &store.ask().group_status(plan.group, true).await?)?;
 
     let name = objects.name();
-    let paused_here = pause(kubernetes, &objects, &args).await?;
+    let paused_here = pause(kubernetes, objects, args).await?;
     if !args.no_operator
         && let Err(error) = paused::noticed(kubernetes, name).await
     {
         if paused_here {
-            paused::set(kubernetes, name, false).await?;
+            end_pause(kubernetes, name, "nothing was moved").await?;
         }
         return Err(error.then("Nothing was moved."));
     }
-    let admin = store.change(store.epoch(&objects).await);
+    let admin = store.change(store.epoch(objects).await);
     let moved = Mover { admin, ask: store.ask(), plan, to, catch_up: args.catch_up }.run().await;
     if let Err(error) = moved {
         let resume = format!("To let the operator continue instead: kubectl dtkv resume {name}");
@@ -52,10 +65,7 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Re
     }
     let mut text = format!("{}: replica moved from n{} to n{}", args.group, plan.from, plan.to);
     if paused_here {
-        let resumed = paused::set(kubernetes, name, false).await;
-        resumed.map_err(|error| {
-            CommandError::unfinished(error.message).at(format!("{text}, but {name} is still paused"))
-        })?;
+        end_pause(kubernetes, name, &text).await?;
     } else {
         text += &format!("; {name} is still paused, to continue: kubectl dtkv resume {name}");
     }
@@ -106,6 +116,14 @@ async fn pause(kubernetes: &Kubernetes, objects: &Objects, args: &MoveArgs) -> R
     }
     paused::set(kubernetes, name, true).await?;
     Ok(true)
+}
+
+/// Ends the pause that this command has begun. `outcome` says what has become of the move.
+async fn end_pause(kubernetes: &Kubernetes, name: &str, outcome: &str) -> Result<(), CommandError> {
+    paused::set(kubernetes, name, false).await.map(drop).map_err(|error| {
+        after(error, format!("{outcome}, but {name} is still paused"))
+            .then(format!("To continue: kubectl dtkv resume {name}"))
+    })
 }
 
 /// Carries out a move step by step. Each step depends on the status that a confirmed leader reports.

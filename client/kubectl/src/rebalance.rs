@@ -3,7 +3,7 @@
 mod page;
 
 use crate::args::{ClusterOption, Global, Mode, NodeName, RebalanceCommand};
-use crate::error::{CommandError, Exit, from_api};
+use crate::error::{CommandError, Exit, after, from_api};
 use crate::kubernetes::{Kubernetes, cluster_of};
 use crate::output::{self, Confirmation};
 use crate::store::ShardNames;
@@ -119,7 +119,8 @@ async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Res
 async fn proposed(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, CommandError> {
     let deadline = Instant::now() + PROPOSAL_TIMEOUT;
     loop {
-        let object = get(kubernetes, name).await?;
+        let object =
+            get(kubernetes, name).await.map_err(|error| after(error, format!("{name} was created")))?;
         let phase = object.status.as_ref().and_then(|status| status.phase);
         if !matches!(phase, None | Some(RebalancePhase::Pending)) {
             return Ok(object);

@@ -1,7 +1,7 @@
 //! `restart`: has the operator replace every pod of a cluster, one at a time.
 
 use crate::args::{Global, RestartArgs};
-use crate::error::{CommandError, Exit, from_api};
+use crate::error::{CommandError, Exit, after, from_api};
 use crate::kubernetes::Kubernetes;
 use crate::output::{self, Confirmation};
 use dtkv_client::text::count;
@@ -84,7 +84,9 @@ async fn wait(
     let deadline = Instant::now() + timeout;
     let mut shown = None;
     loop {
-        let cluster = kubernetes.api::<DtKvCluster>().get(name).await.map_err(from_api)?;
+        let cluster = kubernetes.api::<DtKvCluster>().get(name).await;
+        let cluster = cluster
+            .map_err(|error| after(from_api(error), format!("the operator was asked to restart {name}")))?;
         let wanted = nodes_to_restart(&cluster);
         let done = restarted(&cluster, generation);
         if done.is_some_and(|done| done >= wanted) {

@@ -1,6 +1,8 @@
 //! Connects to the store of a cluster, through the API server or directly.
 
 pub mod credentials;
+#[cfg(test)]
+pub mod fake;
 
 use crate::args::{Global, GroupArg};
 use crate::error::CommandError;

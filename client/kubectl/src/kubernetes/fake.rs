@@ -18,6 +18,7 @@ pub struct Fake {
     answers: Arc<Mutex<BTreeMap<String, Value>>>,
     /// Method, path with query, and body.
     pub changes: Arc<Mutex<Vec<(Method, String, Value)>>>,
+    fails: Option<fn(&Method, usize) -> bool>,
 }
 
 impl Fake {
@@ -30,6 +31,11 @@ impl Fake {
             self.answers.lock().insert(format!("{path}/{name}"), object.clone());
         }
         self
+    }
+
+    /// Fails the requests that `fails` chooses by their method and the number of earlier changes.
+    pub fn failing(self, fails: fn(&Method, usize) -> bool) -> Fake {
+        Fake { fails: Some(fails), ..self }
     }
 
     /// A client in the namespace shop.
@@ -45,6 +51,9 @@ impl Fake {
     async fn answer(&self, request: Request<Body>) -> Response<Body> {
         let (head, body) = request.into_parts();
         let path = head.uri.path().to_owned();
+        if self.fails.is_some_and(|fails| fails(&head.method, self.changes.lock().len())) {
+            return text_response(500, "out of order");
+        }
         if head.method != Method::GET {
             let body = body.collect_bytes().await.unwrap_or_default();
             let body: Value = serde_json::from_slice(&body).unwrap_or_default();

@@ -1,8 +1,8 @@
 use super::fake::{Fake, orders, path, shop};
 use super::*;
-use crate::args::{ClusterArg, ClusterOption, DrainArgs, NodeArg, RestartArgs};
+use crate::args::{BackupArgs, BackupCommand, ClusterArg, ClusterOption, DrainArgs, NodeArg, RestartArgs};
 use crate::error::Exit;
-use crate::{drain, paused, restart, status};
+use crate::{backup, drain, paused, restart, status};
 use serde_json::json;
 
 #[tokio::test]
@@ -109,8 +109,30 @@ async fn restarting_sets_the_annotation_that_kubectl_sets_and_waits_for_the_oper
         assert!(annotations["kubectl.kubernetes.io/restartedAt"].is_string(), "{body}");
         match result {
             Ok(exit) => assert!(is_done && exit == Exit::Done),
-            Err(error) => assert!(!is_done && error.message.contains("2 of 3 nodes restarted"), "{error}"),
+            Err(error) => {
+                assert!(!is_done && error.message.contains("2 of 3 nodes restarted"), "{error}");
+                assert_eq!(error.exit, Exit::Unknown);
+            }
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_fails_does_not_deny_the_change_before_it() {
+    let (global, small) = (fake::global(), json!({ "spec": { "groups": { "replicas": 1 } } }));
+    let broken =
+        || shop(&small).with(&path("dtkvbackupschedules"), &[]).failing(|_, changes| changes > 0).connect();
+    let waiting = || DrainArgs { wait: true, ..draining("3") };
+    let create =
+        BackupCommand::Create(BackupArgs { to: Some("s3://b".into()), wait: true, ..BackupArgs::default() });
+    for (result, words) in [
+        (drain::drain(&shop(&small).connect(), &global, waiting()).await, "orders-3 still has 2 replicas"),
+        (drain::drain(&broken(), &global, waiting()).await, "was asked to drain orders-3"),
+        (restart::run(&broken(), &global, restarting(true)).await, "was asked to restart orders"),
+        (backup::run(&broken(), &global, create).await, "made-up was created"),
+    ] {
+        let error = result.expect_err("it has not ended");
+        assert!(error.exit == Exit::Unknown && error.message.contains(words), "{error}");
     }
 }
 

@@ -153,3 +153,14 @@ spread  orders   full  running    0/3      2          1  3.0 MiB  4f1c2a9be07d33
 ";
     assert_eq!(ListPage(&[object("Running")]).text(), wanted);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_for_a_proposal_that_fails_does_not_deny_the_object() {
+    for (fake, words) in [
+        (fake("Pending"), "spread has no proposal after 120 s"),
+        (fake("Pending").failing(|_, _| true), "spread was created"),
+    ] {
+        let error = proposed(&fake.connect(), "spread").await.expect_err("there is none");
+        assert!(error.exit == Exit::Unknown && error.message.contains(words), "{error}");
+    }
+}

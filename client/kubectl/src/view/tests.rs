@@ -265,3 +265,14 @@ fn rules_that_the_operator_has_not_seen_are_a_warning() {
         "{warnings:?}"
     );
 }
+
+#[test]
+fn an_unfinished_restore_and_outdated_shards_are_warnings() {
+    use dtkv_client::admin::health::FindingKind::{RestoreUnfinished, ShardsOutdated};
+    for kind in [RestoreUnfinished, ShardsOutdated] {
+        let mut answers = answers_with_carts(&[1, 2, 3]);
+        (answers.findings[0].kind, answers.findings[0].text) = (kind, "It needs care.".into());
+        let warnings = view(&objects(&json!({}), &json!({}), Some(&json!({}))), &answers).warnings;
+        assert!(warnings.iter().any(|warning| warning == "It needs care"), "{kind:?}: {warnings:?}");
+    }
+}

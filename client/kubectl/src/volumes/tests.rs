@@ -93,3 +93,14 @@ async fn nothing_is_deleted_when_one_is_in_use_or_unknown() {
     }
     assert!(fake.changes.lock().is_empty());
 }
+
+#[tokio::test]
+async fn a_failed_deletion_is_definite_only_if_it_is_the_first() {
+    let first = volumes().failing(|method, _| method == http::Method::DELETE);
+    let second = volumes().failing(|_, changes| changes == 1);
+    for (fake, exit, before) in [(first, Exit::Failed, "none"), (second, Exit::Unknown, "data-orders-4")] {
+        let args = deleting(&["data-orders-4", "data-users-1"], true);
+        let error = run(&fake.connect(), &global(), args).await.expect_err("the API server fails");
+        assert!(error.exit == exit && error.message.ends_with(&format!("before it: {before}.")), "{error}");
+    }
+}
