@@ -6,7 +6,6 @@
 
 use super::cork::Corked;
 use super::gate::Gate;
-use crate::service::ServiceOptions;
 use dtkv_node_net::accept::Connection;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -34,9 +33,9 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A client that resets this many streams without waiting is treated as an attacker: its connection is
-/// closed.
-const RESET_STREAMS_MAX: usize = 256;
+/// A client may cancel all its calls at once, and at least this many. If it resets more streams than that before the node
+/// has looked at them, it is treated as an attacker: its connection is closed.
+const RESET_STREAMS_MIN: usize = 256;
 
 /// Where hyper starts the calls of a connection.
 #[derive(Clone, Default)]
@@ -68,7 +67,8 @@ pub(super) async fn serve(gate: Gate, connection: Connection, closing: impl Futu
         calls.0.lock().is_light = is_light;
         response.map(Ok::<_, Infallible>)
     });
-    let served = builder(calls.clone(), &gate.service.0.options)
+    let options = &gate.service.0.options;
+    let served = builder(calls.clone(), options.inflight_bytes_max, options.streams_per_connection_max)
         .serve_connection(TokioIo::new(stream.clone()), answer);
     let (mut served, mut closing) = (pin!(served), pin!(closing.fuse()));
     let mut running = FuturesUnordered::new();
@@ -108,19 +108,74 @@ fn advance(running: &mut FuturesUnordered<BoxFuture<'static, ()>>, context: &mut
     while unconstrained(running.next()).poll_unpin(context) == Poll::Ready(Some(())) {}
 }
 
-fn builder(calls: Calls, options: &ServiceOptions) -> Builder<Calls> {
-    let window = (options.inflight_bytes_max / WINDOW_PART).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX) as u32;
+fn builder(calls: Calls, inflight_bytes_max: usize, streams_max: u32) -> Builder<Calls> {
+    let window = (inflight_bytes_max / WINDOW_PART).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX) as u32;
+    let resets_max = RESET_STREAMS_MIN.max(streams_max as usize);
     let mut builder = Builder::new(calls);
     builder
         .timer(TokioTimer::new())
         .initial_stream_window_size(window)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(window / 16)
-        .max_concurrent_streams(options.streams_per_connection_max)
+        .max_concurrent_streams(streams_max)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
-        .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
-        .max_local_error_reset_streams(RESET_STREAMS_MAX)
+        .max_pending_accept_reset_streams(resets_max)
+        // It also counts data that arrives for a call that the node has ended, as when many deadlines pass at once.
+        .max_local_error_reset_streams(resets_max)
         .keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
     builder
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    const HEADERS: u8 = 1;
+    const RST_STREAM: u8 = 3;
+    const SETTINGS: u8 = 4;
+    const PING: u8 = 6;
+    const GOAWAY: u8 = 7;
+    const END_HEADERS: u8 = 4;
+    /// `POST http /` in HPACK.
+    const REQUEST: [u8; 3] = [0x83, 0x86, 0x84];
+    const CANCEL: [u8; 4] = [0, 0, 0, 8];
+
+    fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+        [&[0, 0, payload.len() as u8, kind, flags][..], &stream.to_be_bytes(), payload].concat()
+    }
+
+    /// Whether a connection answers a ping after this many calls, which were cancelled before it has read anything.
+    async fn survives(streams_max: u32, cancelled: u32) -> bool {
+        let mut sent = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])].concat();
+        for stream in (0..cancelled).map(|number| 2 * number + 1) {
+            sent.extend(frame(HEADERS, END_HEADERS, stream, &REQUEST));
+            sent.extend(frame(RST_STREAM, 0, stream, &CANCEL));
+        }
+        sent.extend(frame(PING, 0, 0, &[0; 8]));
+        let (mut client, server) = tokio::io::duplex(1 << 20);
+        client.write_all(&sent).await.expect("there is room");
+        let answer = service_fn(|_: hyper::Request<Incoming>| {
+            std::future::pending::<Result<hyper::Response<String>, Infallible>>()
+        });
+        let served = builder(Calls::default(), 0, streams_max).serve_connection(TokioIo::new(server), answer);
+        tokio::spawn(unconstrained(served));
+        loop {
+            let mut head = [0; 9];
+            client.read_exact(&mut head).await.expect("a frame");
+            let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+            client.read_exact(&mut payload).await.expect("its payload");
+            if matches!(head[3], PING | GOAWAY) {
+                return head[3] == PING;
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_client_may_cancel_as_many_calls_at_once_as_it_may_have_and_no_more() {
+        assert!(survives(1_000, 1_000).await);
+        assert!(!survives(1_000, 1_001).await);
+        assert!(survives(10, 256).await);
+    }
 }
