@@ -210,6 +210,7 @@ impl Store {
         tasks.spawn(memory::recover(Arc::downgrade(&self.0)));
         tasks.spawn(sweep::run(Arc::downgrade(&self.0)));
         tasks.spawn(destroyed::run(Arc::downgrade(&self.0)));
+        tasks.spawn(known_groups::run(Arc::downgrade(&self.0)));
         tasks.spawn(integrity::run(Arc::downgrade(&self.0)));
         tasks.spawn(integrity::read_back(Arc::downgrade(&self.0)));
         drop(tasks);

@@ -140,7 +140,7 @@ impl Store {
         &ended - &held
     }
 
-    fn connected_peers(&self) -> Vec<NodeId> {
+    pub(super) fn connected_peers(&self) -> Vec<NodeId> {
         self.other_nodes().filter(|node| self.0.transport.is_connected(*node)).collect()
     }
 }

@@ -49,6 +49,13 @@ impl Inbound for StoreInbound {
             let body = Some(pb::message::Body::Fates(store.fates(query)));
             return reply.send(pb::Message { call: message.call, body, ..Default::default() });
         }
+        if let Some(pb::message::Body::RecordsQuery(checksum)) = message.body {
+            let body = Some(pb::message::Body::HasRecords(store.has_records(checksum)));
+            return reply.send(pb::Message { call: message.call, body, ..Default::default() });
+        }
+        if let Some(pb::message::Body::GroupRecords(records)) = message.body {
+            return drop(tokio::spawn(store.learn_records(records)));
+        }
         if let Some(pb::message::Body::CreateReplica(create)) = message.body {
             tokio::spawn(async move {
                 store.create_replica(message.group_id, message.generation, message.call, create, reply).await

@@ -1,13 +1,29 @@
 //! Remembers the groups of the cluster, also those without a replica on this node. Otherwise a group whose nodes are all
 //! away would look like one that has never existed.
+//!
+//! Clients send a record only to the nodes that answer. So nodes compare their records, and pass them on.
 
-use super::Store;
 use super::identity::NodeIdentity;
-use dtkv_contract::keyspace::numbers_of;
+use super::{Inner, Store};
+use bytes::Bytes;
+use dtkv_contract::keyspace::{CATALOG_GROUP, numbers_of};
 use dtkv_contract::v1;
+use dtkv_node_base::disk_format::FORMAT_INHERITED_TTLS;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::{peer_v1 as peer, storage_v1 as pb};
+use futures::future::join_all;
+use prost::Message;
 use std::collections::BTreeMap;
+use std::sync::Weak;
+use std::time::Duration;
+use xxhash_rust::xxh3::xxh3_64;
+
+const COMPARE_INTERVAL: Duration = Duration::from_secs(2);
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Releases that do not know this data format refuse the comparison.
+const FORMAT_COMPARED: u32 = FORMAT_INHERITED_TTLS;
 
 /// Their list must fit into one response.
 const GROUPS_MAX: usize = 200_000;
@@ -22,6 +38,20 @@ fn stored(v1::KnownGroup { group_id, voters, revision, destroyed }: v1::KnownGro
     pb::KnownGroup { group_id, voters, revision, destroyed }
 }
 
+/// Of two records of a group, the higher one counts. No two differ and rank the same, so all nodes end with the same one.
+fn rank(group: &pb::KnownGroup) -> (u32, u32, bool) {
+    (group.revision, group.voters, !group.destroyed)
+}
+
+/// Passes the records on to peers that have others, until the store is dropped.
+pub(super) async fn run(store: Weak<Inner>) {
+    loop {
+        tokio::time::sleep(COMPARE_INTERVAL).await;
+        let Some(store) = store.upgrade().map(Store) else { return };
+        store.share_records().await;
+    }
+}
+
 impl Store {
     /// Records groups, unless this node has newer records of them.
     ///
@@ -32,15 +62,20 @@ impl Store {
         request: v1::RecordGroupsRequest,
     ) -> Result<v1::RecordGroupsResponse, Failure> {
         self.check_epoch(request.epoch).await?;
-        if request.groups.iter().any(|group| group.group_id == 0) {
+        self.merge_records(request.groups).await?;
+        Ok(v1::RecordGroupsResponse {})
+    }
+
+    async fn merge_records(&self, groups: Vec<v1::KnownGroup>) -> Result<(), Failure> {
+        if groups.iter().any(|group| group.group_id == 0) {
             return Err(Failure::invalid("group ids start at 1"));
         }
         let merge = |identity: &mut NodeIdentity| {
             let mut all = std::mem::take(&mut identity.known_groups);
             // Only the nodes with replicas hear that a shard is destroyed.
             all.retain(|group| !self.is_former_shard(group.group_id));
-            all.extend(request.groups.into_iter().map(stored));
-            all.sort_by_key(|group| (group.revision, group.voters));
+            all.extend(groups.into_iter().map(stored));
+            all.sort_by_key(rank);
             let mut newest: BTreeMap<u32, _> = all.into_iter().map(|group| (group.group_id, group)).collect();
             if newest.len() > GROUPS_MAX {
                 newest.retain(|_, group| !group.destroyed);
@@ -51,8 +86,63 @@ impl Store {
             identity.known_groups = newest.into_values().collect();
             Ok(())
         };
-        self.update_identity(merge).await?;
-        Ok(v1::RecordGroupsResponse {})
+        self.update_identity(merge).await
+    }
+
+    /// The records that nodes compare, encoded. Shards are left out, because the catalog lists them.
+    fn shared_records(&self) -> Bytes {
+        let identity = self.0.identity.read();
+        let groups = identity.known_groups.iter().filter(|group| group.group_id <= CATALOG_GROUP);
+        v1::RecordGroupsRequest { epoch: 0, groups: groups.map(public).collect() }.encode_to_vec().into()
+    }
+
+    async fn share_records(&self) {
+        let records = self.shared_records();
+        if records.is_empty() {
+            return;
+        }
+        let (transport, checksum) = (&self.0.transport, xxh3_64(&records));
+        let message = |body| peer::Message { body: Some(body), ..Default::default() };
+        let share = |node: NodeId| {
+            let question = message(Body::RecordsQuery(checksum));
+            let answer = transport.call_within(COMPARE_TIMEOUT, node, peer::Lane::Control, question);
+            // All in one message, because clients would take a part of them for the whole list.
+            let all = message(Body::GroupRecords(records.clone()));
+            async move {
+                if answer.await.is_ok_and(|answer| matches!(answer.body, Some(Body::HasRecords(false)))) {
+                    // The next comparison shows whether they have arrived.
+                    let _ = transport.send(node, peer::Lane::Control, all);
+                }
+            }
+        };
+        let mut peers = self.connected_peers();
+        peers.retain(|node| transport.data_format(*node) >= FORMAT_COMPARED);
+        join_all(peers.into_iter().map(share)).await;
+    }
+
+    /// Answers the question of a peer.
+    pub(super) fn has_records(&self, checksum: u64) -> bool {
+        xxh3_64(&self.shared_records()) == checksum
+    }
+
+    /// Takes the records of a peer. It writes only if one of them is news.
+    pub(super) async fn learn_records(self, records: Bytes) {
+        let Ok(v1::RecordGroupsRequest { mut groups, .. }) = Message::decode(records) else { return };
+        groups.retain(|group| self.is_news(&stored(*group)));
+        if groups.is_empty() || self.is_disk_stalled() {
+            return;
+        }
+        if let Err(failure) = self.merge_records(groups).await {
+            tracing::warn!(%failure, "cannot store a peer's records of groups");
+        }
+    }
+
+    fn is_news(&self, group: &pb::KnownGroup) -> bool {
+        let known = &self.0.identity.read().known_groups;
+        match known.binary_search_by_key(&group.group_id, |own| own.group_id) {
+            Ok(at) => rank(group) > rank(&known[at]),
+            Err(_) => true,
+        }
     }
 
     fn is_former_shard(&self, id: u32) -> bool {

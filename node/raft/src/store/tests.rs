@@ -6,6 +6,7 @@ mod expiry;
 mod first_index;
 mod format;
 mod harness;
+mod known_groups;
 mod leadership;
 mod memory;
 mod once;

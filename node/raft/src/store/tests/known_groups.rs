@@ -1,0 +1,30 @@
+//! The records of groups reach nodes that were away.
+
+use super::harness::{Cluster, Options};
+use dtkv_checker::wait::eventually;
+use dtkv_contract::v1::{self, KnownGroup};
+
+async fn record(cluster: &Cluster, node: u64, groups: &[KnownGroup]) {
+    let request = v1::RecordGroupsRequest { epoch: 0, groups: groups.to_vec() };
+    cluster.store(node).record_groups(request).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_returns_learns_which_groups_were_created_and_destroyed() {
+    let mut cluster = Cluster::start(2, Options::default()).await;
+    let created = |group_id| KnownGroup { group_id, ..KnownGroup::default() };
+    record(&cluster, 1, &[created(1)]).await;
+    record(&cluster, 2, &[created(1), created(3)]).await;
+    cluster.kill(2).await;
+    let destroy = v1::DestroyGroupRequest { epoch: 0, group_id: 1, cluster_id: "c".into() };
+    cluster.store(1).destroy_group(destroy).await.unwrap();
+    record(&cluster, 1, &[created(2)]).await;
+
+    cluster.revive(2).await;
+    let all = [KnownGroup { revision: 1, destroyed: true, ..created(1) }, created(2), created(3)];
+    eventually("both nodes have the newest records", || async {
+        [1, 2].iter().all(|node| cluster.store(*node).identity().known_groups == all)
+    })
+    .await;
+    cluster.stop().await;
+}
