@@ -16,6 +16,7 @@ pub mod health;
 mod init;
 mod keyspaces;
 mod known;
+mod losses;
 mod node;
 pub mod revival;
 mod round;
@@ -34,7 +35,7 @@ pub use init::{ClusterInit, InitProgress, InitReport};
 #[doc(hidden)]
 pub use keyspaces::Catalog;
 pub use keyspaces::NewKeyspace;
-pub use known::Endangered;
+pub use losses::{Endangered, GiveUp};
 pub use node::{NodeAdmin, Target};
 
 use crate::channel::{Address, call_error};

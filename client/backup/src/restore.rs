@@ -14,7 +14,7 @@ pub use voters::Voters;
 use crate::catalog::Catalog;
 use crate::manifest::{Group, Manifest};
 use crate::{Backup, Error, GROUPS_AT_ONCE, Location, Progress, Result};
-use dtkv_client::admin::{Admin, ClusterInit, GroupInfo, NodeInfo, backup_history, restore_state};
+use dtkv_client::admin::{Admin, ClusterInit, GiveUp, GroupInfo, NodeInfo, backup_history, restore_state};
 use dtkv_client::keyspace::{CATALOG_GROUP, numbers_of};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, IdentityResponse};
@@ -44,6 +44,8 @@ pub struct Options {
     pub nodes: BTreeSet<u64>,
     /// The nodes that need not answer, and are removed for good.
     pub lost: BTreeSet<u64>,
+    /// What may be lost with them, besides the groups that are restored.
+    pub given_up: Vec<GiveUp>,
     /// Voters of each group. None: as many as it had, if there are enough nodes.
     pub replicas: Option<usize>,
     /// Whether each group gets only its first voter.
@@ -179,6 +181,8 @@ pub async fn restore(
     let planned = plan(backup, options, &keyspaces, &nodes, &existing)?;
     let sources: Vec<&Group> = planned.iter().filter(|task| !task.exists).map(|task| task.source).collect();
     backup.verify(&sources, progress).await?;
+    let restored: Vec<u32> = planned.iter().map(|task| task.id).collect();
+    check_losses(admin, &options.lost, &restored, &options.given_up).await?;
     if nodes.iter().any(|node| node.cluster_id.is_empty()) {
         admin.cluster_init(ClusterInit::new(0, 1), drop).await?;
         progress.note_change();
@@ -238,6 +242,18 @@ pub async fn restore(
 /// With the epoch of the operator, which leaves lost nodes and the entries of restored keyspaces to this program.
 fn overruling(admin: &Admin, nodes: &[IdentityResponse]) -> Admin {
     admin.clone().with_epoch(nodes.iter().map(|node| node.operator_epoch).max().unwrap_or(0))
+}
+
+/// Refuses to remove nodes that may have the last copy of a group, unless it is given up, or has no replica left and is
+/// among those that the command is `about`.
+async fn check_losses(admin: &Admin, lost: &BTreeSet<u64>, about: &[u32], given_up: &[GiveUp]) -> Result<()> {
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let lost = Vec::from_iter(lost.iter().copied());
+    let mut endangered = admin.endangered_by_removal(&lost).await?;
+    endangered.missing.retain(|(id, _)| !about.contains(id));
+    endangered.check(&lost, given_up).map_err(Error::Refused)
 }
 
 /// Every node that is not lost must answer, because it may have one of the groups.

@@ -14,7 +14,7 @@ mod transfer;
 mod values;
 mod variables;
 
-pub use admin::{ClusterCommand, GiveUp, GroupCommand, NodeCommand};
+pub use admin::{ClusterCommand, GroupCommand, NodeCommand};
 pub use backup::{BackupArgs, BackupCommand, CreateArgs, KeepArgs, ReviveArgs, StorageArgs};
 pub use bench::{Api, BenchArgs, BenchCommand, GroupChoice, Operation};
 pub use credentials::{CertCommand, Leaf, TokenArgs};

@@ -8,22 +8,9 @@ use crate::keyspace::CATALOG_GROUP;
 use crate::placement::GroupPlacement;
 use crate::text;
 use crate::v1::failure::Reason;
-use crate::v1::keyspace::State;
 use crate::v1::{self, IdentityResponse, KnownGroup};
 use dtkv_health::KnownGroups;
 use futures::future::join_all;
-
-/// What the removal of some nodes may destroy. Created by [`Admin::endangered_by`].
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Endangered {
-    /// The id and name of each group, shard or catalog of which no other node reports a replica.
-    pub missing: Vec<(u32, String)>,
-    /// Those that have replicas on other nodes, but no leader there. These replicas may be outdated.
-    pub leaderless: Vec<(u32, String)>,
-    /// Whether there may be more, because nodes do not answer and the others lack records of groups.
-    pub is_partial: bool,
-}
 
 /// The nodes and all groups at one time.
 pub(super) struct Census {
@@ -31,6 +18,8 @@ pub(super) struct Census {
     pub nodes: Vec<IdentityResponse>,
     /// Those that do not.
     pub silent: Vec<u64>,
+    /// Number of nodes without a tombstone, also those with an empty disk.
+    pub size: usize,
     pub report: GroupsReport,
     pub known: KnownGroups,
 }
@@ -72,6 +61,12 @@ impl Census {
             None => return Ok(()),
         };
         Err(Error::did_not_happen(Reason::Precondition, format!("group {id} {why}")))
+    }
+
+    /// Whether there may be groups that the nodes which answer neither have nor know of. A minority may have been away
+    /// when they were created.
+    pub fn may_miss_groups(&self) -> bool {
+        2 * self.nodes.len() <= self.size || self.report.is_partial && self.lacks_records()
     }
 
     /// Whether the nodes may have groups without a record, as an earlier release has created them.
@@ -117,7 +112,8 @@ impl Admin {
         let known = KnownGroups::new(&Reports::new(&nodes, &report));
         let silent = nodes.iter().filter(|node| !node.tombstone && node.identity.is_err());
         let silent = silent.map(|node| node.address.node_id).collect();
-        Ok(Census { nodes: members(nodes), silent, report, known })
+        let size = nodes.iter().filter(|node| !node.tombstone).count();
+        Ok(Census { nodes: members(nodes), silent, size, report, known })
     }
 
     /// Records groups that have just been created or restored, with the number of voters that was asked for. Nodes that
@@ -170,34 +166,5 @@ impl Admin {
         };
         let answers = join_all(nodes.iter().map(|node| send(node.node_id))).await;
         answers.into_iter().reduce(Result::or).unwrap_or(Ok(()))
-    }
-
-    /// Returns the groups whose last copy may be on these nodes, whether they answer or not.
-    ///
-    /// # Errors
-    /// `DidNotHappen` if no node answers, or none returns its copy of the catalog.
-    pub async fn endangered_by(&self, lost: &[u64]) -> Result<Endangered, Error> {
-        let (census, listed) = (self.census().await?, self.keyspaces(false).await?);
-        let Census { nodes, report, known, .. } = &census;
-        let mut expected: Vec<(u32, String)> =
-            known.missing(&report.groups).into_iter().map(|id| (id, format!("g{id}"))).collect();
-        if known.exists(CATALOG_GROUP) || nodes.iter().any(|node| node.knows_catalog) {
-            expected.push((CATALOG_GROUP, format!("the catalog (g{CATALOG_GROUP})")));
-        }
-        for entry in listed.keyspaces.iter().filter(|entry| entry.state() == State::Ready) {
-            let name = |(id, shard): (u32, u32)| (id, format!("shard {shard} of {} (g{id})", entry.name));
-            expected.extend(entry.group_ids().zip(0..).map(name));
-        }
-        expected.retain(|(id, _)| census.group(*id).is_none());
-        let is_partial = report.is_partial && census.lacks_records();
-        let mut endangered = Endangered { missing: expected, leaderless: Vec::new(), is_partial };
-        for group in &report.groups {
-            if group.replicas.iter().all(|replica| lost.contains(&replica.node_id)) {
-                endangered.missing.push((group.group_id, group.name()));
-            } else if group.leader.is_none_or(|leader| lost.contains(&leader)) {
-                endangered.leaderless.push((group.group_id, group.name()));
-            }
-        }
-        Ok(endangered)
     }
 }

@@ -168,7 +168,7 @@ pub fn propose<'a>(
         if replicas.iter().any(|successor| can_vote(successor)) {
             proposal.replaced.extend(old);
         }
-        if replicas.iter().any(|candidate| can_be_elected(candidate, &replicas)) {
+        if has_majority(&replicas) {
             continue;
         }
         replicas.sort_by_key(|status| (Reverse(log_end(status)), status.node_id));
@@ -199,6 +199,11 @@ fn log_end(status: &GroupStatus) -> (u64, u64) {
 /// Not if its disk went back in time, or it cannot be opened.
 fn can_vote(replica: &GroupStatus) -> bool {
     !replica.gone_back && (replica.failure.is_empty() || !replica.voters.is_empty())
+}
+
+/// Whether these replicas of a group can elect a leader.
+pub(super) fn has_majority(replicas: &[&GroupStatus]) -> bool {
+    replicas.iter().any(|candidate| can_be_elected(candidate, replicas))
 }
 
 /// Replicas may disagree on the voters, so each candidate counts by its own configuration, as Raft does.
@@ -306,17 +311,33 @@ impl Admin {
     }
 
     /// Gives these nodes their tombstones on all others. That cannot be undone, so it first asks all whether they still
-    /// reach one of them.
+    /// reach one of them. It does not look at their data; see [`Admin::endangered_by_removal`].
     ///
     /// # Errors
     /// `Precondition` if one does, or if one of them is unknown or answers. Every other node must answer.
     pub async fn remove_lost(&self, lost_nodes: &[u64]) -> Result<(), Error> {
-        let (nodes, mut missing) = (self.nodes().await?, Vec::new());
-        let checked = check_lost(&nodes, lost_nodes);
-        for node in
-            nodes.into_iter().filter(|node| !node.tombstone && !lost_nodes.contains(&node.address.node_id))
-        {
-            let identity = node.identity?;
+        let missing = self.missing_tombstones(&self.nodes().await?, lost_nodes).await?;
+        for (done, (id, lost)) in missing.into_iter().enumerate() {
+            match self.node(id).tombstone_lost(lost).await {
+                Err(error) if done > 0 => return Err(error.after("only some nodes have the tombstones")),
+                outcome => outcome?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that these nodes are lost. Returns each other node with each lost one for which it has no tombstone.
+    pub(super) async fn missing_tombstones(
+        &self,
+        nodes: &[NodeInfo],
+        lost_nodes: &[u64],
+    ) -> Result<Vec<(u64, u64)>, Error> {
+        let mut missing = Vec::new();
+        for node in nodes {
+            if node.tombstone || lost_nodes.contains(&node.address.node_id) {
+                continue;
+            }
+            let identity = node.identity.as_ref().map_err(Error::clone)?;
             if identity.cluster_id.is_empty() {
                 continue;
             }
@@ -335,14 +356,8 @@ impl Admin {
                 }
             }
         }
-        checked?;
-        for (done, (id, lost)) in missing.into_iter().enumerate() {
-            match self.node(id).tombstone_lost(lost).await {
-                Err(error) if done > 0 => return Err(error.after("only some nodes have the tombstones")),
-                outcome => outcome?,
-            }
-        }
-        Ok(())
+        check_lost(nodes, lost_nodes)?;
+        Ok(missing)
     }
 
     /// Carries out steps 3 and 4. Each revived group then has one voter; see [`Admin::add_voters`].

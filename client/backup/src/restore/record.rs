@@ -1,10 +1,10 @@
 //! Records on the nodes that a restore has begun, and that it has ended. In between, whole backups are refused, and the
 //! clients of the old cluster wait. A restore may take several runs, from several backups.
 
-use super::{Options, name, overruling, survey};
+use super::{Options, check_losses, name, overruling, survey};
 use crate::manifest::{Manifest, Missing};
 use crate::{Error, Progress, Result};
-use dtkv_client::admin::{Admin, GroupInfo, backup_history, restore_state};
+use dtkv_client::admin::{Admin, GiveUp, GroupInfo, backup_history, restore_state};
 use dtkv_client::v1::keyspace::State;
 use dtkv_client::v1::{IdentityResponse, Keyspace, RestoreState, UnfinishedRestore};
 use jiff::Timestamp;
@@ -270,6 +270,8 @@ pub struct Finish {
     pub without: Parts,
     /// The nodes that need not answer, and are removed for good.
     pub lost: BTreeSet<u64>,
+    /// What may be lost with them, besides the parts that the cluster does without.
+    pub given_up: Vec<GiveUp>,
     /// Whether the original cluster goes on, and keeps its clients.
     pub is_copy: bool,
 }
@@ -298,6 +300,11 @@ pub async fn finish(admin: &Admin, options: &Finish, progress: &Progress) -> Res
             restore.replaces.clear();
         }
         if !options.lost.is_empty() {
+            let entries = admin.keyspaces(false).await?.keyspaces;
+            let named = entries.iter().filter(|entry| keyspaces.contains(&entry.name));
+            let without: Vec<u32> =
+                named.flat_map(Keyspace::group_ids).chain(groups.iter().copied()).collect();
+            check_losses(admin, &options.lost, &without, &options.given_up).await?;
             overruling(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
             progress.note_change();
         }

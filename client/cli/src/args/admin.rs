@@ -3,8 +3,7 @@
 use super::values::parse_external;
 use super::{RepairArgs, ReviveArgs, parse_duration};
 use clap::Subcommand;
-use std::fmt;
-use std::str::FromStr;
+use dtkv_client::admin::GiveUp;
 use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
@@ -131,6 +130,8 @@ It destroys numbered groups, shards that have lost their majority for good, and 
 catalog does not list because another keyspace has taken the name of theirs; dtkv keyspace repair
 names those. It refuses the catalog and all other shards: use dtkv keyspace destroy.
 
+With --lost, it refuses while those nodes may have the last copy of another group, and names it.
+
 Examples:
   dtkv group destroy 9 --confirm 6f1c0a52-...
   dtkv group destroy 1000001003 --lost 2,3 --confirm 6f1c0a52-...")]
@@ -143,6 +144,9 @@ Examples:
         /// First remove these nodes for good, because their data is gone; all others must answer
         #[arg(long, value_delimiter = ',', value_name = "NODE")]
         lost: Vec<u64>,
+        /// Ids of other groups that may be lost with these nodes; unknown: those that no other node has a record of
+        #[arg(long, value_delimiter = ',', value_name = "GROUP", requires = "lost")]
+        give_up: Vec<GiveUp>,
     },
 }
 
@@ -199,33 +203,6 @@ Examples:
         #[arg(long, value_delimiter = ',', value_name = "GROUP")]
         give_up: Vec<GiveUp>,
     },
-}
-
-/// A loss that the user accepts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GiveUp {
-    Group(u32),
-    Unknown,
-}
-
-impl FromStr for GiveUp {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<GiveUp, &'static str> {
-        match text {
-            "unknown" => Ok(GiveUp::Unknown),
-            id => id.parse().map(GiveUp::Group).map_err(|_| "expected the id of a group, or unknown"),
-        }
-    }
-}
-
-impl fmt::Display for GiveUp {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            GiveUp::Group(id) => write!(f, "{id}"),
-            GiveUp::Unknown => f.write_str("unknown"),
-        }
-    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -2,6 +2,7 @@
 
 use clap::{Subcommand, value_parser};
 use dtkv_backup::create::ByteSize;
+use dtkv_client::admin::GiveUp;
 
 #[derive(Debug, Subcommand)]
 pub enum KeyspaceCommand {
@@ -89,15 +90,20 @@ With --accept-loss, the shards of that keyspace that have no replica left start 
 and its other shards stay as they are. If a backup has them, use dtkv backup restore --keyspaces
 instead: a restore does not replace the empty shards.
 
+With --lost, it refuses while those nodes may have the last copy of anything else, and names it.
+
 Examples:
   dtkv keyspace repair
   dtkv keyspace repair --accept-loss carts --lost 4
   dtkv keyspace repair --accept-loss carts --shard 3
-  dtkv keyspace repair --lost 1,2,3")]
+  dtkv keyspace repair --lost 1,2,3 --give-up 9,unknown")]
     Repair {
         /// Remove these nodes for good, because their data is gone; all others must answer
         #[arg(long, value_delimiter = ',', value_name = "NODE")]
         lost: Vec<u64>,
+        /// Ids of other groups that may be lost with these nodes; unknown: those that no other node has a record of
+        #[arg(long, value_delimiter = ',', value_name = "GROUP", requires = "lost")]
+        give_up: Vec<GiveUp>,
         /// Give up the keys in the lost shards of this keyspace, and create those shards again
         #[arg(long, value_name = "NAME")]
         accept_loss: Option<String>,

@@ -2,6 +2,7 @@
 
 use super::Rooted;
 use clap::{Args, value_parser};
+use dtkv_client::admin::GiveUp;
 
 #[derive(Args, Debug)]
 pub struct RestoreArgs {
@@ -22,6 +23,9 @@ pub struct RestoreArgs {
     /// Remove these nodes for good, because their data is gone; all others must answer
     #[arg(long, value_delimiter = ',', value_name = "NODE")]
     pub lost: Vec<u64>,
+    /// Ids of other groups that may be lost with these nodes; unknown: those that no other node has a record of
+    #[arg(long, value_delimiter = ',', value_name = "GROUP", requires = "lost")]
+    pub give_up: Vec<GiveUp>,
     /// Number of voters of each group, unless an operator manages the nodes; default: as many as it had, or all nodes if there are fewer
     #[arg(long, value_parser = value_parser!(u8).range(1..=9))]
     pub replicas: Option<u8>,
@@ -87,6 +91,9 @@ pub struct FinishRestoreArgs {
     /// Remove these nodes for good, because their data is gone; all others must answer
     #[arg(long, value_delimiter = ',', value_name = "NODE")]
     pub lost: Vec<u64>,
+    /// Ids of other groups that may be lost with these nodes; unknown: those that no other node has a record of
+    #[arg(long, value_delimiter = ',', value_name = "GROUP", requires = "lost")]
+    pub give_up: Vec<GiveUp>,
     /// The original cluster goes on: refuse its clients instead of taking them over
     #[arg(long)]
     pub copy: bool,

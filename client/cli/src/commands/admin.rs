@@ -26,7 +26,7 @@ use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
-use dtkv_client::admin::{Admin, GroupsReport, NodeInfo};
+use dtkv_client::admin::{Admin, GiveUp, GroupsReport, NodeInfo};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::GroupPlacement;
 use dtkv_client::v1::failure::Reason;
@@ -73,7 +73,9 @@ pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, Com
         GroupCommand::Transfer { id, to, pin } => transfer(context, id, to, pin).await,
         GroupCommand::Repair(args) => repair::repair(context, args).await,
         GroupCommand::Revive(args) => revive::revive(context, args).await,
-        GroupCommand::Destroy { id, confirm, lost } => destroy(context, id, &confirm, &lost).await,
+        GroupCommand::Destroy { id, confirm, lost, give_up } => {
+            destroy(context, id, &confirm, &lost, &give_up).await
+        }
     }
 }
 
@@ -293,7 +295,13 @@ async fn transfer(
     Ok(Exit::Done)
 }
 
-async fn destroy(context: &Context, id: u32, confirm: &str, lost: &[u64]) -> Result<Exit, CommandError> {
+async fn destroy(
+    context: &Context,
+    id: u32,
+    confirm: &str,
+    lost: &[u64],
+    given_up: &[GiveUp],
+) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let cluster_id = cluster_id(&admin).await?;
     if confirm != cluster_id {
@@ -315,7 +323,11 @@ async fn destroy(context: &Context, id: u32, confirm: &str, lost: &[u64]) -> Res
             find_group(context, id).await?;
         }
         admin.clone().with_lost(lost.iter().copied()).check_group_destroy(id).await?;
-        node::remove_lost(&admin, lost).await?;
+        let mut endangered = admin.endangered_by_removal(lost).await?;
+        endangered.missing.retain(|(other, _)| *other != id);
+        endangered.leaderless.retain(|(other, _)| *other != id);
+        endangered.check(lost, given_up).map_err(CommandError::refused)?;
+        admin.remove_lost(lost).await?;
         let removed = |error| CommandError::after(&error, format!("removed for good: {}", nodes(lost)));
         admin.group_destroy(id).await.map_err(removed)?
     };

@@ -139,7 +139,12 @@ fn nodes_are_drained_and_removed() {
     user.world.tombstones.lock().insert(4);
     user.fails("node tombstone 5", 2, "n5 is not a node of this cluster");
     user.world.addresses.lock().insert(5, "127.0.0.1:1".parse().unwrap());
-    assert_eq!(user.done("node tombstone 5"), "n5 removed for good; 1 node will refuse it\n");
+    // All groups that n1 has are recorded, but it is no majority.
+    user.fails("node tombstone 5", 1, "--give-up unknown");
+    assert_eq!(
+        user.done("node tombstone 5 --give-up unknown"),
+        "n5 removed for good; 1 node will refuse it\n"
+    );
     assert_eq!(user.run("node tombstone 1").code, 1);
     let calls = [
         "set_draining true",
@@ -205,11 +210,15 @@ fn a_tombstone_takes_the_last_copy_only_if_its_loss_is_named() {
     user.fake.settings().identity.known_groups = [1, 2, 9].map(known).into();
     user.world.leaders.lock().remove(&2);
     user.fails("node tombstone 2", 1, "No other node reports a replica of g9.");
-    user.fails("node tombstone 2 --give-up 9", 1, "No other node leads g2.");
+    user.fails("node tombstone 2 --give-up 9", 1, "No other node can lead g2;");
     user.fails("group create 9 --members 1", 3, "exists, but no node reports a replica");
     user.fails("group create 8 --members 1", 3, "may exist on nodes that do not answer");
     assert!(user.fake.calls().is_empty());
-    user.fails("node tombstone 2 --give-up 9,2", 4, "some nodes still accept it; repeat the command: n3: ");
+    user.fails(
+        "node tombstone 2 --give-up 9,2,unknown",
+        4,
+        "some nodes still accept it; repeat the command: n3: ",
+    );
     assert_eq!(user.fake.calls(), ["tombstone 2"]);
 }
 

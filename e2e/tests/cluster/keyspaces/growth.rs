@@ -48,6 +48,7 @@ async fn single_copies_are_reported_and_kept_and_an_old_survivor_gives_way_to_a_
     let revive = "dtkv group revive --lost 2,3 --backup b/*/*";
     let proposal = shell.fails(revive, 1, "is newer than n1").await?;
     promise!(proposal.contains("No replica is left of g9"), "{proposal}");
+    promise!(proposal.contains("This list may be incomplete"), "{proposal}");
     let (_, hash) = proposal.split_once("--approve ").context("a hash")?;
     shell.fails(&format!("{revive} --approve {hash}"), 1, "Removed for good").await?;
     let commands: Vec<&str> = proposal.lines().filter(|line| line.starts_with("  dtkv")).collect();

@@ -47,7 +47,17 @@ async fn a_lost_shard_is_given_up_and_an_outdated_one_is_restored_alone() -> Res
     shell.fails(&format!("{} --lost 4", destroy(&CATALOG_GROUP)), 2, "belong to keyspaces").await?;
 
     let give_up = "dtkv keyspace repair --accept-loss single --lost 4";
-    wait_until("n4 to count as lost", PATIENCE, async || Ok(Some(shell.run(give_up).await?))).await?;
+    let refusal = async |command: &str, names: &str| {
+        wait_until("a refusal", PATIENCE, async || Ok(Some(shell.fails(command, 1, names).await?))).await
+    };
+    let of_destroy = refusal(&format!("{} --lost 4", destroy(&without_majority[0])), "of single (g").await?;
+    promise!(!of_destroy.contains(&without_majority[0].to_string()), "{of_destroy}");
+    let of_repair = refusal(give_up, "of pairs (g").await?;
+    promise!(!of_repair.contains("of single (g"), "{of_repair}");
+    promise!(admin.nodes().await?.iter().all(|node| !node.tombstone), "a refusal has removed n4");
+    let (_, losses) = of_repair.split_once("--give-up ").context("the advice")?;
+    let advised = format!("{give_up} --give-up {}", losses.trim());
+    wait_until("the repair", PATIENCE, async || Ok(Some(shell.run(&advised).await?))).await?;
     promise!(value(&single, lost).await?.is_none(), "a lost key is there");
     promise!(value(&single, kept).await?.is_some(), "another shard has lost a key");
     promise!(single.put(lost.as_str(), "new").await?.index > lost_index, "an index was used again");

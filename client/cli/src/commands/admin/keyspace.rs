@@ -11,8 +11,8 @@ use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
 use dtkv_client::admin::health::{self, Reports};
-use dtkv_client::admin::{KeyspaceView, NewKeyspace};
-use dtkv_client::keyspace::check_name;
+use dtkv_client::admin::{Admin, GiveUp, KeyspaceView, NewKeyspace};
+use dtkv_client::keyspace::{CATALOG_GROUP, check_name};
 use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::keyspace::State;
@@ -45,8 +45,8 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
         KeyspaceCommand::Destroy { name, yes, despite_operator } => {
             destroy(context, &name, yes, despite_operator).await?
         }
-        KeyspaceCommand::Repair { lost, accept_loss, shard } => {
-            repair(context, &lost, accept_loss.as_deref(), &shard).await?
+        KeyspaceCommand::Repair { lost, give_up, accept_loss, shard } => {
+            repair(context, &lost, &give_up, accept_loss.as_deref(), &shard).await?
         }
     };
     context.print(&report)?;
@@ -98,14 +98,24 @@ async fn destroy(context: &Context, name: &str, yes: bool, despite_operator: boo
     }
 }
 
-async fn repair(context: &Context, lost: &[u64], accept_loss: Option<&str>, shards: &[u32]) -> Outcome {
+async fn repair(
+    context: &Context,
+    lost: &[u64],
+    given_up: &[GiveUp],
+    accept_loss: Option<&str>,
+    shards: &[u32],
+) -> Outcome {
     if let Some(name) = accept_loss {
         // A mistyped name must not cost any node.
         find(context, name).await?;
     }
     let admin = overruling(context).await?;
     if !lost.is_empty() {
-        super::node::remove_lost(&admin, lost).await?;
+        let replaced = replaced_by_repair(&admin, accept_loss, shards).await?;
+        let mut endangered = admin.endangered_by_removal(lost).await?;
+        endangered.missing.retain(|(id, _)| !replaced.contains(id));
+        endangered.check(lost, given_up).map_err(CommandError::refused)?;
+        admin.remove_lost(lost).await?;
     }
     let failed = |error: Error| match lost {
         [] => explained(error),
@@ -129,6 +139,21 @@ async fn repair(context: &Context, lost: &[u64], accept_loss: Option<&str>, shar
     }
     note_lost_shards(context).await;
     Ok(Confirmation::new(lines.join("\n"), json))
+}
+
+/// The groups that a repair creates again if they have no replica: the catalog, and the shards whose loss is accepted.
+async fn replaced_by_repair(
+    admin: &Admin,
+    accept_loss: Option<&str>,
+    shards: &[u32],
+) -> Result<Vec<u32>, Error> {
+    let mut ids = vec![CATALOG_GROUP];
+    let entries = admin.keyspaces(false).await?.keyspaces;
+    if let Some(entry) = entries.iter().find(|entry| accept_loss == Some(entry.name.as_str())) {
+        let accepted = (0..entry.shards).filter(|shard| shards.is_empty() || shards.contains(shard));
+        ids.extend(accepted.map(|shard| entry.group_id(shard)));
+    }
+    Ok(ids)
 }
 
 /// The repair has succeeded, whatever becomes of this.

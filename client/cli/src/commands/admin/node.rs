@@ -1,19 +1,16 @@
 //! `node`: drains a node, evicts its leaders, or removes it for good.
 
 use super::report::Confirmation;
-use crate::args::{GiveUp, NodeCommand};
+use crate::args::NodeCommand;
 use crate::context::Context;
 use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
-use dtkv_client::admin::{Admin, Endangered, GroupInfo, NodeInfo};
+use dtkv_client::admin::{Admin, GiveUp, GroupInfo, NodeInfo};
 use futures::future::join_all;
 use serde_json::json;
 use std::time::Duration;
-
-/// A message names at most so many groups.
-const NAMED_MAX: usize = 8;
 
 pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, CommandError> {
     let admin = context.admin().with_shards();
@@ -90,7 +87,7 @@ async fn tombstone(admin: &Admin, id: u64, given_up: &[GiveUp]) -> Result<Confir
         return Err(CommandError::refused(message));
     }
     if !target.tombstone {
-        check_losses(id, admin.endangered_by(&[id]).await?, given_up)?;
+        admin.endangered_by(&[id]).await?.check(&[id], given_up).map_err(CommandError::refused)?;
     }
     let answers = join_all(others.iter().map(|node| tombstone_at(admin, node, id))).await;
     let done = format!("n{id} is removed for good, but some nodes still accept it; repeat the command");
@@ -106,49 +103,4 @@ async fn tombstone_at(admin: &Admin, node: &NodeInfo, id: u64) -> Result<(), Err
     // Do not wait again for a node that has just failed to answer.
     node.identity.as_ref().map_err(at)?;
     admin.node(node.address.client_address.as_str()).tombstone(id).await.map_err(|error| at(&error))
-}
-
-/// Refuses unless the user has named everything that the node may take with it.
-fn check_losses(id: u64, endangered: Endangered, given_up: &[GiveUp]) -> Result<(), CommandError> {
-    let Endangered { missing, leaderless, is_partial, .. } = endangered;
-    let ids = missing.iter().chain(&leaderless).map(|(id, _)| GiveUp::Group(*id));
-    let losses: Vec<GiveUp> = ids.chain(is_partial.then_some(GiveUp::Unknown)).collect();
-    if losses.iter().all(|loss| given_up.contains(loss)) {
-        return Ok(());
-    }
-    let mut error =
-        CommandError::refused(format!("n{id} may have the last copy of some data; nothing was changed"));
-    if !missing.is_empty() {
-        error = error.then(format!("No other node reports a replica of {}.", names(&missing)));
-    }
-    if !leaderless.is_empty() {
-        error = error.then(format!("No other node leads {}.", names(&leaderless)));
-    }
-    if is_partial {
-        error = error.then("Nodes that do not answer may have groups that the others have no record of.");
-    }
-    let all: Vec<String> = losses.iter().map(GiveUp::to_string).collect();
-    Err(error.then(format!(
-        "Start the nodes that are away, and move what dtkv node drain {id} lists. If the data is gone for good, add \
-         --give-up {}",
-        all.join(",")
-    )))
-}
-
-fn names(groups: &[(u32, String)]) -> String {
-    let named: Vec<&str> = groups.iter().take(NAMED_MAX).map(|(_, name)| name.as_str()).collect();
-    match groups.len() - named.len() {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
-}
-
-/// For `--lost`, with which the user declares that the data of these nodes is gone. Says what has gone with them.
-pub(super) async fn remove_lost(admin: &Admin, lost: &[u64]) -> Result<(), CommandError> {
-    let missing = admin.endangered_by(lost).await?.missing;
-    admin.remove_lost(lost).await?;
-    if !missing.is_empty() {
-        eprintln!("dtkv: note: without {}, no replica is left of {}", nodes(lost), names(&missing));
-    }
-    Ok(())
 }

@@ -13,22 +13,27 @@ use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
 use dtkv_client::admin::revival::{Proposal, Revival};
-use dtkv_client::admin::{Admin, GroupInfo};
+use dtkv_client::admin::{Admin, Endangered, GroupInfo};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::{GroupOrigin, Keyspace, NodeAddress};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+const INCOMPLETE: &str = "This list may be incomplete: the lost nodes may have the last copy of groups that the others \
+                          have no record of.";
+
 pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let mut proposal = admin.propose_revival(&args.lost, &args.ids).await?;
+    let endangered = admin.endangered_by(&args.lost).await?;
     let compared = match &args.backup {
         Some(url) => {
-            Comparison::new(&open_backup(&context.settings, url, &args.storage).await?, &mut proposal)?
+            let backup = open_backup(&context.settings, url, &args.storage).await?;
+            Comparison::new(&backup, &mut proposal, &endangered)?
         }
         None => Comparison::default(),
     };
-    let mut missing = admin.endangered_by(&args.lost).await?.missing;
+    let Endangered { mut missing, leaderless, is_partial, .. } = endangered;
     missing.retain(|(id, _)| !proposal.unusable.contains(id));
     let (hash, is_empty) = (proposal.hash(), proposal.revivals.is_empty());
     let mut lines: Vec<String> = proposal.revivals.iter().map(describe).collect();
@@ -43,6 +48,11 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
         CATALOG_GROUP => format!("No replica is left of {name}; rebuild it with dtkv keyspace repair."),
         _ => format!("No replica is left of {name}; restore it from a backup."),
     }));
+    let left_out = leaderless.iter().filter(|(id, _)| !args.ids.is_empty() && !args.ids.contains(id));
+    lines.extend(
+        left_out.map(|(_, name)| format!("No other node can lead {name}; it needs its own revival.")),
+    );
+    lines.extend(is_partial.then(|| INCOMPLETE.to_owned()));
     let needs_restore = !proposal.unusable.is_empty() || !compared.outdated.is_empty();
     let is_done = match args.approve.map(|typed| typed.to_ascii_lowercase()) {
         None if is_empty => {
@@ -80,7 +90,7 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
     let missing: Vec<u32> = missing.iter().map(|(id, _)| *id).collect();
     let json = json!({
         "proposal": (!is_empty).then_some(hash), "groups": groups, "unusable": proposal.unusable, "missing": missing,
-        "older_than_backup": compared.outdated, "done": is_done,
+        "older_than_backup": compared.outdated, "incomplete": is_partial, "done": is_done,
     });
     context.print(&Confirmation::new(lines.join("\n"), json))?;
     Ok(if is_done { Exit::Done } else { Exit::Refused })

@@ -33,7 +33,12 @@ impl Run<'_> {
             groups: args.without_groups.iter().copied().collect(),
             keyspaces: args.without_keyspaces.iter().cloned().collect(),
         };
-        let options = Finish { without, lost: args.lost.iter().copied().collect(), is_copy: args.copy };
+        let options = Finish {
+            without,
+            lost: args.lost.iter().copied().collect(),
+            given_up: args.give_up.clone(),
+            is_copy: args.copy,
+        };
         let finished = restore::finish(&patient(&self.connect().await?), &options, self.progress).await;
         let replaced = finished
             .map_err(|error| interrupted(error, "The restore may have ended on some nodes", self.progress))?;
@@ -71,6 +76,7 @@ fn options(args: &RestoreArgs) -> Result<Options, CommandError> {
         replicas: args.replicas.map(usize::from),
         seeds_only: args.seeds_only,
         lost: args.lost.iter().copied().collect(),
+        given_up: args.give_up.clone(),
         is_copy: args.copy,
     })
 }

@@ -52,7 +52,11 @@ fn propose(facts: &Facts, recovery: &Recovery) -> RecoveryStatus {
         Some(_) => (Phase::ProposalReady, "the approval is for another proposal; review this one"),
         None => (Phase::ProposalReady, "acknowledged writes may be lost; review the proposal"),
     };
-    RecoveryStatus { phase, proposal, message: format!("{text}{rest}") }
+    let unknown = match facts.is_catalog_unknown() {
+        true => "; the catalog cannot be read, so the lost nodes may have the last copy of further shards",
+        false => "",
+    };
+    RecoveryStatus { phase, proposal, message: format!("{text}{rest}{unknown}") }
 }
 
 /// Why newer data than that of the proposal may still exist.

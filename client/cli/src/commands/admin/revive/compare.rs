@@ -3,6 +3,7 @@
 use dtkv_backup::Backup;
 use dtkv_backup::manifest::Group;
 use dtkv_cli::error::CommandError;
+use dtkv_client::admin::Endangered;
 use dtkv_client::admin::revival::Proposal;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use std::collections::BTreeSet;
@@ -17,7 +18,11 @@ pub struct Comparison {
 
 impl Comparison {
     /// Takes the outdated groups out of the proposal, which changes its hash.
-    pub fn new(backup: &Backup, proposal: &mut Proposal) -> Result<Comparison, CommandError> {
+    pub fn new(
+        backup: &Backup,
+        proposal: &mut Proposal,
+        endangered: &Endangered,
+    ) -> Result<Comparison, CommandError> {
         let (url, manifest) = (&backup.location, &backup.manifest);
         if manifest.cluster_id != proposal.cluster_id {
             return Err(CommandError::refused(format!(
@@ -60,7 +65,9 @@ impl Comparison {
             lines.push(
                 "Restore the groups that are older than the backup, after any others are revived:".into(),
             );
-            lines.extend(restore_commands(&url.to_string(), proposal, &outdated));
+            // Without a revival there is no approval, so the first destroy removes the lost nodes.
+            let give_up = endangered.option().filter(|_| outdated.len() == proposal.revivals.len());
+            lines.extend(restore_commands(&url.to_string(), proposal, &outdated, give_up));
         }
         let outdated: Vec<u32> = outdated.iter().map(|group| group.id).collect();
         proposal.revivals.retain(|revival| !outdated.contains(&revival.source.group_id));
@@ -68,7 +75,12 @@ impl Comparison {
     }
 }
 
-fn restore_commands(url: &str, proposal: &Proposal, groups: &[&Group]) -> Vec<String> {
+fn restore_commands(
+    url: &str,
+    proposal: &Proposal,
+    groups: &[&Group],
+    mut give_up: Option<String>,
+) -> Vec<String> {
     let lost = Vec::from_iter(proposal.lost_nodes.iter().map(u64::to_string)).join(",");
     let part = |group: &&Group| match &group.shard {
         Some(shard) => format!(" --keyspaces {}", shard.keyspace),
@@ -76,7 +88,8 @@ fn restore_commands(url: &str, proposal: &Proposal, groups: &[&Group]) -> Vec<St
     };
     let parts: BTreeSet<String> = groups.iter().map(part).collect();
     let destroy = |group: &&Group| {
-        format!("  dtkv group destroy {} --lost {lost} --confirm {}", group.id, proposal.cluster_id)
+        let give_up = give_up.take().map(|option| format!(" {option}")).unwrap_or_default();
+        format!("  dtkv group destroy {} --lost {lost}{give_up} --confirm {}", group.id, proposal.cluster_id)
     };
     let mut commands = vec![format!("  dtkv backup verify {url}")];
     commands.extend(groups.iter().map(destroy));

@@ -1,0 +1,190 @@
+//! What is lost with nodes that are removed for good. A tombstone cannot be undone, so a person names each loss first.
+
+use super::known::Census;
+use super::revival::has_majority;
+use super::{Admin, GroupInfo};
+use crate::error::Error;
+use crate::keyspace::CATALOG_GROUP;
+use crate::text;
+use crate::v1::keyspace::State;
+use std::fmt;
+use std::str::FromStr;
+
+/// A message names at most so many groups.
+const NAMED_MAX: usize = 8;
+
+/// A loss that a person accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GiveUp {
+    /// The group, shard or catalog with this id.
+    Group(u32),
+    /// The groups of which the remaining nodes have no record.
+    Unknown,
+}
+
+impl FromStr for GiveUp {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<GiveUp, &'static str> {
+        match text {
+            "unknown" => Ok(GiveUp::Unknown),
+            id => id.parse().map(GiveUp::Group).map_err(|_| "expected the id of a group, or unknown"),
+        }
+    }
+}
+
+impl fmt::Display for GiveUp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            GiveUp::Group(id) => write!(f, "{id}"),
+            GiveUp::Unknown => f.write_str("unknown"),
+        }
+    }
+}
+
+/// What the removal of some nodes may destroy. Created by [`Admin::endangered_by`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Endangered {
+    /// The id and name of each group, shard or catalog of which no other node reports a replica.
+    pub missing: Vec<(u32, String)>,
+    /// Those that have replicas on other nodes, but no majority or no leader there. These replicas may be outdated.
+    pub leaderless: Vec<(u32, String)>,
+    /// Whether there may be more, because the nodes that answer are no majority, or lack records of groups.
+    pub is_partial: bool,
+}
+
+impl Endangered {
+    fn losses(&self) -> impl Iterator<Item = GiveUp> {
+        let ids = self.missing.iter().chain(&self.leaderless).map(|(id, _)| GiveUp::Group(*id));
+        ids.chain(self.is_partial.then_some(GiveUp::Unknown))
+    }
+
+    /// The option of the command line that accepts all these losses, if there are any.
+    #[doc(hidden)]
+    pub fn option(&self) -> Option<String> {
+        let all: Vec<String> = self.losses().map(|loss| loss.to_string()).collect();
+        (!all.is_empty()).then(|| format!("--give-up {}", all.join(",")))
+    }
+
+    /// Checks that a person has named everything that these nodes may take with them.
+    ///
+    /// # Errors
+    /// A refusal for that person, which names the losses and how to accept them.
+    pub fn check(&self, lost: &[u64], given_up: &[GiveUp]) -> Result<(), String> {
+        let is_accepted = self.losses().all(|loss| given_up.contains(&loss));
+        let Some(option) = self.option().filter(|_| !is_accepted) else { return Ok(()) };
+        let lost = text::nodes(lost);
+        let mut lines = vec![format!("{lost} may have the last copy of some data; nothing was changed")];
+        if !self.missing.is_empty() {
+            lines.push(format!("No other node reports a replica of {}.", names(&self.missing)));
+        }
+        if !self.leaderless.is_empty() {
+            lines.push(format!(
+                "No other node can lead {}; the replicas that are left may be outdated.",
+                names(&self.leaderless)
+            ));
+        }
+        if self.is_partial {
+            lines.push("Nodes that do not answer may have groups that the others have no record of.".into());
+        }
+        lines.push(format!(
+            "Start the nodes that are away, and move what dtkv node drain lists for {lost}. If the data is gone for \
+             good, add {option}"
+        ));
+        Err(lines.join("\n"))
+    }
+}
+
+fn names(groups: &[(u32, String)]) -> String {
+    let named: Vec<&str> = groups.iter().take(NAMED_MAX).map(|(_, name)| name.as_str()).collect();
+    match groups.len() - named.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+/// Whether the other nodes are sure to have all its writes. A group that has just lost a voter may still be electing.
+fn continues_without(group: &GroupInfo, lost: &[u64]) -> bool {
+    let left: Vec<_> = group.replicas.iter().filter(|replica| !lost.contains(&replica.node_id)).collect();
+    has_majority(&left) && (group.leader.is_some() || group.voters.iter().any(|voter| lost.contains(voter)))
+}
+
+impl Admin {
+    /// Returns the groups whose last copy may be on these nodes, whether they answer or not.
+    ///
+    /// # Errors
+    /// `DidNotHappen` if no node answers, or none returns its copy of the catalog.
+    pub async fn endangered_by(&self, lost: &[u64]) -> Result<Endangered, Error> {
+        let (census, listed) = (self.census().await?, self.keyspaces(false).await?);
+        let Census { nodes, report, known, .. } = &census;
+        let mut expected: Vec<(u32, String)> =
+            known.missing(&report.groups).into_iter().map(|id| (id, format!("g{id}"))).collect();
+        if known.exists(CATALOG_GROUP) || nodes.iter().any(|node| node.knows_catalog) {
+            expected.push((CATALOG_GROUP, format!("the catalog (g{CATALOG_GROUP})")));
+        }
+        for entry in listed.keyspaces.iter().filter(|entry| entry.state() == State::Ready) {
+            let name = |(id, shard): (u32, u32)| (id, format!("shard {shard} of {} (g{id})", entry.name));
+            expected.extend(entry.group_ids().zip(0..).map(name));
+        }
+        expected.retain(|(id, _)| census.group(*id).is_none());
+        let is_partial = census.may_miss_groups();
+        let mut endangered = Endangered { missing: expected, leaderless: Vec::new(), is_partial };
+        for group in &report.groups {
+            if group.replicas.iter().all(|replica| lost.contains(&replica.node_id)) {
+                endangered.missing.push((group.group_id, group.name()));
+            } else if !continues_without(group, lost) {
+                endangered.leaderless.push((group.group_id, group.name()));
+            }
+        }
+        Ok(endangered)
+    }
+
+    /// Returns what [`Admin::remove_lost`] may destroy. That is nothing if all these nodes have a tombstone already.
+    ///
+    /// # Errors
+    /// Those of [`Admin::remove_lost`], but nothing is changed.
+    pub async fn endangered_by_removal(&self, lost: &[u64]) -> Result<Endangered, Error> {
+        let nodes = self.nodes().await?;
+        self.missing_tombstones(&nodes, lost).await?;
+        match nodes.iter().all(|node| node.tombstone || !lost.contains(&node.address.node_id)) {
+            true => Ok(Endangered::default()),
+            false => self.endangered_by(lost).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::v1::GroupStatus;
+
+    #[test]
+    fn every_loss_must_be_named_and_the_advice_names_all() {
+        let named = |id: u32| vec![(id, format!("g{id}"))];
+        let endangered = Endangered { missing: named(9), leaderless: named(2), is_partial: true };
+        let refusal = endangered.check(&[2, 3], &[]).unwrap_err();
+        let (_, advice) = refusal.split_once("--give-up ").unwrap();
+        let all: Vec<GiveUp> = advice.split(',').map(|loss| loss.parse().unwrap()).collect();
+        assert_eq!((all.len(), endangered.check(&[2, 3], &all)), (3, Ok(())));
+        for left_out in 0..all.len() {
+            let others = [&all[..left_out], &all[left_out + 1..]].concat();
+            assert_eq!(endangered.check(&[2, 3], &others), Err(refusal.clone()));
+        }
+    }
+
+    #[test]
+    fn a_group_continues_with_a_majority_whether_or_not_it_has_noticed_the_loss() {
+        let group = |leader, answering: &[u64]| {
+            let voters = vec![1, 2, 3];
+            let replica =
+                |id: &u64| GroupStatus { node_id: *id, voters: voters.clone(), ..GroupStatus::default() };
+            let replicas = answering.iter().map(replica).collect();
+            GroupInfo { group_id: 1, leader, term: 3, voters, learners: vec![], replicas, missing: vec![] }
+        };
+        assert!(continues_without(&group(None, &[1, 2]), &[3]));
+        assert!(!continues_without(&group(Some(1), &[1]), &[2, 3]));
+        assert!(!continues_without(&group(None, &[1, 2]), &[4]));
+    }
+}
