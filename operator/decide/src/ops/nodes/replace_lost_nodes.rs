@@ -5,7 +5,7 @@ use crate::decision::OperationKind::Replace;
 use crate::decision::ProblemKind;
 use crate::draft::{Draft, nodes};
 use crate::facts::NodeFacts;
-use crate::observed::NodeId;
+use crate::observed::{NodeId, Process};
 use crate::ops::OperationState;
 use crate::ops::shared::nodes::is_gone;
 use crate::step::Step;
@@ -24,16 +24,21 @@ pub fn run(draft: &mut Draft) -> OperationState {
     draft.begin(Replace, format!("give up node {next}"), Step::SetOffline { node: next, offline: true })
 }
 
-/// Records when each node went down.
+/// Records when each node went down. A blank node does not count as down, but on a dead machine it never gets a replica.
 fn note_absences(draft: &mut Draft) {
     let now = draft.cluster().now;
     for (&id, node) in &draft.facts.nodes {
-        if !node.is_down() && !node.lost {
+        let pod = draft.cluster().nodes[&id].pod.as_ref();
+        let is_out_of_contact =
+            pod.is_some_and(|pod| pod.process == Process::Unknown && pod.unready_since.is_some());
+        let is_absent = node.is_down() || node.lost || (node.blank && is_out_of_contact);
+        if !is_absent {
             draft.memory.down_since.remove(&id);
             continue;
         }
-        let pod = draft.cluster().nodes[&id].pod.as_ref();
-        let reported = pod.and_then(|pod| pod.unready_since).unwrap_or(now);
+        // The pod of a new node is not ready from its creation on, also while it waits for a machine or an image.
+        let may_be_new = !draft.facts.is_named(id) && !node.offline && !node.lost;
+        let reported = pod.and_then(|pod| pod.unready_since).filter(|_| !may_be_new).unwrap_or(now);
         let since = draft.memory.down_since.entry(id).or_insert(reported.min(now));
         *since = (*since).min(reported);
     }
@@ -91,8 +96,44 @@ fn obstacle(draft: &Draft, next: NodeId) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use crate::decide::decide;
+    use crate::memory::Memory;
+    use crate::observed::{Process, Reach};
     use crate::policy::ReplaceRule;
     use crate::simulation::{assert_wanted, policy, settle, settled};
+    use crate::step::Step;
+
+    #[test]
+    fn the_time_that_a_new_node_has_waited_for_a_machine_is_no_down_time() {
+        let mut policy = policy(3, 4, 3);
+        policy.recovery.replace = ReplaceRule::WhenDown;
+        let (mut world, mut operator) = settled(policy);
+        world.policy.nodes = 4;
+        while world.objects.get(&4).is_none_or(|object| object.recorded.incarnation.is_none()) {
+            operator.reconcile(&mut world, usize::MAX);
+            world.tick(1);
+        }
+        let give_up = Step::SetOffline { node: 4, offline: true };
+        // It is about to join, or its machine has not reported the pod yet.
+        for process in [Process::Runs, Process::Unknown] {
+            let mut cluster = world.observe(operator.epoch, &Memory::default());
+            let node = cluster.nodes.get_mut(&4).unwrap();
+            let pod = node.pod.as_mut().unwrap();
+            (pod.ready_since, pod.unready_since, pod.process) = (None, Some(pod.created), process);
+            if process == Process::Unknown {
+                node.object.as_mut().unwrap().recorded.incarnation = None;
+                node.store = Reach::Silent;
+            }
+            cluster.now += cluster.policy.recovery.node_down;
+            let decision = decide(&cluster);
+            assert!(!decision.steps.contains(&give_up), "{process:?}");
+
+            cluster.nodes.get_mut(&4).unwrap().store = Reach::Silent;
+            cluster.memory = decision.memory;
+            cluster.now += cluster.policy.recovery.node_down;
+            assert!(decide(&cluster).steps.contains(&give_up), "{process:?}");
+        }
+    }
 
     #[test]
     fn a_new_node_on_a_dead_machine_is_replaced() {

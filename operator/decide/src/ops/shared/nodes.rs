@@ -2,7 +2,7 @@
 
 use super::volumes;
 use crate::draft::Draft;
-use crate::observed::{NodeId, NodeObject, Process, Seconds};
+use crate::observed::{NodeId, NodeObject, Seconds};
 use crate::policy::ReplaceRule;
 
 /// The object of a node.
@@ -25,16 +25,8 @@ pub fn is_gone(draft: &Draft, id: NodeId) -> bool {
             node.blank || away(draft, id) >= draft.cluster().policy.grace(policy.volume_lost_after)
         }
         ReplaceRule::WhenVolumeLost => false,
-        ReplaceRule::WhenDown if node.blank => out_of_contact(draft, id) >= policy.node_down,
-        ReplaceRule::WhenDown => node.is_down() && away(draft, id) >= policy.node_down,
+        ReplaceRule::WhenDown => !node.serving && away(draft, id) >= policy.node_down,
     }
-}
-
-/// For how long Kubernetes has had no contact with the machine of a node. A node that never had a replica does not
-/// count as down, but on a dead machine it will never get one.
-fn out_of_contact(draft: &Draft, id: NodeId) -> Seconds {
-    let pod = draft.cluster().nodes[&id].pod.as_ref().filter(|pod| pod.process == Process::Unknown);
-    pod.and_then(|pod| pod.unready_since).map_or(0, |since| draft.cluster().now.saturating_sub(since))
 }
 
 /// Whether a node that is to be removed could stay: it has its disk, no tombstone and no successor. One that only does
