@@ -49,7 +49,12 @@ async fn readiness_becomes(node: &Running, status: u16, reason: &str) {
 async fn the_health_path_takes_any_load_balancer_and_reveals_nothing() {
     let node = Running::start_empty(|_| {}).await;
     assert_eq!((node.get("/readyz").await.0, node.get_as_client("/v1/health").await.0), (200, 503));
+    assert_eq!(
+        node.get("/readyz?joined").await,
+        (503, "not ready: it has not joined a cluster\n".to_owned())
+    );
     admin(&node).await.join_cluster("secret-id", Vec::new()).await.expect("joined");
+    assert_eq!(node.get("/readyz?joined").await.0, 200);
     assert_eq!(node.get_as_client("/v1/health?any").await, (200, "{\"serving\":true}\n".to_owned()));
     let headers = "Authorization: Bearer wrong\r\nOrigin: http://balancer.example\r\n";
     for (method, status) in [("GET", 200), ("HEAD", 200), ("OPTIONS", 200), ("POST", 405)] {

@@ -6,8 +6,8 @@ use crate::monitoring::statuses;
 use crate::service::Service;
 use axum::Router;
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName};
+use axum::http::{StatusCode, Uri};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use dtkv_node_base::telemetry;
@@ -96,8 +96,12 @@ async fn metrics(State(port): Shared) -> impl IntoResponse {
     (typed("text/plain; version=0.0.4; charset=utf-8"), text)
 }
 
-async fn ready(State(port): Shared) -> impl IntoResponse {
-    if let Some(why) = port.service.obstacle() {
+/// With `?joined`, a node without a cluster is not ready: it may have lost its disk.
+async fn ready(State(port): Shared, uri: Uri) -> impl IntoResponse {
+    let must_join = uri.query().is_some_and(|query| query.split('&').any(|part| part == "joined"));
+    let is_outside = must_join && port.service.0.store.cluster_id().is_empty();
+    let outside = is_outside.then(|| "it has not joined a cluster".to_owned());
+    if let Some(why) = port.service.obstacle().or(outside) {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"));
     }
     // A node whose disk or memory is nearly full still serves reads and removes, so it stays ready.

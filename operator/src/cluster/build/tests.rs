@@ -97,6 +97,14 @@ fn objects_of_a_cluster_with_every_field_are_as_they_were() {
     assert_golden("full.yaml", &objects(&full()));
 }
 
+#[test]
+fn a_pod_is_ready_only_when_its_node_has_joined() {
+    let cluster = minimal();
+    let blueprint = Blueprint::new(&cluster, "dtkv/node");
+    let pod = blueprint.pod(&blueprint.node(1, None, None));
+    assert_eq!(pod["spec"]["containers"][0]["readinessProbe"]["httpGet"]["path"], "/readyz?joined");
+}
+
 /// If this hash changes, an upgrade of the operator restarts the nodes of every cluster.
 #[test]
 fn revisions_never_change_by_themselves() {
