@@ -10,6 +10,8 @@ pub const LABEL_NODE_ID: &str = "dtkv.dev/node-id";
 pub const LABEL_KEYSPACE: &str = "dtkv.dev/keyspace";
 /// Annotation with the id of the store, on volume claims, because they outlive the cluster's object.
 pub const ANNOTATION_CLUSTER_ID: &str = "dtkv.dev/cluster-id";
+/// Annotation with the [`home`] of the store, on volume claims, so that copies of them are recognized elsewhere.
+pub const ANNOTATION_HOME: &str = "dtkv.dev/home";
 /// Annotation with the number of groups that exist, on volume claims, because they outlive the cluster's object.
 pub const ANNOTATION_GROUPS: &str = "dtkv.dev/groups";
 /// Annotation with the hash of the specification that a pod was created from. It does not depend on the operator's
@@ -96,6 +98,11 @@ pub fn cluster_of_node(name: &str) -> Option<&str> {
 /// The cluster whose node has a volume claim of this name.
 pub fn cluster_of_volume(name: &str) -> Option<&str> {
     cluster_of_node(name.strip_prefix("data-")?)
+}
+
+/// The namespace and name of a cluster, as its volume claims record them.
+pub fn home(cluster: &str, namespace: &str) -> String {
+    format!("{namespace}/{cluster}")
 }
 
 /// Name of a node's volume claim.

@@ -237,6 +237,8 @@ pub struct Volume {
     pub uid: String,
     /// The cluster that it was created for.
     pub cluster_id: Option<String>,
+    /// The namespace and name of that cluster, if they are not those of this one.
+    pub copied_from: Option<String>,
     /// How many groups that cluster is known to have; 0 without such a note.
     pub groups: u32,
     /// Its node was removed: it is kept for the user and never used again.

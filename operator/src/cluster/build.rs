@@ -161,7 +161,7 @@ impl<'a> Blueprint<'a> {
         object
     }
 
-    /// A node's volume claim, marked with the id of the store.
+    /// A node's volume claim, marked with the id and the home of the store.
     pub fn volume(&self, node: NodeId, cluster_id: &str) -> PersistentVolumeClaim {
         let storage = &self.cluster.spec.storage;
         let bytes = quantity::bytes(&storage.size.0).unwrap_or_default();
@@ -173,10 +173,11 @@ impl<'a> Blueprint<'a> {
             ..PersistentVolumeClaimSpec::default()
         };
         let id = (names::ANNOTATION_CLUSTER_ID, cluster_id.to_owned());
+        let home = (names::ANNOTATION_HOME, names::home(&self.name, &self.namespace));
         let options = (names::ANNOTATION_SYNC_OPTIONS, names::sync_options("").unwrap_or_default());
         let default = self.cluster.status.as_ref().and_then(|status| status.tls_default);
         let tls = default.map(|mode| (names::ANNOTATION_TLS_DEFAULT, format!("{mode:?}")));
-        let annotations = [id, options].into_iter().chain(tls);
+        let annotations = [id, home, options].into_iter().chain(tls);
         let metadata = ObjectMeta {
             name: Some(names::volume(&self.name, node)),
             namespace: Some(self.namespace.clone()),

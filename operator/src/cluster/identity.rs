@@ -63,6 +63,16 @@ pub fn noted_groups(claim: &PersistentVolumeClaim) -> u32 {
     claim.annotations().get(names::ANNOTATION_GROUPS).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
+/// The home of this cluster, as its volume claims record it.
+pub fn home(cluster: &DtKvCluster) -> String {
+    names::home(&cluster.name_any(), &cluster.namespace().unwrap_or_default())
+}
+
+/// The home on a volume claim, if it is another than `home`. Claims of operators up to 0.24.0 have none.
+pub fn copied_from(claim: &PersistentVolumeClaim, home: &str) -> Option<String> {
+    claim.annotations().get(names::ANNOTATION_HOME).filter(|noted| *noted != home).cloned()
+}
+
 impl Kept {
     /// Reads the fields from the status.
     pub fn of(cluster: &DtKvCluster) -> Kept {

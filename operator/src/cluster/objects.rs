@@ -29,6 +29,9 @@ pub struct Objects {
     pub pods: BTreeMap<NodeId, Pod>,
     /// Their volume claims.
     pub volumes: BTreeMap<NodeId, PersistentVolumeClaim>,
+    /// Claims with the names of its volumes, but without its label or a cluster id. They are never changed, because
+    /// they may belong to another application, and are read only until the cluster has a node.
+    pub unmarked_volumes: BTreeMap<NodeId, PersistentVolumeClaim>,
     /// Its service for clients.
     pub service: Option<Service>,
     /// The rebalances of the cluster, by name.
@@ -69,6 +72,7 @@ impl Objects {
             nodes,
             pods: by_id(pods, |id| names::node(&name, id)),
             volumes: volumes_of(&name, volumes),
+            unmarked_volumes: BTreeMap::new(),
             rebalances: rebalances.into_iter().map(|it| (it.name_any(), it)).collect(),
             keyspaces,
             recoveries,
@@ -81,6 +85,7 @@ impl Objects {
         }
         objects.find_pods(api, &name).await?;
         objects.find_volumes(api, &name).await?;
+        objects.find_earlier_volumes(api, &name).await?;
         objects.check_volumes()?;
         Ok(objects)
     }
@@ -136,6 +141,22 @@ impl Objects {
         };
         let ours: Vec<_> = found.into_iter().filter(|(id, claim)| is_ours(id, claim)).collect();
         self.volumes.extend(ours);
+        Ok(())
+    }
+
+    /// Before its first node, a cluster looks at all claims of the namespace. One that a person has made may lack the
+    /// label, and still have data.
+    async fn find_earlier_volumes(&mut self, api: &Namespaced, cluster: &str) -> Result<(), Failure> {
+        if self.cluster.status.as_ref().is_some_and(|status| status.next_node_id.is_some()) {
+            return Ok(());
+        }
+        let mut found = volumes_of(cluster, api.list("").await?);
+        found.retain(|id, _| !self.volumes.contains_key(id));
+        for (id, claim) in found {
+            let has_id = claim.annotations().contains_key(names::ANNOTATION_CLUSTER_ID);
+            let known = if has_id { &mut self.volumes } else { &mut self.unmarked_volumes };
+            known.insert(id, claim);
+        }
         Ok(())
     }
 

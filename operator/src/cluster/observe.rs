@@ -105,7 +105,7 @@ fn nodes(
 ) -> BTreeMap<NodeId, Node> {
     let topology_key = &objects.cluster.spec.placement.topology_key;
     let ids: BTreeSet<NodeId> =
-        objects.nodes.keys().chain(objects.pods.keys()).chain(objects.volumes.keys()).copied().collect();
+        objects.nodes.keys().chain(objects.pods.keys()).chain(volumes.keys()).copied().collect();
     let node = |id: NodeId| Node {
         object: objects.nodes.get(&id).map(|node| node_object(node, objects)),
         pod: objects.pods.get(&id).map(|pod| pod::view(pod, machines, topology_key)),

@@ -1,4 +1,5 @@
-//! Keeps the labels and owners of nodes and volume claims, and the number of groups on the latter.
+//! Keeps the labels and owners of nodes and volume claims, and on the latter the number of groups and the home of the
+//! store.
 
 use super::super::build::Blueprint;
 use super::super::identity::{self, noted_groups};
@@ -37,15 +38,22 @@ pub(super) async fn keep(
     });
     let nodes = nodes.await;
     let Identity { cluster_id, groups, .. } = identity::recorded(&objects.cluster);
+    let home = identity::home(&objects.cluster);
     let volumes = in_place::change(api, &mut objects.volumes, |id, claim| {
         let mut change = labels(claim, &cluster, id);
-        // The claim of another store keeps its note, and does not go with this cluster.
-        let is_ours = claim
-            .annotations()
-            .get(names::ANNOTATION_CLUSTER_ID)
-            .is_none_or(|id| cluster_id.as_ref() == Some(id));
-        if is_ours && noted_groups(claim) < groups {
-            change.insert("annotations".to_owned(), json!({names::ANNOTATION_GROUPS: groups.to_string()}));
+        // The claim of another store keeps its notes, and does not go with this cluster.
+        let noted_id = claim.annotations().get(names::ANNOTATION_CLUSTER_ID);
+        let is_ours = noted_id.is_none_or(|id| cluster_id.as_ref() == Some(id))
+            && identity::copied_from(claim, &home).is_none();
+        let mut notes = Map::new();
+        if noted_groups(claim) < groups {
+            notes.insert(names::ANNOTATION_GROUPS.to_owned(), json!(groups.to_string()));
+        }
+        if noted_id.is_some() && !claim.annotations().contains_key(names::ANNOTATION_HOME) {
+            notes.insert(names::ANNOTATION_HOME.to_owned(), json!(home));
+        }
+        if is_ours && !notes.is_empty() {
+            change.insert("annotations".to_owned(), Value::Object(notes));
         }
         if let Some(owners) = owners(claim, &uid, blueprint.volume_owners().filter(|_| is_ours)) {
             change.insert("ownerReferences".to_owned(), json!(owners));

@@ -34,6 +34,7 @@ fn objects(wanted: &Wanted, machines: &[(NodeId, Option<&str>)]) -> Objects {
         nodes: machines.iter().map(|(id, _)| (*id, node_object(*id))).collect(),
         pods: machines.iter().map(|(id, machine)| (*id, pod(machine))).collect(),
         volumes: BTreeMap::new(),
+        unmarked_volumes: BTreeMap::new(),
         service: None,
         rebalances: BTreeMap::new(),
         external: External::default(),

@@ -1,5 +1,6 @@
 //! Observes volume claims and the persistent volumes that they are bound to.
 
+use super::super::identity;
 use super::super::objects::Objects;
 use crate::context::Context;
 use crate::machines::Machines;
@@ -19,14 +20,16 @@ pub async fn volumes(context: &Context, objects: &Objects) -> BTreeMap<NodeId, V
         let pod = objects.pods.get(node).map(|pod| super::pod::view(pod, &context.machines, topology_key));
         pod.is_some_and(|pod| pod.process == Process::Runs)
     };
-    for (node, claim) in &objects.volumes {
-        views.insert(*node, view(claim, runs(node), &context.machines, topology_key).await);
+    let home = identity::home(&objects.cluster);
+    for (node, claim) in objects.volumes.iter().chain(&objects.unmarked_volumes) {
+        views.insert(*node, view(claim, &home, runs(node), &context.machines, topology_key).await);
     }
     views
 }
 
 async fn view(
     claim: &PersistentVolumeClaim,
+    home: &str,
     is_in_use: bool,
     machines: &Machines,
     topology_key: &str,
@@ -61,7 +64,8 @@ async fn view(
     Volume {
         uid: claim.uid().unwrap_or_default(),
         cluster_id: claim.annotations().get(names::ANNOTATION_CLUSTER_ID).cloned(),
-        groups: crate::cluster::identity::noted_groups(claim),
+        copied_from: identity::copied_from(claim, home),
+        groups: identity::noted_groups(claim),
         retired,
         lost: is_claim_lost || sought.is_some_and(|affinity| machines.is_lost(affinity, topology_key)),
         terminating: claim.metadata.deletion_timestamp.is_some(),

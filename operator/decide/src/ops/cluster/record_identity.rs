@@ -1,5 +1,5 @@
 //! Records the cluster id, which is found on volumes and nodes or else generated once, and the next node id. Stops
-//! everything while all volumes are lost.
+//! everything while all volumes are lost, or some are copies from another cluster.
 
 use crate::decision::OperationKind::{Bootstrap, Frozen};
 use crate::decision::ProblemKind;
@@ -13,6 +13,9 @@ use std::collections::BTreeSet;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
+    if let Some((id, original)) = first_copy(cluster) {
+        return report_copy(draft, id, original);
+    }
     let ids = found_ids(cluster);
     let known: BTreeSet<&str> =
         ids.iter().map(String::as_str).chain(cluster.identity.cluster_id.as_deref()).collect();
@@ -53,6 +56,26 @@ fn found_ids(cluster: &Cluster) -> BTreeSet<String> {
     let volumes = volumes.filter(|volume| !volume.retired).filter_map(|volume| volume.cluster_id.clone());
     let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
     volumes.chain(stores.filter_map(|store| store.cluster_id.clone())).collect()
+}
+
+/// A node whose volume claim was made for a cluster in another namespace or with another name, and that cluster.
+fn first_copy(cluster: &Cluster) -> Option<(NodeId, &str)> {
+    cluster.nodes.iter().find_map(|(id, node)| {
+        let volume = node.volume.as_ref().filter(|volume| !volume.retired)?;
+        Some((*id, volume.copied_from.as_deref()?))
+    })
+}
+
+/// A copy has the id of its original, so it would write into the same folder of backups. Its nodes would also call
+/// those of the original, whose addresses are on the volumes.
+fn report_copy(draft: &mut Draft, id: NodeId, original: &str) -> OperationState {
+    let text = format!(
+        "the volume claim of node {id} belongs to the cluster {original}, and works only under that namespace and \
+         name; to move or copy the data, delete this DtKvCluster, annotate the copied claims with \
+         dtkv.dev/retired=true, and apply it again with a backup in spec.bootstrap"
+    );
+    draft.raise(ProblemKind::ConflictingIdentities, text.clone());
+    OperationState::blocked(Frozen, "volumes of another cluster", format!("a person to resolve this: {text}"))
 }
 
 /// Nodes whose volume claims have no cluster id, because a person has made them, as for volumes that were retained.

@@ -54,6 +54,56 @@ async fn claims_with_only_the_label_of_the_cluster_prevent_an_empty_one() {
 }
 
 #[tokio::test]
+async fn claims_without_any_label_prevent_an_empty_cluster_until_a_person_decides() {
+    for annotation in [names::ANNOTATION_CLUSTER_ID, names::ANNOTATION_RETIRED] {
+        let (server, _) = made().await;
+        change_claims(&server, |claim| (claim.metadata.labels, claim.metadata.annotations) = (None, None));
+        let before = claims(&server);
+        let context = apply_again(&server);
+        edit(&server, |spec| spec.storage.when_deleted = Retention::Delete);
+        often(&context).await;
+        assert_eq!(condition_of(&server, condition::DEGRADED).1, "ConflictingIdentities");
+        assert_eq!(kept(&server).cluster_id, None);
+        assert_eq!(claims(&server), before, "they may belong to another application");
+
+        annotate_claims(&server, annotation, "given");
+        often(&context).await;
+        let is_used = annotation == names::ANNOTATION_CLUSTER_ID;
+        assert_eq!(kept(&server).cluster_id.as_deref() == Some("given"), is_used);
+        assert_eq!(server.names::<Pod>()[0], if is_used { "orders-1" } else { "orders-4" });
+        assert_eq!(owned(&server), 3);
+    }
+}
+
+#[tokio::test]
+async fn claims_that_were_copied_from_another_namespace_get_no_pods() {
+    let (server, _) = made().await;
+    let original = kept(&server).cluster_id;
+    annotate_claims(&server, names::ANNOTATION_HOME, "production/orders");
+    let context = apply_again(&server);
+    often(&context).await;
+    let (_, reason, message) = condition_of(&server, condition::DEGRADED);
+    assert!(reason == "ConflictingIdentities" && message.contains("production/orders"), "{message}");
+    assert_eq!(kept(&server).cluster_id, None);
+    assert!(server.names::<Pod>().is_empty());
+
+    annotate_claims(&server, names::ANNOTATION_RETIRED, "true");
+    often(&context).await;
+    assert_eq!(server.names::<Pod>(), ["orders-4", "orders-5", "orders-6"]);
+    assert_ne!(kept(&server).cluster_id, original);
+}
+
+#[tokio::test]
+async fn claims_of_an_earlier_operator_are_used_and_get_their_home() {
+    let (server, _) = made().await;
+    let old = kept(&server).cluster_id;
+    change_claims(&server, |claim| drop(claim.annotations_mut().remove(names::ANNOTATION_HOME)));
+    often(&apply_again(&server)).await;
+    assert_eq!((kept(&server).cluster_id, server.names::<Pod>().len()), (old, 3));
+    assert!(claims(&server).iter().all(|claim| claim.annotations()[names::ANNOTATION_HOME] == "shop/orders"));
+}
+
+#[tokio::test]
 async fn retain_holds_while_the_cluster_is_paused_or_invalid() {
     let obstacles: [fn(&mut DtKvClusterSpec); 2] =
         [|spec| spec.paused = true, |spec| spec.resources.requests = quantities("memory", "much")];
