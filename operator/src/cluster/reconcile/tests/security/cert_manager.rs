@@ -340,6 +340,46 @@ async fn a_secret_that_a_certificate_owns_is_taken_over_first() {
     assert!(in_use(&server) == before, "the overlap has not passed");
 }
 
+/// Leaves all objects as an operator of 0.24.0 had them: cert-manager writes the Secrets that pods mount.
+fn as_of_0_24(server: &Server) {
+    for name in HOLDERS {
+        let mut live = request(server, name);
+        live.spec["secretName"] = json!(name);
+        live.spec.as_object_mut().expect("a specification").remove("revisionHistoryLimit");
+        server.put(&live);
+        let written: Secret = server.get(&issued(name)).expect("a Secret");
+        let mut mounted: Secret = server.get(name).expect("a Secret");
+        (mounted.data, mounted.metadata.annotations) = (written.data, written.metadata.annotations);
+        mounted.annotations_mut().insert("cert-manager.io/certificate-name".to_owned(), name.to_owned());
+        server.put(&mounted);
+        server.remove::<Secret>(&issued(name));
+    }
+    server.remove::<Secret>("orders-ca");
+}
+
+#[tokio::test]
+async fn certificates_of_an_earlier_operator_are_taken_over_without_interrupting_a_client() {
+    let ca = Ca::new();
+    let (server, _) = started(Some(&ca)).await;
+    as_of_0_24(&server);
+    let files = || (in_use(&server), file(&server, "orders-trust", CA), secret(&server, ALICE).ca);
+    let before = files();
+    let client = Credentials::new(secret(&server, ALICE)).expect("usable");
+    let context = patient(&server);
+    while_nodes_load(&server, &context, 2).await;
+    assert!(files() == before, "cert-manager has not issued anything yet");
+    assert!(HOLDERS.iter().all(|name| request(&server, name).spec["secretName"] == issued(name)));
+
+    work(&server, &context, &ca, 4).await;
+    assert_eq!(in_use(&server), HOLDERS.map(|name| secret(&server, &issued(name)).certificate));
+    for node in (1..=3).map(|id| of_node(&server, id)) {
+        client.issuer_of(node.chain()).expect("a client with its old files accepts the node");
+        node.issuer_of(client.chain()).expect("the node accepts a client with its old files");
+    }
+    assert_eq!(events(&server, "CertificatesFailed"), "");
+    assert_at_rest(&server).await;
+}
+
 #[tokio::test]
 async fn requests_follow_the_specification_when_something_is_taken_back() {
     let (server, context) = started(None).await;
