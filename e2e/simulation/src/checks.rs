@@ -1,13 +1,16 @@
-//! The rules for nodes. `messages` checks everything that they send each other; the others look at their states once a
-//! second. The answers that clients get are checked in `clients`.
+//! The rules for nodes. `messages` and `waste` check everything that they send each other; the others look at their states
+//! once a second. The answers that clients get are checked in `clients`.
 
 mod bounds;
 mod messages;
+mod owed;
 mod progress;
 mod replicas;
+mod waste;
 
 pub(crate) use messages::tap;
 pub(crate) use replicas::Replicas;
+pub(crate) use waste::check as check_waste;
 
 use crate::cluster::{Cluster, Machine, Parts};
 use crate::time::Ms;
@@ -20,6 +23,7 @@ pub(crate) struct Checks {
     pub replicas: Replicas,
     pub progress: progress::Progress,
     bounds: bounds::Bounds,
+    owed: owed::Owed,
 }
 
 impl Checks {
@@ -31,8 +35,14 @@ impl Checks {
             machine.inspect(is_full).unwrap_or(machine.is_up())
         };
         cluster.records.may_grow.set(!cluster.nodes().any(may_be_full));
-        self.progress.check(cluster, &self.replicas);
+        self.owed.look(cluster, &self.replicas);
+        self.progress.check(cluster, &self.replicas, &self.owed);
         self.bounds.check(cluster, &self.replicas);
+    }
+
+    /// What long and narrow links add to the limit of a wait that began at this time.
+    pub fn allowance(&self, since: Ms) -> Ms {
+        self.owed.allowance(since)
     }
 
     /// After all faults and calls: why the cluster has not settled yet.

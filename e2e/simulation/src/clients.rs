@@ -8,11 +8,14 @@ mod leases;
 mod locks;
 mod place;
 pub(crate) mod probes;
+mod quiet;
 mod recovery;
 mod registers;
 mod repeats;
+mod steady;
 mod watches;
 
+use crate::nemesis::Disturbed;
 use crate::plan::{Load, Setup, WORK_END, pick_group, spread};
 use crate::time::{self, Ms};
 use crate::trace::{self, CLIENTS, ProcessId};
@@ -37,6 +40,9 @@ pub(crate) struct Records {
     pub is_set_up: Cell<bool>,
     /// Whether no node has a reason to refuse more data.
     pub may_grow: Cell<bool>,
+    pub disturbed: Cell<Disturbed>,
+    /// The size of the large requests that wait for their answers.
+    pub requested_bytes: Cell<u64>,
     /// Calls that have been answered and checked.
     pub operations: Cell<u64>,
     /// By group: the first and last time of each period in which it was seen to have no quorum.
@@ -57,6 +63,8 @@ impl Records {
             setup,
             is_set_up: Cell::default(),
             may_grow: Cell::default(),
+            disturbed: Cell::default(),
+            requested_bytes: Cell::default(),
             operations: Cell::default(),
             outages: RefCell::default(),
             probes: RefCell::default(),

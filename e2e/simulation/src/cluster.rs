@@ -113,6 +113,7 @@ impl Cluster {
 
     /// Runs all processes from the beginning of the tick until this time.
     pub fn run_until(&mut self, end: Ms) {
+        network::with(|network| network.transmit(self.records.setup.tick));
         network::with(network::Network::deliver);
         self.admin_process.run_until(end);
         let mut ended = ProcessSet::default();

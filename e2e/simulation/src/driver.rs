@@ -9,7 +9,7 @@ mod worker;
 
 use anyhow::{Context, Result};
 use dtkv_node_base::planted::Mistake;
-use dtkv_simulation::plan::Load;
+use dtkv_simulation::plan::{Addition, Load};
 use dtkv_simulation::time::show;
 use dtkv_simulation::trace::Detail;
 use job::Job;
@@ -40,6 +40,9 @@ pub struct Args {
     /// The load; by default, each seed chooses one
     #[arg(long)]
     load: Option<Load>,
+    /// Add these conditions and their rules to each seed, like long-links,drift
+    #[arg(long = "with", value_name = "ADDITIONS", value_delimiter = ',')]
+    additions: Vec<Addition>,
     /// Plant these mistakes in the nodes, like SyncSkipped
     #[arg(long, value_name = "MISTAKES", value_parser = parse_mistake, value_delimiter = ',', conflicts_with = "mistakes")]
     plant: Vec<Mistake>,
@@ -81,6 +84,7 @@ impl Args {
         let job = Job {
             seed: self.seed.unwrap_or(0),
             load: self.load,
+            additions: self.additions,
             faults: self.faults,
             mistakes: self.plant,
             tuned_program: self.tuned.then(tuned).transpose()?,

@@ -4,6 +4,7 @@ pub mod disk;
 pub(crate) mod network;
 pub(crate) mod process;
 mod threads;
+pub(crate) mod traps;
 
 use crate::time::{self, Ms};
 use crate::trace::{self, ADMIN, ProcessId};
@@ -64,6 +65,7 @@ impl Simulation for Host {
     }
 
     fn hesitate(&self) {
+        traps::pass(traps::Work::Other);
         match rand::random_range(0..100) {
             0 => dtkv_host::thread::sleep(time::ms(rand::random_range(10..400))),
             1..30 => dtkv_host::thread::sleep(time::ms(rand::random_range(1..5))),

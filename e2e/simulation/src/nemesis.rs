@@ -9,7 +9,8 @@ use crate::checks::Replicas;
 use crate::clients::probes;
 use crate::cluster::Cluster;
 use crate::machine::network::{self, ProcessSet};
-use crate::plan::{FAULTS_END, FAULTS_FREEZE, Fault, Kind, pick_group};
+use crate::machine::traps;
+use crate::plan::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, Fault, Kind, pick_group};
 use crate::time::{self, Ms};
 use crate::trace::{self, ADMIN, NODES_MAX, ProcessId};
 use older_copy::OlderCopy;
@@ -22,13 +23,34 @@ use std::collections::VecDeque;
 const WAIT_MAX: Ms = 20_000;
 /// A probe follows each fault that lasts longer.
 const PROBED_FROM: Ms = 10_000;
+/// A cluster is calm this long after its last fault.
+const CALM_AFTER: Ms = 20_000;
+
+/// When faults were last at work. Only seeds with additions keep it up to date.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Disturbed {
+    /// When a node was last paused.
+    pub paused_at: Ms,
+    /// When anything else was last wrong. Load does not count.
+    at: Ms,
+}
+
+impl Disturbed {
+    pub fn calm_from(self) -> Ms {
+        self.at.max(self.paused_at) + CALM_AFTER
+    }
+
+    pub fn calm_but_for_pauses_from(self) -> Ms {
+        self.at + CALM_AFTER
+    }
+}
 
 pub(crate) struct Nemesis {
     planned: VecDeque<Fault>,
     /// Faults that are about to begin, each with the node that has had its moment.
     due: Vec<(Fault, Option<ProcessId>)>,
-    /// The end and number of each active fault.
-    active: Vec<(Ms, usize)>,
+    /// The end, number and kind of each active fault.
+    active: Vec<(Ms, usize, Kind)>,
     older_copy: OlderCopy,
     disasters: disasters::Disasters,
     last_struck: Option<ProcessId>,
@@ -52,6 +74,42 @@ impl Nemesis {
 
     /// To be called before each tick.
     pub fn act(&mut self, cluster: &mut Cluster, replicas: &Replicas) {
+        self.follow_plan(cluster, replicas);
+        if !cluster.records.setup.additions.is_empty() {
+            self.note_disturbances(cluster);
+        }
+    }
+
+    fn note_disturbances(&self, cluster: &Cluster) {
+        let (now, mut disturbed) = (time::tick(), cluster.records.disturbed.get());
+        let disturbs = |(.., kind): &(Ms, usize, Kind)| {
+            !matches!(
+                kind,
+                Kind::Import | Kind::LargeRequest | Kind::Pause | Kind::PauseOfOthers | Kind::PauseInWork
+            )
+        };
+        let has_fault = now <= FAULTS_END && self.active.iter().any(disturbs);
+        let is_full = now >= FAULTS_BEGIN && !cluster.records.may_grow.get();
+        if has_fault || is_full || cluster.nodes().any(|(_, machine)| !machine.is_up()) {
+            disturbed.at = now;
+        }
+        if cluster.nodes().any(|(_, machine)| !machine.pauses.is_empty()) {
+            disturbed.paused_at = now;
+        }
+        cluster.records.disturbed.set(disturbed);
+    }
+
+    /// Pauses the nodes whose threads have run into a trap. The time of such a fault counts from now.
+    fn pause_trapped(&mut self, cluster: &mut Cluster) {
+        for trap in traps::take_sprung() {
+            trace::event(&format!("FAULT {}: n{} is paused in its work", trap.fault, trap.node));
+            cluster.machine(trap.node).pauses.push(trap.fault);
+            self.active.retain(|(_, number, _)| *number != trap.fault);
+            self.active.push((time::tick() + trap.lasts, trap.fault, Kind::PauseInWork));
+        }
+    }
+
+    fn follow_plan(&mut self, cluster: &mut Cluster, replicas: &Replicas) {
         let (now, moments) = (time::tick(), trace::with(|trace| std::mem::take(&mut trace.recent)));
         match now {
             ..FAULTS_FREEZE => {}
@@ -60,7 +118,8 @@ impl Nemesis {
             _ => return,
         }
         self.disasters.act(cluster, &moments);
-        for (_, number) in self.active.extract_if(.., |(end, _)| *end <= now) {
+        self.pause_trapped(cluster);
+        for (_, number, _) in self.active.extract_if(.., |(end, ..)| *end <= now) {
             repair(cluster, &format!("fault {number} ends"), |fault| fault == number);
         }
         self.due.extend(self.planned.pop_front_if(|fault| fault.begins <= now).map(|fault| (fault, None)));
@@ -95,7 +154,7 @@ impl Nemesis {
                 trace::event(&format!("FAULT {}: {done}", fault.number));
                 self.done.push(format!("{} at {}: {done}", fault.number, time::show(now)));
                 self.last_struck = Some(struck);
-                self.active.push((now + fault.lasts, fault.number));
+                self.active.push((now + fault.lasts, fault.number, fault.kind));
             }
         }
     }

@@ -1,9 +1,11 @@
 //! What a seed chooses before the run: the cluster, its load, and its faults.
 
+mod additions;
 mod faults;
 mod setup;
 mod shrink;
 
+pub use additions::Addition;
 pub use faults::Fault;
 pub(crate) use faults::Kind;
 pub use setup::{Load, Setup};
@@ -32,10 +34,12 @@ pub struct Plan {
 
 impl Plan {
     /// The plan of a seed. Without a load, the seed chooses that too.
-    pub fn new(seed: u64, load: Option<Load>) -> Plan {
+    pub fn new(seed: u64, load: Option<Load>, additions: &[Addition]) -> Plan {
         let mut rng = SmallRng::seed_from_u64(seed);
-        let setup = Setup::new(seed, load, &mut rng);
-        let faults = faults::choose(&setup, &mut rng);
+        let mut setup = Setup::new(seed, load, &mut rng);
+        additions::change_setup(&mut setup, additions);
+        let mut faults = faults::choose(&setup, &mut rng);
+        additions::change_faults(&setup, &mut faults);
         Plan { setup, faults }
     }
 }

@@ -3,7 +3,7 @@
 use crate::checks::{self, Checks};
 use crate::clients::{self, Records};
 use crate::cluster::Cluster;
-use crate::machine;
+use crate::machine::{self, network};
 use crate::nemesis::Nemesis;
 use crate::plan::{FAULTS_BEGIN, FAULTS_END, Plan, WORK_END};
 use crate::time::{self, Ms};
@@ -47,6 +47,7 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
     trace::set_detail(detail);
     trace::capture_log();
     time::begin_tick(0);
+    time::set_drifts(&plan.setup.drifts);
     trace::event(&plan.setup.to_string());
     Plot::here().limit_sessions(plan.setup.sessions_max);
     let (tick, records) = (plan.setup.tick, Records::new(plan.setup));
@@ -62,10 +63,17 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
                 false => Some("the last reads, watches or expiries have not ended".to_owned()),
             };
             let Some(why) = unsettled else { break };
-            require!(now < SETTLED_BY, "a cluster without faults settles", "{why}");
+            require!(
+                now < SETTLED_BY + checks.allowance(WORK_END),
+                "a cluster without faults settles",
+                "{why}"
+            );
         }
         match now {
-            FAULTS_BEGIN => require!(records.is_set_up.get(), "a cluster can be set up", "it takes too long"),
+            FAULTS_BEGIN => {
+                require!(records.is_set_up.get(), "a cluster can be set up", "it takes too long");
+                network::with(|network| network.links = records.setup.links);
+            }
             FAULTS_END => cluster.administer(clients::Program::clean_up),
             READS_BEGIN => cluster.administer(|admin| {
                 let has_read = has_read.clone();
@@ -84,6 +92,7 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
             _ => {}
         }
         nemesis.act(&mut cluster, &checks.replicas);
+        checks::check_waste(&cluster);
         cluster.run_until(now + tick);
         time::begin_tick(now + tick);
     }

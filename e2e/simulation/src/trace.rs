@@ -3,7 +3,7 @@
 mod log;
 pub mod reach;
 
-pub(crate) use log::capture_log;
+pub(crate) use log::{capture_log, names_group};
 
 use crate::time::{self, Ms};
 use serde::{Deserialize, Serialize};
@@ -60,6 +60,8 @@ pub(crate) struct Trace {
     pub recent: Vec<(&'static str, ProcessId)>,
     /// The groups of which a fault has removed a record.
     pub damaged_groups: Vec<u32>,
+    /// The leaders that have resigned in this tick, each with the line of its log.
+    pub resignations: Vec<(ProcessId, String)>,
 }
 
 thread_local! {

@@ -3,9 +3,10 @@
 use super::replicas::Replicas;
 use crate::cluster::{Cluster, Machine};
 use crate::machine::disk::Disk;
-use crate::plan::Setup;
+use crate::plan::{Addition, Setup};
 use crate::time::{self, Ms};
 use crate::trace::{ProcessId, require};
+use dtkv_client::limits::REQUEST_BYTES_MAX;
 use dtkv_client::v1::{GroupStatus, Integrity};
 use dtkv_node_base::disk_format::{self, Family, KeyRange};
 use dtkv_node_base::ids::GroupId;
@@ -37,7 +38,12 @@ pub(super) struct Bounds {
     stopping: BTreeMap<ProcessId, Ms>,
 }
 
-fn bytes_of(disk: &Disk, family: Family, (from, to): &KeyRange) -> usize {
+/// By how much more a large request may exceed a limit.
+fn large_request_bytes(setup: &Setup) -> usize {
+    if setup.has(Addition::LargeRequests) { REQUEST_BYTES_MAX } else { 0 }
+}
+
+pub(super) fn bytes_of(disk: &Disk, family: Family, (from, to): &KeyRange) -> usize {
     disk.scan(family, from, to).flatten().map(|(_, value)| value.len()).sum()
 }
 
@@ -66,7 +72,7 @@ impl Bounds {
             let (queue_max, log_max) =
                 (setup.config(node).engine.queue_bytes_max.0, setup.config(node).raft.log_bytes_max.0);
             require!(
-                queued <= queue_max + APPEND_BYTES_MAX,
+                queued <= queue_max + APPEND_BYTES_MAX + large_request_bytes(setup),
                 "queues are bounded",
                 "n{node} has queued {queued} bytes"
             );
@@ -85,7 +91,7 @@ impl Bounds {
                 let kept =
                     bytes_of(&machine.disk, Family::Log, &disk_format::log_range(GroupId(group), 0, index));
                 require!(
-                    kept <= log_max + ENTRY_BYTES_MAX,
+                    kept <= log_max + ENTRY_BYTES_MAX + large_request_bytes(setup),
                     "logs are bounded",
                     "n{node} keeps {kept} bytes of g{group} that it had applied at {}; the limit is {log_max}",
                     time::show(since)

@@ -175,6 +175,7 @@ impl Inbound for Tapped {
                 note_leader(life, append.vote.unwrap_or_default().term, from.0);
                 lease = Some((append.vote.unwrap_or_default().term, time::now() + Ms::from(append.lease_ms)));
                 SEEN.with_borrow_mut(|seen| note_entries(seen, life, append));
+                super::waste::note_entries(life, from.0 as trace::ProcessId, append);
                 None
             }
             Some(Body::Vote(request)) => {

@@ -2,10 +2,12 @@
 //! that out too.
 
 use super::INTERVAL;
+use super::owed::Owed;
 use super::replicas::{Replicas, describe};
 use crate::cluster::{Cluster, Machine};
 use crate::machine::disk::{DiskFault, Part};
 use crate::machine::network::{self, ProcessSet};
+use crate::plan::Addition;
 use crate::time::{self, Ms};
 use crate::trace::{self, ADMIN, ProcessId, reach, require};
 use dtkv_client::v1::Integrity;
@@ -13,6 +15,8 @@ use std::collections::BTreeMap;
 
 /// A write succeeds within this time if a majority can work: ten times the longest election timeout.
 const WRITE_WITHIN: Ms = 20_000;
+/// After a pause in a calm cluster, no write waits longer.
+const RESUMED_WITHIN: Ms = 5_000;
 /// A replica without a quorum, or without entries, is not ready after this time.
 const REPORTED_WITHIN: Ms = 10_000;
 /// A disk has stalled if one write takes this long. A leader should resign then.
@@ -59,7 +63,11 @@ fn working_majorities(cluster: &Cluster, replicas: &Replicas, group: u32) -> Vec
     let is_quorum = |nodes: &ProcessSet| electorates.iter().all(|voters| is_majority(*nodes, *voters));
     let is_connected = |nodes: &ProcessSet| {
         let is_clean = |a, b| network::with(|network| network.rules.is_clean(a, b));
-        nodes.iter().all(|a| nodes.iter().all(|b| a >= b || is_clean(a, b)))
+        let is_clean_one_way = |a, b| {
+            cluster.records.setup.has(Addition::NoDial)
+                && network::with(|network| network.rules.is_clean_one_way(a, b))
+        };
+        nodes.iter().all(|a| nodes.iter().all(|b| a >= b || is_clean(a, b) || is_clean_one_way(a, b)))
             && nodes.iter().any(|a| is_clean(ADMIN, a))
     };
     let subsets = (1..=flawless.0).filter(|nodes| nodes & !flawless.0 == 0).map(ProcessSet);
@@ -86,16 +94,34 @@ fn describe_group(replicas: &Replicas, group: u32) -> String {
     replicas.of(group).map(|(node, status)| format!("\n  n{node}: {}", describe(status))).collect()
 }
 
+fn check_resumed(cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
+    let (records, disturbed) = (&cluster.records, cluster.records.disturbed.get());
+    let Some(((group, _), began)) = records.setup.lone_group().zip(records.probes.borrow().steady_since)
+    else {
+        return;
+    };
+    let since = began.max(disturbed.paused_at).max(disturbed.calm_but_for_pauses_from());
+    require!(
+        time::tick() <= since + RESUMED_WITHIN + owed.allowance(since),
+        "writes resume after a pause",
+        "g{group}: no write since {}, although the last pause ended at {}{}",
+        time::show(since),
+        time::show(disturbed.paused_at),
+        describe_group(replicas, group)
+    );
+}
+
 impl Progress {
-    pub(super) fn check(&mut self, cluster: &Cluster, replicas: &Replicas) {
-        self.check_writes(cluster, replicas);
-        self.check_ready_nodes(cluster, replicas);
-        self.check_followers(cluster, replicas);
-        self.check_leaders(cluster, replicas);
+    pub(super) fn check(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
+        self.check_writes(cluster, replicas, owed);
+        self.check_ready_nodes(cluster, replicas, owed);
+        self.check_followers(cluster, replicas, owed);
+        self.check_leaders(cluster, replicas, owed);
+        check_resumed(cluster, replicas, owed);
         cluster.records.setup.groups().for_each(|group| self.check_outage(cluster, replicas, group));
     }
 
-    fn check_writes(&mut self, cluster: &Cluster, replicas: &Replicas) {
+    fn check_writes(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
         let (now, probes) = (time::tick(), &cluster.records.probes.borrow().of_groups);
         self.working.retain(|group, majorities| {
             if !probes.contains_key(group) && majorities.len() == 1 {
@@ -109,11 +135,13 @@ impl Progress {
             let working: BTreeMap<_, _> =
                 working_majorities(cluster, replicas, group).into_iter().map(since).collect();
             if let Some((nodes, since)) = working.iter().min_by_key(|(_, since)| **since) {
+                let is_quiet = cluster.records.setup.quiet_group() == Some(group);
+                let awaited = if is_quiet { cluster.records.probes.borrow().on_quiet_group } else { "write" };
                 self.longest_wait = self.longest_wait.max(now - since);
                 require!(
-                    now - since < WRITE_WITHIN,
+                    now - since < WRITE_WITHIN + owed.allowance(*since),
                     "a majority that can work serves",
-                    "g{group}: no write since {}, although {nodes} can work{}",
+                    "g{group}: no {awaited} since {}, although {nodes} can work{}",
                     time::show(*since),
                     describe_group(replicas, group)
                 );
@@ -122,7 +150,7 @@ impl Progress {
         }
     }
 
-    fn check_ready_nodes(&mut self, cluster: &Cluster, replicas: &Replicas) {
+    fn check_ready_nodes(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
         let (now, before) = (time::tick(), std::mem::take(&mut self.claimed));
         for (&(group, node), &began) in &cluster.records.probes.borrow().of_nodes {
             let is_ready =
@@ -134,10 +162,12 @@ impl Progress {
             if claims && network::with(|network| network.rules.is_clean(ADMIN, node)) {
                 let since = before.get(&(group, node)).copied().unwrap_or(now).max(began);
                 self.claimed.insert((group, node), since);
+                let is_quiet = cluster.records.setup.quiet_group() == Some(group);
+                let failure = if is_quiet { "answered no linearizable read" } else { "took no write" };
                 require!(
-                    now - since < WRITE_WITHIN,
+                    now - since < WRITE_WITHIN + owed.allowance(since),
                     "a ready node can serve",
-                    "n{node} has been ready since {}, but took no write for g{group}{}",
+                    "n{node} has been ready since {}, but {failure} for g{group}{}",
                     time::show(since),
                     describe_group(replicas, group)
                 );
@@ -145,7 +175,7 @@ impl Progress {
         }
     }
 
-    fn check_followers(&mut self, cluster: &Cluster, replicas: &Replicas) {
+    fn check_followers(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
         let (now, before) = (time::tick(), std::mem::take(&mut self.starving));
         for group in cluster.records.setup.groups() {
             let ready = || replicas.of(group).filter(|(node, it)| it.ready && replicas.seen.contains(*node));
@@ -158,7 +188,7 @@ impl Progress {
                 let since = known.map_or(now, |(since, _)| *since);
                 self.starving.insert((group, node), (since, state));
                 require!(
-                    now - since < REPORTED_WITHIN,
+                    now - since < REPORTED_WITHIN + owed.allowance(since),
                     "a replica that gets no entries is not ready",
                     "n{node} has got none since {}{}",
                     time::show(since),
@@ -168,7 +198,7 @@ impl Progress {
         }
     }
 
-    fn check_leaders(&mut self, cluster: &Cluster, replicas: &Replicas) {
+    fn check_leaders(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
         let (now, before) = (time::tick(), std::mem::take(&mut self.stalled));
         let has_bad_links = network::with(|network| !network.rules.active.is_empty());
         for (node, machine) in cluster.nodes() {
@@ -193,8 +223,9 @@ impl Progress {
                 for nodes in majorities.filter(|nodes| nodes.iter().all(is_reached)) {
                     let since = before.get(&(group, node, nodes)).copied().unwrap_or(now);
                     self.stalled.insert((group, node, nodes), since);
+                    let limit = (since + REPORTED_WITHIN).min(since.max(calm_from) + REPLACED_WITHIN);
                     require!(
-                        now - since < REPORTED_WITHIN && now < since.max(calm_from) + REPLACED_WITHIN,
+                        now < limit + owed.allowance(since),
                         "a leader with a stalled disk is replaced",
                         "n{node} has led since {}, although {nodes} can work{}",
                         time::show(since),
@@ -227,7 +258,7 @@ impl Progress {
             let since = before.get(&(group, node)).copied().unwrap_or(now);
             self.unaware.insert((group, node), since);
             require!(
-                now - since < REPORTED_WITHIN,
+                now - since < REPORTED_WITHIN + cluster.records.setup.links.allowance(0),
                 "a group without a quorum is not ready",
                 "g{group} has had none since {}, but is ready on n{node}{}",
                 time::show(since),

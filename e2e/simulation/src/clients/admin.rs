@@ -1,6 +1,8 @@
 //! Sets the cluster up, and administers it as a person would: every step may fail, and nobody cleans up after it.
 
-use super::{Program, accounts, imports, keyspaces, leases, locks, noted, probes, recovery, registers};
+use super::{
+    Program, accounts, imports, keyspaces, leases, locks, noted, probes, quiet, recovery, registers, steady,
+};
 use crate::machine::network::address;
 use crate::plan::pick;
 use crate::time::{self, Ms};
@@ -55,6 +57,12 @@ pub(crate) enum Task {
         group: u32,
         lasts: Ms,
     },
+    /// Writes one batch of this size, and removes it after some time.
+    LargeRequest {
+        group: u32,
+        bytes: usize,
+        lasts: Ms,
+    },
 }
 
 pub(super) fn node_address(node: ProcessId) -> NodeAddress {
@@ -83,6 +91,12 @@ impl Program {
         }
         if self.setup().has_passing_keyspace {
             tokio::task::spawn_local(keyspaces::administer(self.clone()));
+        }
+        if let Some(group) = self.setup().quiet_group() {
+            tokio::task::spawn_local(quiet::run(self.clone(), group));
+        }
+        if let Some((group, _)) = self.setup().lone_group() {
+            tokio::task::spawn_local(steady::run(self.clone(), group));
         }
         probes::run(self).await;
     }
@@ -115,6 +129,12 @@ impl Program {
         }
         if setup.has_disasters {
             self.bootstrap(setup.recovered_group(), &[1, 2, 3], "first").await?;
+        }
+        if let Some(group) = setup.quiet_group() {
+            self.bootstrap(group, &quiet::VOTERS, "first").await?;
+        }
+        if let Some((group, voter)) = setup.lone_group() {
+            self.bootstrap(group, &[voter as u64], "first").await?;
         }
         imports::add_ballast(self).await
     }
@@ -159,6 +179,9 @@ impl Program {
             Task::RecreateGroup => self.recreate_group(&mut rng).await,
             Task::SwitchFormat { node } => self.node(node).tombstone(ABSENT as u64).await,
             Task::Import { group, lasts } => imports::import(&self, group, lasts, &mut rng).await,
+            Task::LargeRequest { group, bytes, lasts } => {
+                imports::write_at_once(&self, group, bytes, lasts, &mut rng).await
+            }
         };
         trace::event(&format!("{task:?}: {result:?}"));
         self.records.admin.borrow_mut().busy -= 1;

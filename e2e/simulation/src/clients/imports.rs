@@ -4,13 +4,16 @@ use super::{Place, Program, noted};
 use crate::plan::{FAULTS_END, spread};
 use crate::time::{self, Ms};
 use crate::trace::require;
-use dtkv_client::{Error, Group, ListOptions, PutOptions, RemoveOptions};
+use dtkv_client::limits::VALUE_BYTES_MAX;
+use dtkv_client::{Client, Error, Group, ListOptions, PutOptions, RemoveOptions};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
 /// It is removed when the faults end.
 pub(super) const DIRECTORY: &str = "imported";
 const BALLAST: &str = "ballast";
+/// The time for a large request on a local network.
+const LARGE_TIMEOUT: Ms = 20_000;
 const RULE: &str = "directories keep their keys until they are removed";
 
 pub(super) async fn add_ballast(program: &Program) -> Result<(), Error> {
@@ -55,6 +58,32 @@ pub(super) async fn import(
     let found = program.answered("a read of a removed key", group.get(group.key(&key)).await)?;
     require!(found.is_none(), RULE, "{key} is still there");
     Ok(())
+}
+
+/// Writes one large batch. Like another program, it has connections of its own, and allows for the links.
+pub(super) async fn write_at_once(
+    program: &Program,
+    group: u32,
+    bytes: usize,
+    lasts: Ms,
+    rng: &mut SmallRng,
+) -> Result<(), Error> {
+    let (records, setup) = (&program.records, program.setup());
+    let timeout = LARGE_TIMEOUT + setup.links.allowance((bytes * setup.configs.len()) as u64);
+    let group =
+        Program::new(records.clone(), Client::builder().request_timeout(time::ms(timeout))).place(group);
+    let directory = group.key(&format!("{DIRECTORY}.{:x}", rng.random::<u32>()));
+    let keys = bytes.div_ceil(VALUE_BYTES_MAX) * spread(rng, 1, 64) as usize;
+    let key = |number: usize| format!("{directory}.{number}");
+    let value = vec![b'x'; bytes / keys - key(keys).len()];
+    let options = PutOptions { create_parents: true, ..PutOptions::default() };
+    records.requested_bytes.update(|all| all + bytes as u64);
+    let written = group.batch_put_with((0..keys).map(|number| (key(number), &value)), options).await;
+    records.requested_bytes.update(|all| all - bytes as u64);
+    let written = program.answered("a large batch", written);
+    time::sleep(lasts).await;
+    group.remove_with(&directory, RemoveOptions { recursive: true, ..RemoveOptions::default() }).await?;
+    written.map(drop)
 }
 
 async fn fill(group: &Place, directory: &str, keys: usize, value_bytes: usize) -> Result<(), Error> {

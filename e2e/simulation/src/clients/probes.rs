@@ -14,7 +14,7 @@ use tokio::task::spawn_local;
 const KEY: &str = "probe";
 /// The second size needs a large packet.
 const VALUE_BYTES: [usize; 2] = [1, 2_000];
-const RETRY_AFTER: Ms = 200;
+pub(super) const RETRY_AFTER: Ms = 200;
 
 /// The probes that have not succeeded yet, and when they began.
 #[derive(Default)]
@@ -23,6 +23,12 @@ pub(crate) struct Probes {
     pub of_groups: BTreeMap<u32, Ms>,
     /// By group, as plain calls to one node.
     pub of_nodes: BTreeMap<(u32, ProcessId), Ms>,
+    /// What the probe of the quiet group waits for.
+    pub on_quiet_group: &'static str,
+    /// Since when the steady writer has waited for a success.
+    pub steady_since: Option<Ms>,
+    /// It writes until this time.
+    pub steady_until: Ms,
 }
 
 pub(super) async fn run(program: Program) {

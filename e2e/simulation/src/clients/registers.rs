@@ -189,7 +189,8 @@ async fn read_stale(program: &Program, group: &Place, key: Key) {
     let value = read.node.and_then(|node| node.value).map(|bytes| decode(&bytes));
     registers.sightings.push(Sighting { group, key, index, value });
     // Ages are rounded down.
-    let aged = |lag| StaleRead { group, index, complete_before: asked.saturating_sub(lag + 1) };
+    let aged =
+        |lag| StaleRead { group, index, complete_before: asked.saturating_sub(time::stretched(lag + 1)) };
     registers.stale_reads.extend(read.lag_ms.map(aged));
 }
 

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 use dtkv_node_base::planted::Mistake;
-use dtkv_simulation::plan::{Load, Plan};
+use dtkv_simulation::plan::{Addition, Load, Plan};
 use dtkv_simulation::run::Report;
 use dtkv_simulation::trace::{Detail, Violation};
 use parking_lot::Mutex;
@@ -16,6 +16,7 @@ use std::process::{Command, Stdio};
 pub struct Job {
     pub seed: u64,
     pub load: Option<Load>,
+    pub additions: Vec<Addition>,
     /// The numbers of the faults that are kept; None: all.
     pub faults: Option<Vec<usize>>,
     pub mistakes: Vec<Mistake>,
@@ -29,7 +30,7 @@ fn name_of(value: &impl ValueEnum) -> String {
 
 impl Job {
     pub fn plan(&self) -> Plan {
-        let mut plan = Plan::new(self.seed, self.load);
+        let mut plan = Plan::new(self.seed, self.load, &self.additions);
         plan.faults.retain(|fault| self.faults.as_ref().is_none_or(|kept| kept.contains(&fault.number)));
         plan
     }
@@ -38,9 +39,11 @@ impl Job {
     pub fn options(&self) -> String {
         let numbers = |faults: &Vec<usize>| faults.iter().map(usize::to_string).collect::<Vec<_>>().join(",");
         let mistakes: Vec<String> = self.mistakes.iter().map(|mistake| format!("{mistake:?}")).collect();
+        let additions: Vec<String> = self.additions.iter().map(name_of).collect();
         let options = [
             Some(format!("--seed {}", self.seed)),
             self.load.map(|load| format!("--load {}", name_of(&load))),
+            (!additions.is_empty()).then(|| format!("--with {}", additions.join(","))),
             (!mistakes.is_empty()).then(|| format!("--plant {}", mistakes.join(","))),
             self.faults.as_ref().map(|faults| format!("--faults {}", numbers(faults))),
         ];

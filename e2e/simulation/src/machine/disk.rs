@@ -2,6 +2,7 @@
 
 mod database;
 
+use crate::machine::traps::{self, Work};
 use crate::time::{Ms, ms};
 use crate::trace::{self, reach};
 use database::Database;
@@ -173,7 +174,8 @@ impl Databases for Disk {
     }
 
     fn state_batch(&self, ops: &mut dyn Iterator<Item = WriteOp>) -> StateBatch<'_> {
-        let ops: Vec<WriteOp> = ops.collect();
+        // A checkpoint makes its records while they are collected here, so this is in the middle of its work.
+        let ops: Vec<WriteOp> = ops.inspect(|_| traps::pass(Work::Checkpoint)).collect();
         Box::new(move || {
             self.pass(Part::State, DiskFault::WritesStall(Part::State))?;
             Ok(self.database(Part::State, |database| database.write(&ops)))

@@ -1,8 +1,10 @@
 //! Connections in memory, which behave like TCP: ordered, with a window, and a lost packet is sent again later and later.
 
+mod links;
 mod rules;
 mod socket;
 
+pub(crate) use links::Links;
 pub(crate) use rules::{Effect, ProcessSet, Route, Rules};
 
 use crate::time::{self, Ms};
@@ -48,6 +50,12 @@ pub(crate) struct Network {
     pub rules: Rules,
     /// A packet takes up to this long without any fault, and at least until the next tick.
     pub latency_max: Ms,
+    pub links: Links,
+    budgets: links::Budgets,
+    /// The sides of connections that have packets for a narrow link, in the order of their turns.
+    turns: VecDeque<(u64, usize)>,
+    /// How many connections each process has opened to each other one.
+    dialled: BTreeMap<[ProcessId; 2], u64>,
     listeners: BTreeMap<SocketAddr, Backlog>,
     connections: BTreeMap<u64, Connection>,
     opened: u64,
@@ -63,6 +71,9 @@ struct Connection {
 
 #[derive(Default)]
 struct Side {
+    /// Packets that wait for a narrow link, each with the time that it takes afterwards.
+    queued: VecDeque<(Ms, Packet)>,
+    awaits_turn: bool,
     /// Packets on their way to the other side, each with its earliest arrival.
     sent: VecDeque<(Ms, Packet)>,
     is_due: bool,
@@ -85,7 +96,18 @@ enum Packet {
     Reset,
 }
 
+impl Packet {
+    fn bytes(&self) -> usize {
+        if let Packet::Data(bytes) = self { bytes.len() } else { 0 }
+    }
+}
+
 impl Side {
+    fn forget_packets(&mut self) {
+        self.queued.clear();
+        self.sent.clear();
+    }
+
     fn wake(&mut self) {
         [self.reader.take(), self.writer.take()].into_iter().flatten().for_each(Waker::wake);
     }
@@ -107,7 +129,8 @@ pub(super) async fn connect(from: ProcessId, to: SocketAddr) -> io::Result<Box<d
         let [there, back] =
             [0, 1].map(|side| with(|network| network.rules.conditions(None, processes, side)));
         if !there.is_lost && !back.is_lost {
-            time::sleep(1 + there.delay + back.delay).await;
+            let distance = with(|network| network.links.delay_between(processes));
+            time::sleep(1 + there.delay + back.delay + 2 * distance).await;
             let listener = with(|network| network.listeners.get(&to).cloned());
             let listener = listener.filter(|listener| !listener.is_closed() && !there.is_refused);
             let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
@@ -129,14 +152,61 @@ impl Network {
 
     fn open(&mut self, processes: [ProcessId; 2]) -> u64 {
         self.opened += 1;
+        *self.dialled.entry(processes).or_default() += 1;
         self.connections.insert(self.opened, Connection { processes, sides: Default::default() });
         self.opened
     }
 
+    /// How many connections one process has opened to another.
+    pub fn dialled(&self, from: ProcessId, to: ProcessId) -> u64 {
+        self.dialled.get(&[from, to]).copied().unwrap_or(0)
+    }
+
     fn send(&mut self, id: u64, side: usize, packet: Packet) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        let delay = self.rules.conditions(Some(id), connection.processes, side).delay;
-        let arrival = time::now() + delay + rand::random_range(0..=self.latency_max);
+        let delay = self.rules.conditions(Some(id), connection.processes, side).delay
+            + self.links.delay_between(connection.processes)
+            + rand::random_range(0..=self.latency_max);
+        if self.links.bytes_per_second.is_none() {
+            return self.launch(id, side, time::now() + delay, packet);
+        }
+        let sender = &mut connection.sides[side];
+        sender.queued.push_back((delay, packet));
+        if !std::mem::replace(&mut sender.awaits_turn, true) {
+            self.turns.push_back((id, side));
+        }
+    }
+
+    /// Lets narrow links carry the bytes of the last tick, which had this length. Connections take turns.
+    pub fn transmit(&mut self, tick: Ms) {
+        let Some(rate) = self.links.bytes_per_second else { return };
+        self.budgets.refill(rate * tick / 1_000);
+        // Those that find no room are the first in the next tick.
+        let mut waiting = VecDeque::new();
+        while let Some((id, side)) = self.turns.pop_front() {
+            let Some(connection) = self.connections.get_mut(&id) else { continue };
+            let (from, to) = (connection.processes[side], connection.processes[1 - side]);
+            if !self.budgets.has_room(from, to) {
+                waiting.push_back((id, side));
+                continue;
+            }
+            let (sender, mut packets, mut bytes) = (&mut connection.sides[side], Vec::new(), 0);
+            while Some(bytes) < self.links.turn_bytes()
+                && let Some((delay, packet)) = sender.queued.pop_front()
+            {
+                bytes += packet.bytes();
+                packets.push((time::tick() - tick + delay, packet));
+            }
+            sender.awaits_turn = !sender.queued.is_empty();
+            self.turns.extend(sender.awaits_turn.then_some((id, side)));
+            self.budgets.spend(from, to, bytes);
+            packets.into_iter().for_each(|(arrival, packet)| self.launch(id, side, arrival, packet));
+        }
+        self.turns = waiting;
+    }
+
+    fn launch(&mut self, id: u64, side: usize, arrival: Ms, packet: Packet) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
         let sender = &mut connection.sides[side];
         sender.sent.push_back((arrival, packet));
         if !std::mem::replace(&mut sender.is_due, true) {
@@ -162,7 +232,7 @@ impl Network {
         let mut is_unwanted = false;
         let again = loop {
             let Some((arrival, packet)) = sender.sent.front() else { break None };
-            let bytes = if let Packet::Data(bytes) = packet { bytes.len() } else { 0 };
+            let bytes = packet.bytes();
             let arrival = (*arrival).max(sender.free_at_us / 1_000);
             if arrival > now {
                 break Some(arrival);
@@ -206,7 +276,7 @@ impl Network {
     /// Breaks a connection, as a router does that has forgotten it.
     pub fn reset(&mut self, id: u64) {
         for side in self.connections.get_mut(&id).into_iter().flat_map(|connection| &mut connection.sides) {
-            side.sent.clear();
+            side.forget_packets();
             side.receive(Packet::Reset);
         }
     }

@@ -17,7 +17,7 @@ impl Process {
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true);
         let runtime = builder.build_local(LocalOptions::default()).expect("it needs nothing of the system");
-        runtime.block_on(tokio::time::advance(time::ms(time::tick())));
+        runtime.block_on(tokio::time::advance(time::ms(time::on_clock_of(id, time::tick()))));
         Process { id, runtime, ran_until: time::tick() }
     }
 
@@ -27,7 +27,9 @@ impl Process {
 
     /// Runs it from the beginning of the tick until this time. Returns false if it has aborted.
     pub fn run_until(&mut self, end: Ms) -> bool {
-        let missed = time::tick() - std::mem::replace(&mut self.ran_until, end);
+        let times = [std::mem::replace(&mut self.ran_until, end), time::tick(), end];
+        let [ran_until, begin, end] = times.map(|at| time::on_clock_of(self.id, at));
+        let missed = begin - ran_until;
         let run = async {
             if missed > 0 {
                 tokio::time::advance(time::ms(missed)).await;

@@ -1,15 +1,17 @@
 //! Begins one fault.
 
-use super::links;
+use super::{WAIT_MAX, links};
 use crate::checks::Replicas;
 use crate::clients::admin::Task;
 use crate::cluster::Cluster;
 use crate::machine;
 use crate::machine::disk::{DiskFault, Part};
 use crate::machine::network::{self, Effect, ProcessSet, Route};
+use crate::machine::traps::{self, Trap, Work};
 use crate::plan::{Fault, Kind, pick, pick_group, spread};
 use crate::time;
 use crate::trace::{self, CLIENTS, ProcessId};
+use dtkv_client::limits::BATCH_BYTES_MAX;
 use dtkv_node_base::config::ByteSize;
 use dtkv_node_base::disk_format::{self, Family, StateKey};
 use dtkv_node_base::ids::GroupId;
@@ -17,12 +19,14 @@ use dtkv_node_base::planted::Plot;
 use dtkv_node_engine::WriteOp;
 use dtkv_node_engine::databases::Databases;
 use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 pub(super) struct Strike<'a> {
     pub cluster: &'a mut Cluster,
     pub node: ProcessId,
     pub group: u32,
+    replicas: &'a Replicas,
     fault: &'a Fault,
     rng: SmallRng,
 }
@@ -31,7 +35,7 @@ impl<'a> Strike<'a> {
     /// Chooses a group and a node: mostly the one that has had the moment of the fault, or else the leader.
     pub fn new(
         cluster: &'a mut Cluster,
-        replicas: &Replicas,
+        replicas: &'a Replicas,
         fault: &'a Fault,
         moment: Option<ProcessId>,
     ) -> Self {
@@ -40,7 +44,7 @@ impl<'a> Strike<'a> {
         let any = rng.random_range(1..=setup.configs.len());
         let (moment, leader) = (moment.filter(|_| rng.random_bool(0.7)), replicas.leader(group));
         let node = moment.or(leader.filter(|_| rng.random_bool(0.5))).unwrap_or(any);
-        Strike { cluster, node, group, fault, rng }
+        Strike { cluster, node, group, replicas, fault, rng }
     }
 
     /// Returns what was done; None if nothing could be.
@@ -128,6 +132,13 @@ impl<'a> Strike<'a> {
             Kind::DamagedRecord => return self.damage(),
             Kind::OlderCopy => return None,
             Kind::Import => return self.administer(Task::Import { group, lasts }),
+            Kind::LargeRequest => {
+                let any = spread(&mut self.rng, 128 << 10, BATCH_BYTES_MAX as u64) as usize;
+                let bytes = pick(&mut self.rng, &[any, BATCH_BYTES_MAX]);
+                return self.administer(Task::LargeRequest { group, bytes, lasts });
+            }
+            Kind::PauseInWork => self.set_trap()?,
+            Kind::NoDial => self.forbid_dialling()?,
             Kind::Transfer => return self.administer(Task::Transfer { group, to: node }),
             Kind::ChangeMembers => return self.administer(Task::ChangeMembers { group }),
             Kind::Drain => return self.administer(Task::Drain { node, lasts }),
@@ -174,6 +185,29 @@ impl<'a> Strike<'a> {
     fn pause(&mut self, processes: ProcessSet) -> String {
         processes.iter().for_each(|id| self.cluster.machine(id).pauses.push(self.fault.number));
         format!("{processes} paused")
+    }
+
+    /// Makes a pause wait for a thread, mostly on the node that gets the steady writes.
+    fn set_trap(&mut self) -> Option<String> {
+        let (records, &Fault { number, lasts, .. }) = (&self.cluster.records, self.fault);
+        let (_, lone_voter) = records.setup.lone_group()?;
+        let node = pick(&mut self.rng, &[lone_voter, lone_voter, self.node]);
+        let work = pick(&mut self.rng, &[Work::Checkpoint, Work::Checkpoint, Work::Other]);
+        let until = time::tick() + WAIT_MAX;
+        traps::set(Trap { node, work, until, tick: records.setup.tick, fault: number, lasts });
+        records.probes.borrow_mut().steady_until = until + lasts;
+        Some(format!("n{node} will be paused in its work ({work:?})"))
+    }
+
+    /// Leaves a bare majority of the group, in which the chosen node, or else another voter, cannot dial one of the others.
+    fn forbid_dialling(&mut self) -> Option<String> {
+        let mut voters: Vec<ProcessId> = self.replicas.electorates(self.group).first()?.iter().collect();
+        voters.shuffle(&mut self.rng);
+        voters.sort_by_key(|voter| *voter != self.node);
+        let (&[from, to, ..], others) = voters.split_at_checked(voters.len() / 2 + 1)? else { return None };
+        let effect = pick(&mut self.rng, &[Effect::Refused, Effect::Lost]);
+        let rule = self.add_rules(&[Route::Dialled(ProcessSet::of(from), ProcessSet::of(to))], effect);
+        Some(format!("{rule}; {}", self.kill(others.iter().copied().collect(), "killed")))
     }
 
     fn set_clock(&mut self, id: ProcessId) -> String {

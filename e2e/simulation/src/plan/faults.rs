@@ -42,6 +42,10 @@ pub(crate) enum Kind {
     RecreateGroup,
     SwitchFormat,
     LessMemory,
+    /// Only as an addition, like the following.
+    LargeRequest,
+    PauseInWork,
+    NoDial,
 }
 
 /// Each kind with the percentage of seeds that have it, and its weight there.

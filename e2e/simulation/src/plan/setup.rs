@@ -1,8 +1,8 @@
 //! The cluster of a seed, its settings and its load. Timeouts are the defaults; many sizes are far below theirs, so that
 //! purges, snapshots and lost histories happen often.
 
-use super::pick;
-use crate::machine::network::address;
+use super::{Addition, pick};
+use crate::machine::network::{Links, address};
 use crate::time::Ms;
 use crate::trace::ProcessId;
 use dtkv_client::keyspace::CATALOG_GROUP;
@@ -56,6 +56,11 @@ pub struct Setup {
     pub(crate) activity: u64,
     /// Keys that make the snapshots of the first group large.
     pub(crate) ballast_keys: usize,
+    pub(crate) additions: Vec<Addition>,
+    /// The network from the time when the cluster is set up.
+    pub(crate) links: Links,
+    /// How many millionths the monotonic clock of each node loses; empty without drift.
+    pub(crate) drifts: Vec<u64>,
 }
 
 impl Setup {
@@ -90,6 +95,9 @@ impl Setup {
             members[..pick(rng, &[3, 3, 5]).min(nodes)].to_vec()
         };
         let mut setup = Setup {
+            additions: Vec::new(),
+            links: Links::default(),
+            drifts: Vec::new(),
             keyspace: None,
             has_passing_keyspace: matches!(seed % 8, 1 | 2),
             layout: (0..groups).map(voters).collect(),
@@ -122,6 +130,10 @@ impl Setup {
         setup
     }
 
+    pub(crate) fn has(&self, addition: Addition) -> bool {
+        self.additions.contains(&addition)
+    }
+
     pub(crate) fn nodes(&self) -> impl Iterator<Item = ProcessId> + Clone + use<> {
         1..=self.configs.len()
     }
@@ -143,6 +155,16 @@ impl Setup {
     /// The group that is backed up, lost and recovered.
     pub(crate) fn recovered_group(&self) -> u32 {
         self.spare_group() + 1
+    }
+
+    /// The group that gets only probes for reads and expiries.
+    pub(crate) fn quiet_group(&self) -> Option<u32> {
+        (self.has(Addition::LongLinks) || self.has(Addition::NarrowLinks)).then(|| self.recovered_group() + 1)
+    }
+
+    /// The group that is written to around pauses in the work of a thread, and its only voter.
+    pub(crate) fn lone_group(&self) -> Option<(u32, ProcessId)> {
+        self.has(Addition::PausesInWork).then(|| (self.recovered_group() + 2, self.configs.len()))
     }
 
     pub(crate) fn shards(&self) -> impl Iterator<Item = u32> + Clone {
@@ -207,6 +229,10 @@ impl fmt::Display for Setup {
             raft.park_after_ms,
             node.memory_bytes.unwrap_or(ByteSize(0)),
             if self.has_leases { "with" } else { "without" },
-        )
+        )?;
+        if !self.additions.is_empty() {
+            write!(f, "; {}; clocks lose {:?} millionths", self.links, self.drifts)?;
+        }
+        Ok(())
     }
 }

@@ -17,6 +17,7 @@ const FORBIDDEN: [&str; 6] = [
 ];
 /// Only a record that was removed from that group may cause this one.
 const WRONG_RECORDS: &str = "the replica keeps its old state";
+const RESIGNATION: &str = "the leader resigns";
 
 pub(crate) fn capture_log() {
     tracing::subscriber::set_global_default(Log).expect("a process runs one seed");
@@ -27,9 +28,13 @@ pub(crate) fn capture_log() {
     }));
 }
 
+/// Whether a line of the log is about this group.
+pub(crate) fn names_group(line: &str, group: u32) -> bool {
+    line.split(' ').any(|word| word == format!("group=g{group}"))
+}
+
 fn names_damaged_group(line: &str) -> bool {
-    let is_named = |group: &u32| line.split(' ').any(|word| word == format!("group=g{group}"));
-    super::with(|trace| trace.damaged_groups.iter().any(is_named))
+    super::with(|trace| trace.damaged_groups.iter().any(|group| names_group(line, *group)))
 }
 
 struct Log;
@@ -52,6 +57,9 @@ impl Subscriber for Log {
         });
         super::event(&line);
         LOGGED.iter().filter(|(_, text)| line.contains(text)).for_each(|(path, _)| super::reach(path));
+        if line.contains(RESIGNATION) {
+            super::with(|trace| trace.resignations.push((super::running(), line.clone())));
+        }
         if FORBIDDEN.iter().any(|text| line.contains(text)) {
             super::violation("replicas keep running", line);
         } else if line.contains(WRONG_RECORDS) && !names_damaged_group(&line) {

@@ -151,8 +151,37 @@ impl Rules {
             && (self.is_repaired(a, b) || !self.active.iter().any(is_slowed))
     }
 
+    /// Whether one of two processes cannot dial the other at all, and nothing is wrong with the connections of that one.
+    pub fn is_clean_one_way(&self, a: ProcessId, b: ProcessId) -> bool {
+        let is_struck = |(_, route, _): &(usize, Route, Effect)| matches!(route, Route::Connection { processes, .. } if processes.contains(&a) && processes.contains(&b));
+        let only_dials = |from, to| {
+            let is_clean = |side| self.conditions(None, [from, to], side) == Conditions::default();
+            is_clean(0)
+                && is_clean(1)
+                && (self.is_cut(to, from) || self.conditions(None, [to, from], 0).is_refused)
+        };
+        (only_dials(a, b) || only_dials(b, a)) && !self.active.iter().any(is_struck)
+    }
+
     /// Whether no call of one process to another can be answered.
     pub fn is_cut(&self, from: ProcessId, to: ProcessId) -> bool {
         [0, 1].into_iter().any(|side| self.conditions(None, [from, to], side).is_lost)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_clean_way_needs_the_other_to_fail_altogether() {
+        let (one, two) = (ProcessSet::of(1), ProcessSet::of(2));
+        let is_clean_one_way = |route, effect| {
+            Rules { active: vec![(1, route, effect)], ..Rules::default() }.is_clean_one_way(1, 2)
+        };
+        assert!(is_clean_one_way(Route::Dialled(one, two), Effect::Refused));
+        assert!(is_clean_one_way(Route::Dialled(two, one), Effect::Lost));
+        assert!(!is_clean_one_way(Route::Dialled(one, two), Effect::DelayedMs(900)));
+        assert!(!is_clean_one_way(Route::Packets(one, two), Effect::Lost));
     }
 }

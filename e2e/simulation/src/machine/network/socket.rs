@@ -51,15 +51,17 @@ impl AsyncRead for Socket {
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         with(|network| {
-            let own = &mut network.connections.get_mut(&self.id).expect("it is open").sides[self.side];
+            let connection = network.connections.get_mut(&self.id).expect("it is open");
+            let own = &mut connection.sides[self.side];
             if own.is_reset {
                 return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
             }
-            if own.unread_bytes >= WINDOW_BYTES {
+            if own.unread_bytes >= WINDOW_BYTES + network.links.bytes_in_flight(connection.processes) {
                 own.writer = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            let length = bytes.len().min(PACKET_BYTES_MAX);
+            let length =
+                bytes.len().min(PACKET_BYTES_MAX).min(network.links.turn_bytes().unwrap_or(usize::MAX));
             if length > 0 {
                 own.unread_bytes += length;
                 network.send(self.id, self.side, Packet::Data(Bytes::copy_from_slice(&bytes[..length])));
@@ -85,7 +87,7 @@ impl Drop for Socket {
             let own = &mut connection.sides[self.side];
             own.is_closed = true;
             if network.rules.without_power.contains(connection.processes[self.side]) {
-                own.sent.clear();
+                own.forget_packets();
             } else if !connection.sides[1 - self.side].is_closed {
                 return network.send(self.id, self.side, Packet::End);
             }

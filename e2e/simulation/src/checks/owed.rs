@@ -1,0 +1,55 @@
+//! How much longer everything may take because links are long or narrow.
+//!
+//! The bytes that are owed come from what replicas lack, not from what nodes send. Otherwise waste would excuse itself.
+
+use super::bounds::bytes_of;
+use super::replicas::Replicas;
+use crate::cluster::Cluster;
+use crate::machine::network::Links;
+use crate::time::{self, Ms};
+use dtkv_node_base::disk_format::{self, Family};
+use dtkv_node_base::ids::GroupId;
+
+/// An entry may cross a connection so many times.
+pub(super) const CROSSINGS_MAX: u64 = 2;
+
+#[derive(Default)]
+pub(super) struct Owed {
+    links: Links,
+    /// The bytes that were owed at each look.
+    history: Vec<(Ms, u64)>,
+}
+
+impl Owed {
+    pub fn look(&mut self, cluster: &Cluster, replicas: &Replicas) {
+        let setup = &cluster.records.setup;
+        self.links = setup.links;
+        if self.links.bytes_per_second.is_some() {
+            let lacking: u64 = setup.groups().map(|group| lacking_bytes(cluster, replicas, group)).sum();
+            // A request crosses a link to the leader, and then one to each follower.
+            let requested = cluster.records.requested_bytes.get() * setup.configs.len() as u64;
+            self.history.push((time::tick(), lacking + requested));
+        }
+    }
+
+    /// What to add to the limit of a wait that began at this time.
+    pub fn allowance(&self, since: Ms) -> Ms {
+        let during = self.history.iter().rev().take_while(|(at, _)| *at >= since);
+        self.links.allowance(CROSSINGS_MAX * during.map(|(_, bytes)| *bytes).max().unwrap_or(0))
+    }
+}
+
+/// What the running members of a group need to reach its newest log.
+fn lacking_bytes(cluster: &Cluster, replicas: &Replicas, group: u32) -> u64 {
+    let running = || replicas.of(group).filter(|(node, _)| replicas.seen.contains(*node));
+    let Some((source, newest)) = running().max_by_key(|(_, it)| (it.term, it.last_index)) else { return 0 };
+    let members = [&newest.voters, &newest.outgoing_voters, &newest.learners];
+    let is_member = |node| members.iter().any(|some| some.contains(&(node as u64)));
+    let behind = running().filter(|(node, it)| is_member(*node) && it.last_index < newest.last_index);
+    let lacking = behind.map(|(_, status)| {
+        let entries = disk_format::log_range(GroupId(group), status.last_index + 1, newest.last_index + 1);
+        let snapshot = if status.last_index < newest.purged_index { newest.tree_bytes } else { 0 };
+        snapshot + bytes_of(&cluster.machines[&source].disk, Family::Log, &entries) as u64
+    });
+    lacking.sum()
+}

@@ -1,0 +1,91 @@
+//! Probes a group that nothing else uses. Writes confirm a leader by the way, so only a quiet group shows whether reads
+//! and TTLs work by themselves.
+
+use super::probes::RETRY_AFTER;
+use super::{Place, Program, noted};
+use crate::plan::WORK_END;
+use crate::time::{self, Ms};
+use crate::trace::ProcessId;
+use dtkv_client::Error;
+use dtkv_client::v1::{Code, Consistency, GetRequest, GetResponse};
+use futures::future::select_all;
+use tokio::task::spawn_local;
+
+pub(super) const VOTERS: [u64; 3] = [1, 2, 3];
+const KEY: &str = "probe";
+/// Often long enough for the group to be parked.
+const PAUSE_MAX: Ms = 15_000;
+const LOOK_EVERY: Ms = 1_000;
+
+pub(super) async fn run(program: Program, group: u32) {
+    let group = program.place(group);
+    while time::now() < WORK_END - PAUSE_MAX {
+        time::sleep(rand::random_range(0..PAUSE_MAX)).await;
+        match rand::random_range(0..3) {
+            0 if program.records.may_grow.get() => expire(&program, &group).await,
+            1 => drop(spawn_local(read_on(
+                program.clone(),
+                group.clone(),
+                rand::random_range(1..=VOTERS.len()),
+            ))),
+            _ => watched(&program, &group, "linearizable read", read(&program, &group)).await,
+        }
+    }
+}
+
+/// Shows a probe to the rule for progress while it waits.
+async fn watched(program: &Program, group: &Place, what: &'static str, probe: impl Future<Output = ()>) {
+    let probes = &program.records.probes;
+    probes.borrow_mut().of_groups.insert(group.id(), time::now());
+    probes.borrow_mut().on_quiet_group = what;
+    probe.await;
+    probes.borrow_mut().of_groups.remove(&group.id());
+}
+
+async fn read(program: &Program, group: &Place) {
+    while program.answered("a read of the quiet group", group.get(KEY).await).is_err() {
+        time::sleep(RETRY_AFTER).await;
+    }
+}
+
+/// For the rule that a ready node can serve.
+async fn read_on(program: Program, group: Place, node: ProcessId) {
+    let (probes, key) = (&program.records.probes, (group.id(), node));
+    if probes.borrow().of_nodes.contains_key(&key) {
+        return;
+    }
+    probes.borrow_mut().of_nodes.insert(key, time::now());
+    let what = format!("a read of the quiet group on n{node}");
+    while program.answered(&what, get(&program, &group, node, Consistency::Linearizable).await).is_err() {
+        time::sleep(LOOK_EVERY).await;
+    }
+    probes.borrow_mut().of_nodes.remove(&key);
+}
+
+/// Creates a temporary key, and waits until any replica has removed it. Stale reads do not help the leader with that.
+async fn expire(program: &Program, group: &Place) {
+    let ttl = rand::random_range(1_000..4_000);
+    let written = group.put_temp(KEY, "v", time::ms(ttl)).await;
+    let Ok(written) = noted("a temporary put in the quiet group", written) else { return };
+    time::sleep(ttl).await;
+    let is_gone = |answer: GetResponse| answer.index >= written.index && answer.code() == Code::NotFound;
+    let gone_on = async |node: u64| {
+        while !get(program, group, node as ProcessId, Consistency::Stale).await.is_ok_and(is_gone) {
+            time::sleep(LOOK_EVERY).await;
+        }
+    };
+    let gone = async { drop(select_all(VOTERS.map(|node| Box::pin(gone_on(node)))).await) };
+    watched(program, group, "expiry", gone).await;
+}
+
+async fn get(
+    program: &Program,
+    group: &Place,
+    node: ProcessId,
+    consistency: Consistency,
+) -> Result<GetResponse, Error> {
+    let request =
+        group.plain(|group_id| GetRequest { group_id, key: KEY.into(), consistency: consistency.into() });
+    let answer = program.plain[node - 1].clone().get(request).await;
+    answer.map(tonic::Response::into_inner).map_err(|status| Error::from(&status))
+}

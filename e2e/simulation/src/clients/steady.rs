@@ -1,0 +1,27 @@
+//! Writes steadily around each pause in the work of a thread. Its group has one voter, so no other node can hide what the
+//! pause has done to that one.
+
+use super::{Program, noted};
+use crate::plan::WORK_END;
+use crate::time::{self, Ms};
+
+/// More than a checkpoint takes in one piece.
+const KEYS: usize = 100;
+const VALUE_BYTES: usize = 1_000;
+const PAUSE: Ms = 500;
+
+pub(super) async fn run(program: Program, group: u32) {
+    let (group, probes) = (program.place(group), &program.records.probes);
+    let value = vec![b's'; VALUE_BYTES];
+    while time::now() < WORK_END {
+        time::sleep(PAUSE).await;
+        if time::now() < probes.borrow().steady_until || probes.borrow().steady_since.is_some() {
+            probes.borrow_mut().steady_since.get_or_insert(time::now());
+            let items = (0..KEYS).map(|key| (format!("steady{key}"), &value));
+            if noted("a steady write", group.batch_put(items).await).is_ok() {
+                probes.borrow_mut().steady_since = None;
+            }
+        }
+    }
+    probes.borrow_mut().steady_since = None;
+}

@@ -1,0 +1,153 @@
+//! What `--with` adds to a seed. All of it is drawn from numbers of its own, so a seed without additions keeps its course.
+
+use super::{FAULTS_BEGIN, FAULTS_FREEZE, Fault, Kind, Setup, pick, spread};
+use crate::machine::network::Links;
+use crate::time::Ms;
+use crate::trace::NODES_MAX;
+use dtkv_node_base::config::ByteSize;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+/// Separates the numbers of the additions from those of the seed.
+const STREAM: u64 = 0xadd1_7105 << 32;
+const ROUND_TRIPS: [Ms; 6] = [50, 150, 250, 300, 400, 400];
+const BYTES_PER_MEGABIT: u64 = 125_000;
+/// The lowest value that nodes accept for their queues. The largest request fits.
+const QUEUE_BYTES_MIN: ByteSize = ByteSize::mib(8);
+/// The slowest clock loses so many millionths. The product asks for "nearly the same rate".
+const DRIFT_MAX: u64 = 10_000;
+
+/// A condition that seeds have only on request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Addition {
+    /// Round trips of 50 to 400 ms between regions
+    LongLinks,
+    /// 1 to 100 Mbit/s for all connections of a machine together
+    NarrowLinks,
+    /// Batches of up to 4 MiB
+    LargeRequests,
+    /// Pauses that begin inside the work of a thread, mostly a checkpoint
+    PausesInWork,
+    /// Bare majorities in which one node cannot dial another
+    NoDial,
+    /// Monotonic clocks whose rates differ by up to 1 %
+    Drift,
+}
+
+impl Addition {
+    /// Its own, so that it chooses the same beside other additions.
+    fn rng(self, seed: u64) -> SmallRng {
+        SmallRng::seed_from_u64(seed ^ STREAM ^ ((self as u64 + 1) << 56))
+    }
+}
+
+/// Changes the cluster. Must run before the faults are chosen.
+pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
+    setup.additions = additions.to_vec();
+    for addition in additions {
+        let rng = &mut addition.rng(setup.seed);
+        match addition {
+            Addition::LongLinks => lengthen(&mut setup.links, setup.tick + setup.latency_max, rng),
+            Addition::NarrowLinks => {
+                setup.links.bytes_per_second = Some(spread(rng, 1, 100) * BYTES_PER_MEGABIT);
+            }
+            Addition::Drift => setup.drifts = setup.nodes().map(|_| spread(rng, 1, DRIFT_MAX)).collect(),
+            Addition::LargeRequests | Addition::PausesInWork => fit_limits(setup),
+            Addition::NoDial => {}
+        }
+    }
+}
+
+/// `usual_delay` is what a packet may take on any link. It counts towards the round trip.
+fn lengthen(links: &mut Links, usual_delay: Ms, rng: &mut SmallRng) {
+    links.round_trip = pick(rng, &ROUND_TRIPS);
+    links.delay = (links.round_trip / 2).saturating_sub(usual_delay);
+    let regions = pick(rng, &[2, 3, 3, NODES_MAX]);
+    for (process, region) in links.regions.iter_mut().enumerate() {
+        *region = if process <= NODES_MAX { process % regions } else { rng.random_range(0..regions) };
+    }
+}
+
+/// Makes room for large requests. Without them, nodes get so little memory that writes soon wait for a late checkpoint.
+fn fit_limits(setup: &mut Setup) {
+    let has_large_requests = setup.has(Addition::LargeRequests);
+    setup.has_small_node = false;
+    for config in &mut setup.configs {
+        config.node.memory_bytes = Some(ByteSize::mib(if has_large_requests { 256 } else { 16 }));
+        let (engine, peers) = (&mut config.engine, &mut config.peers);
+        let queues = [&mut engine.queue_bytes_max, &mut peers.queue_bytes_max, &mut peers.append_bytes_max];
+        for queue in queues.into_iter().filter(|_| has_large_requests) {
+            *queue = QUEUE_BYTES_MIN.max(*queue);
+        }
+    }
+}
+
+/// Adds the faults of the additions. Most seeds also lose many others, because the new rules need calm times.
+pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
+    if setup.additions.is_empty() {
+        return;
+    }
+    let mut rng = SmallRng::seed_from_u64(setup.seed ^ STREAM);
+    let kept = pick(&mut rng, &[0.05, 0.2, 1.0]);
+    faults.retain(|_| rng.random_bool(kept));
+    // The only voter of a group cannot recover from an older copy.
+    faults.retain(|fault| fault.kind != Kind::OlderCopy || setup.lone_group().is_none());
+    let added = [
+        (Addition::LargeRequests, Kind::LargeRequest, 1_000..10_000),
+        (Addition::PausesInWork, Kind::PauseInWork, 1_000..16_000),
+        (Addition::NoDial, Kind::NoDial, 25_000..40_000),
+    ];
+    for (addition, kind, lasts) in added.into_iter().filter(|(addition, ..)| setup.has(*addition)) {
+        let mut rng = addition.rng(setup.seed);
+        let mut begins = FAULTS_BEGIN + rng.random_range(10_000..40_000);
+        while begins < FAULTS_FREEZE {
+            let lasts = rng.random_range(lasts.clone());
+            faults.push(Fault { number: 0, kind, begins, lasts, awaits: None, seed: rng.random() });
+            begins += lasts + rng.random_range(10_000..60_000);
+        }
+    }
+    faults.sort_by_key(|fault| fault.begins);
+    for (number, fault) in (1..).zip(faults) {
+        fault.number = number;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Plan;
+    use clap::ValueEnum;
+
+    #[test]
+    fn additions_stay_within_what_the_product_supports() {
+        for seed in 0..200 {
+            let Plan { setup, faults } = Plan::new(seed, None, Addition::value_variants());
+            let longest = 2 * (setup.links.delay + setup.tick + setup.latency_max);
+            assert!(longest <= 400, "seed {seed} has round trips of {longest} ms");
+            assert!((125_000..=12_500_000).contains(&setup.links.bytes_per_second.unwrap()));
+            assert!(setup.configs.iter().all(|config| config.peers.append_bytes_max >= QUEUE_BYTES_MIN));
+            assert!(faults.is_sorted_by_key(|fault| fault.begins));
+            assert!(faults.iter().map(|fault| fault.number).eq(1..=faults.len()));
+        }
+    }
+
+    #[test]
+    fn a_seed_gets_only_the_additions_that_are_named() {
+        let added = |additions: &[Addition]| {
+            let Plan { setup, faults } = Plan::new(7, None, additions);
+            let has = |kind| faults.iter().any(|fault| fault.kind == kind);
+            [
+                setup.links.round_trip > 0,
+                setup.links.bytes_per_second.is_some(),
+                has(Kind::LargeRequest),
+                has(Kind::PauseInWork),
+                has(Kind::NoDial),
+                !setup.drifts.is_empty(),
+            ]
+        };
+        assert_eq!(added(&[]), [false; 6]);
+        for (position, addition) in Addition::value_variants().iter().enumerate() {
+            assert_eq!(added(&[*addition]), std::array::from_fn(|at| at == position), "{addition:?}");
+        }
+    }
+}
