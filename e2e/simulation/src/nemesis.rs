@@ -5,7 +5,7 @@ mod links;
 mod older_copy;
 mod strike;
 
-use crate::checks::Replicas;
+use crate::checks::{self, Replicas};
 use crate::clients::probes;
 use crate::cluster::Cluster;
 use crate::machine::network::{self, ProcessSet};
@@ -89,12 +89,14 @@ impl Nemesis {
             )
         };
         let has_fault = now <= FAULTS_END && self.active.iter().any(disturbs);
-        let is_full = now >= FAULTS_BEGIN && !cluster.records.may_grow.get();
-        if has_fault || is_full || cluster.nodes().any(|(_, machine)| !machine.is_up()) {
-            disturbed.at = now;
-        }
         if cluster.nodes().any(|(_, machine)| !machine.pauses.is_empty()) {
             disturbed.paused_at = now;
+        }
+        // The checks take a paused node for full, until they have seen it again.
+        let are_all_seen = now > FAULTS_BEGIN.max(disturbed.paused_at + 2 * checks::INTERVAL);
+        let is_full = are_all_seen && !cluster.records.may_grow.get();
+        if has_fault || is_full || cluster.nodes().any(|(_, machine)| !machine.is_up()) {
+            disturbed.at = now;
         }
         cluster.records.disturbed.set(disturbed);
     }
