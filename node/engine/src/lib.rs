@@ -147,7 +147,7 @@ impl Engine {
     /// # Errors
     /// When the directory cannot be used: it contains other files, has a newer format, is used by another
     /// process, is damaged, or has lost acknowledged writes. The error says what to do, and the
-    /// directory is as it was.
+    /// directory is as it was, except for the checksum of a record that must not be replayed.
     pub fn open(options: EngineOptions, metrics: EngineMetrics) -> Result<Engine, EngineError> {
         std::fs::create_dir_all(&options.path).map_err(|e| EngineError::io(&options.path, e))?;
         let format = format::read(&options.path)?;

@@ -120,7 +120,7 @@ fn builder(calls: Calls, inflight_bytes_max: usize, streams_max: u32) -> Builder
         .max_concurrent_streams(streams_max)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
         .max_pending_accept_reset_streams(resets_max)
-        // It also counts data that arrives for a call that the node has ended, as when many deadlines pass at once.
+        // Counts over the whole life of a connection, also data that arrives for a call that the node has ended.
         .max_local_error_reset_streams(resets_max)
         .keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
