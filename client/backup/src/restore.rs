@@ -44,7 +44,7 @@ pub struct Options {
     pub nodes: BTreeSet<u64>,
     /// The nodes that need not answer, and are removed for good.
     pub lost: BTreeSet<u64>,
-    /// What may be lost with them, besides the groups that are restored.
+    /// What may be lost with them, besides the named groups and keyspaces that are restored under their own ids.
     pub given_up: Vec<GiveUp>,
     /// Voters of each group. None: as many as it had, if there are enough nodes.
     pub replicas: Option<usize>,
@@ -62,6 +62,12 @@ impl Options {
 
     fn name_for<'a>(&'a self, keyspace: &'a str) -> &'a str {
         self.new_name.as_deref().unwrap_or(keyspace)
+    }
+
+    /// Whether a person has asked for the group `from` of the backup in the place of the group `id`. Any other group with
+    /// that id may have nothing to do with the backup: the nodes cannot show that it was not created again since.
+    fn replaces(&self, from: u32, id: u32) -> bool {
+        from == id && !self.is_whole()
     }
 
     fn renames(&self) -> bool {
@@ -174,15 +180,16 @@ pub async fn restore(
 ) -> Result<Outcome> {
     let admin = &admin.clone().with_shards().with_lost(options.lost.iter().copied());
     let (nodes, existing) = survey(admin, &options.lost).await?;
-    new_id::check(backup, options, &nodes, &existing).await?;
+    new_id::check(admin, backup, options, &nodes, &existing).await?;
     let are_new = record::are_new(&nodes, &existing);
     let keyspaces =
         keyspaces::Plan::new(&overruling(admin, &nodes), backup, options, &nodes, &existing).await?;
     let planned = plan(backup, options, &keyspaces, &nodes, &existing)?;
     let sources: Vec<&Group> = planned.iter().filter(|task| !task.exists).map(|task| task.source).collect();
     backup.verify(&sources, progress).await?;
-    let restored: Vec<u32> = planned.iter().map(|task| task.id).collect();
-    check_losses(admin, &options.lost, &restored, &options.given_up).await?;
+    let replacing = planned.iter().filter(|task| options.replaces(task.source.id, task.id));
+    let replaced: Vec<u32> = replacing.map(|task| task.id).collect();
+    check_losses(admin, &options.lost, &replaced, &options.given_up).await?;
     if nodes.iter().any(|node| node.cluster_id.is_empty()) {
         admin.cluster_init(ClusterInit::new(0, 1), drop).await?;
         progress.note_change();
@@ -458,4 +465,17 @@ async fn send(admin: &Admin, backup: &Backup, task: &Task<'_>, progress: &Progre
     let node = admin.node(node.node_id);
     let call = async { Ok(node.restore_group(header, ReceiverStream::new(records)).await?) };
     futures::try_join!(read, call).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_replaces_a_lost_group_only_if_it_is_named_and_keeps_its_id() {
+        let named = |from, id| Options { groups: [(from, id)].into(), ..Options::default() };
+        assert!(named(9, 9).replaces(9, 9));
+        assert!(!named(1, 9).replaces(1, 9));
+        assert!(!Options::default().replaces(9, 9));
+    }
 }

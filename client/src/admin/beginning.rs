@@ -58,7 +58,7 @@ mod tests {
             };
             let report = GroupsReport::default();
             let known = KnownGroups::new(&Reports::new(&[], &report));
-            let census = Census { nodes: vec![node], silent: vec![2], size: 2, report, known };
+            let census = Census { nodes: vec![node], silent: vec![2], empty: vec![], report, known };
             let group = GroupPlacement { group_id: 9, members: members.to_vec(), preferred_leader: 1 };
             census.beginning(&group).first_index
         };

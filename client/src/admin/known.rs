@@ -11,6 +11,7 @@ use crate::v1::failure::Reason;
 use crate::v1::{self, IdentityResponse, KnownGroup};
 use dtkv_health::KnownGroups;
 use futures::future::join_all;
+use std::collections::BTreeSet;
 
 /// The nodes and all groups at one time.
 pub(super) struct Census {
@@ -18,8 +19,8 @@ pub(super) struct Census {
     pub nodes: Vec<IdentityResponse>,
     /// Those that do not.
     pub silent: Vec<u64>,
-    /// Number of nodes without a tombstone, also those with an empty disk.
-    pub size: usize,
+    /// Those that answer, but have an empty disk.
+    pub empty: Vec<u64>,
     pub report: GroupsReport,
     pub known: KnownGroups,
 }
@@ -32,8 +33,15 @@ impl Census {
     /// Checks that a bootstrap with these members cannot put an empty group in the place of one that has data.
     pub fn check_bootstrap(&self, wanted: &GroupPlacement) -> Result<(), Error> {
         let id = wanted.group_id;
+        match self.group(id) {
+            Some(group) if is_completed_by(group, wanted) => Ok(()),
+            _ => self.check_unused(id),
+        }
+    }
+
+    /// Checks that no node can have a replica of a group with this id.
+    fn check_unused(&self, id: u32) -> Result<(), Error> {
         let why = match self.group(id) {
-            Some(group) if is_completed_by(group, wanted) => return Ok(()),
             Some(group) => format!(
                 "exists already, on {}; to give it other members, see dtkv group grow and dtkv group change",
                 text::nodes(&Vec::from_iter(group.replicas.iter().map(|replica| replica.node_id)))
@@ -66,7 +74,31 @@ impl Census {
     /// Whether there may be groups that the nodes which answer neither have nor know of. A minority may have been away
     /// when they were created.
     pub fn may_miss_groups(&self) -> bool {
-        2 * self.nodes.len() <= self.size || self.report.is_partial && self.lacks_records()
+        !self.is_majority() || self.report.is_partial && self.lacks_records()
+    }
+
+    /// Whether the nodes that answer outnumber the silent and the empty ones. A node without a replica counts on neither
+    /// side: it may have just been added or wiped, and then knows only what a minority knows.
+    fn is_majority(&self) -> bool {
+        let replicas = self.report.groups.iter().flat_map(|group| &group.replicas);
+        let hosts: BTreeSet<u64> = replicas.filter(|it| !it.voters.is_empty()).map(|it| it.node_id).collect();
+        let witnesses = self.nodes.iter().filter(|node| hosts.contains(&node.node_id)).count();
+        let absent = self.silent.len() + self.empty.len();
+        absent == 0 || witnesses > absent
+    }
+
+    /// Checks that a later majority will know of something that is created now. Without a cluster, the create itself has
+    /// the better advice.
+    pub fn check_majority(&self, new: &str) -> Result<(), Error> {
+        if self.nodes.is_empty() || self.is_majority() {
+            return Ok(());
+        }
+        let absent = text::nodes(&[&self.silent[..], &self.empty[..]].concat());
+        let message = format!(
+            "{new} cannot be created: the nodes that answer and have replicas must outnumber those that are silent or \
+             empty ({absent}); try again when more of these are back, added or removed for good"
+        );
+        Err(Error::did_not_happen(Reason::Precondition, message))
     }
 
     /// Whether the nodes may have groups without a record, as an earlier release has created them.
@@ -112,8 +144,23 @@ impl Admin {
         let known = KnownGroups::new(&Reports::new(&nodes, &report));
         let silent = nodes.iter().filter(|node| !node.tombstone && node.identity.is_err());
         let silent = silent.map(|node| node.address.node_id).collect();
-        let size = nodes.iter().filter(|node| !node.tombstone).count();
-        Ok(Census { nodes: members(nodes), silent, size, report, known })
+        let answers = nodes.iter().filter(|node| !node.tombstone).flat_map(|node| &node.identity);
+        let empty = answers.filter(|node| node.cluster_id.is_empty()).map(|node| node.node_id).collect();
+        Ok(Census { nodes: members(nodes), silent, empty, report, known })
+    }
+
+    /// Checks that this group exists, or that enough nodes answer to remember a new one.
+    ///
+    /// # Errors
+    /// `Precondition` if they are no majority, or other nodes may have the group.
+    #[doc(hidden)]
+    pub async fn check_group_create(&self, id: u32) -> Result<(), Error> {
+        let census = self.census().await?;
+        if census.nodes.is_empty() || census.group(id).is_some() {
+            return Ok(());
+        }
+        census.check_unused(id)?;
+        census.check_majority(&format!("group {id}"))
     }
 
     /// Records groups that have just been created or restored, with the number of voters that was asked for. Nodes that

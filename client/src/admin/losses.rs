@@ -51,7 +51,8 @@ pub struct Endangered {
     pub missing: Vec<(u32, String)>,
     /// Those that have replicas on other nodes, but no majority or no leader there. These replicas may be outdated.
     pub leaderless: Vec<(u32, String)>,
-    /// Whether there may be more, because the nodes that answer are no majority, or lack records of groups.
+    /// Whether there may be more, because the nodes that answer are no majority, lack records of groups, or may have
+    /// an outdated list of keyspaces.
     pub is_partial: bool,
 }
 
@@ -82,7 +83,8 @@ impl Endangered {
         }
         if !self.leaderless.is_empty() {
             lines.push(format!(
-                "No other node can lead {}; the replicas that are left may be outdated.",
+                "No other node can lead {}; the replicas that are left may be outdated. To continue from them, see \
+                 dtkv group revive --help.",
                 names(&self.leaderless)
             ));
         }
@@ -138,6 +140,9 @@ impl Admin {
                 endangered.leaderless.push((group.group_id, group.name()));
             }
         }
+        // The copies of the catalog may lack keyspaces that only silent nodes have.
+        let lacks_catalog = endangered.losses().any(|loss| loss == GiveUp::Group(CATALOG_GROUP));
+        endangered.is_partial |= lacks_catalog && !census.silent.is_empty();
         Ok(endangered)
     }
 

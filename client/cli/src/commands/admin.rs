@@ -87,6 +87,7 @@ async fn create(
     leader: Option<u64>,
 ) -> Result<Exit, CommandError> {
     let admin = patient(context);
+    admin.check_group_create(id).await?;
     let placement = if members.is_empty() {
         let wanted = match replicas {
             Some(replicas) => replicas as usize,
@@ -106,6 +107,11 @@ async fn create(
     let text = format!("group {id} is ready on {}", nodes(&placement.members));
     context.print(&Confirmation::new(text, json!({ "group_id": id, "members": placement.members })))?;
     Ok(Exit::Done)
+}
+
+/// The option that names these nodes.
+fn lost_option(lost: &[u64]) -> String {
+    format!("--lost {}", Vec::from_iter(lost.iter().map(u64::to_string)).join(","))
 }
 
 /// Whether a node belongs to the cluster. A node that does not answer counts, so that a new group does not

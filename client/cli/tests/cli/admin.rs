@@ -1,7 +1,9 @@
 //! Commands on groups, nodes and the cluster.
 
 use super::{CLUSTER_ID, User};
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::KnownGroup;
+use dtkv_fake_node::FakeNode;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
@@ -44,8 +46,7 @@ fn hanging_node_is_named_and_delays_no_command_beyond_the_timeout() {
         ("group members 1", 0, "n3 does not answer"),
         ("digest", 3, &address),
         ("limits", 0, &address),
-        // Three replicas would be too many, and one too few.
-        ("group create 9", 2, "2 replicas need 2 nodes"),
+        ("group create 9", 3, "silent or empty (n3)"),
         ("node tombstone 3", 1, "still a member of g1"),
         ("cluster external-addresses --clear", 4, "n3: "),
     ];
@@ -220,6 +221,39 @@ fn a_tombstone_takes_the_last_copy_only_if_its_loss_is_named() {
         "some nodes still accept it; repeat the command: n3: ",
     );
     assert_eq!(user.fake.calls(), ["tombstone 2"]);
+}
+
+#[test]
+fn new_nodes_make_no_majority_that_knows_all_groups_or_creates_one() {
+    let user = User::new();
+    // n4 and n5 have no replicas, and have taken the addresses of n2 and n3.
+    let _new = [(2, 4), (3, 5)].map(|(lost, id)| {
+        let node = FakeNode::start(id, &user.world, 0);
+        user.world.cluster_ids.lock().insert(id, CLUSTER_ID.into());
+        user.world.addresses.lock().extend([lost, id].map(|id| (id, node.address.parse().unwrap())));
+        node
+    });
+    let known = |group_id| KnownGroup { group_id, ..KnownGroup::default() };
+    user.fake.settings().identity.known_groups = [1, 2].map(known).into();
+    user.fails("node tombstone 2", 1, "--give-up unknown");
+    // Two nodes cannot hide a group of three voters.
+    user.world.members.lock().values_mut().for_each(|voters| *voters = vec![1, 2, 3]);
+    for line in ["group create 9 --members 1", "group create 9", "keyspace create a --replicas 1"] {
+        user.fails(line, 3, "silent or empty (n2 n3)");
+    }
+    assert!(user.fake.calls().is_empty());
+}
+
+#[test]
+fn a_majority_knows_all_groups_unless_it_lacks_the_catalog() {
+    let user = User::new();
+    let other = user.start_node(2);
+    user.world.addresses.lock().insert(3, other.address.parse().unwrap());
+    // The silent node counts, so that the group does not get too few replicas.
+    user.fails("group create 9", 2, "3 replicas need 3 nodes");
+    let known = |group_id| KnownGroup { group_id, ..KnownGroup::default() };
+    user.fake.settings().identity.known_groups = [1, 2, CATALOG_GROUP].map(known).into();
+    user.fails("node tombstone 3 --give-up 1000000000", 1, "groups that the others have no record of");
 }
 
 #[test]

@@ -98,6 +98,22 @@ impl Admin {
         }
     }
 
+    /// Checks that this keyspace is ready, or that enough nodes answer to remember a new one.
+    ///
+    /// # Errors
+    /// `Precondition` if they are no majority, `InvalidArgument` if name, depth or shards break their rules.
+    #[doc(hidden)]
+    pub async fn check_keyspace_create(&self, new: &NewKeyspace) -> Result<(), Error> {
+        let Keyspace { name, partition_depth, shards, .. } = &new.entry;
+        check_name(name).and(check_shape(*partition_depth, *shards)).map_err(Error::invalid)?;
+        let Err(refusal) = self.census().await?.check_majority(&format!("keyspace {name}")) else {
+            return Ok(());
+        };
+        let entries = self.keyspaces(false).await?.keyspaces;
+        let is_ready = entries.iter().any(|entry| entry.name == *name && entry.state() == State::Ready);
+        if is_ready { Ok(()) } else { Err(refusal) }
+    }
+
     async fn try_create(
         &self,
         new: &NewKeyspace,

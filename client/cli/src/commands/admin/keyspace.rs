@@ -2,7 +2,7 @@
 
 use super::confirm::confirm;
 use super::report::Confirmation;
-use super::{overruling, patient};
+use super::{lost_option, overruling, patient};
 use crate::args::KeyspaceCommand;
 use crate::commands::overview::note_silence;
 use crate::context::Context;
@@ -54,7 +54,9 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
 }
 
 async fn create(context: &Context, new: NewKeyspace) -> Outcome {
-    let (entry, is_new) = patient(context).keyspace_create(&new).await.map_err(explained)?;
+    let admin = patient(context);
+    admin.check_keyspace_create(&new).await?;
+    let (entry, is_new) = admin.keyspace_create(&new).await.map_err(explained)?;
     let (depth, rule) = (entry.partition_depth, "its partition; a transaction or lock stays within one");
     let meaning = match depth {
         0 => "one tree on one shard for good; a transaction or lock can cover any keys".to_owned(),
@@ -113,6 +115,7 @@ async fn repair(
     if !lost.is_empty() {
         let replaced = replaced_by_repair(&admin, accept_loss, shards).await?;
         let mut endangered = admin.endangered_by_removal(lost).await?;
+        check_catalog_continues(&admin, lost).await?;
         endangered.missing.retain(|(id, _)| !replaced.contains(id));
         endangered.check(lost, given_up).map_err(CommandError::refused)?;
         admin.remove_lost(lost).await?;
@@ -139,6 +142,21 @@ async fn repair(
     }
     note_lost_shards(context).await;
     Ok(Confirmation::new(lines.join("\n"), json))
+}
+
+/// A repair needs the quorum of a catalog that has replicas, and no tombstone brings that back.
+async fn check_catalog_continues(admin: &Admin, lost: &[u64]) -> Result<(), CommandError> {
+    let removed = admin.nodes().await?.into_iter().filter(|node| node.tombstone);
+    let gone: Vec<u64> = removed.map(|node| node.address.node_id).chain(lost.iter().copied()).collect();
+    let proposal = admin.propose_revival(&gone, &[CATALOG_GROUP]).await?;
+    if proposal.revivals.is_empty() {
+        return Ok(());
+    }
+    Err(CommandError::refused(format!(
+        "the catalog has replicas, but no majority; nothing was changed. Start the nodes that are away. If their data is \
+         gone for good, run dtkv group revive {}, which also repairs the catalog",
+        lost_option(&proposal.lost_nodes)
+    )))
 }
 
 /// The groups that a repair creates again if they have no replica: the catalog, and the shards whose loss is accepted.

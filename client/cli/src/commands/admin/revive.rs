@@ -15,9 +15,11 @@ use dtkv_client::Error;
 use dtkv_client::admin::revival::{Proposal, Revival};
 use dtkv_client::admin::{Admin, Endangered, GroupInfo};
 use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::placement::digest;
 use dtkv_client::v1::{GroupOrigin, Keyspace, NodeAddress};
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 const INCOMPLETE: &str = "This list may be incomplete: the lost nodes may have the last copy of groups that the others \
                           have no record of.";
@@ -34,8 +36,9 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
         None => Comparison::default(),
     };
     let Endangered { mut missing, leaderless, is_partial, .. } = endangered;
+    let hash = approval_hash(&proposal, &missing, is_partial);
+    let is_empty = proposal.revivals.is_empty();
     missing.retain(|(id, _)| !proposal.unusable.contains(id));
-    let (hash, is_empty) = (proposal.hash(), proposal.revivals.is_empty());
     let mut lines: Vec<String> = proposal.revivals.iter().map(describe).collect();
     lines.extend(compared.lines);
     lines.extend(
@@ -68,7 +71,7 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
             false
         }
         Some(approved) => {
-            check_approval(&admin, &proposal, &approved).await?;
+            check_approval(&admin, &proposal, &hash, &approved).await?;
             admin.remove_lost(&proposal.lost_nodes).await?;
             let removed = format!("Removed for good: {}.", nodes(&proposal.lost_nodes));
             lines.push(removed.clone());
@@ -100,14 +103,31 @@ fn describe(revival: &Revival) -> String {
     revival.describe(|ms| format!("{:.0}", Timestamp::from_millisecond(ms.cast_signed()).unwrap_or_default()))
 }
 
+/// An approval also accepts the groups that are missing or unknown, so its hash changes with them.
+fn approval_hash(proposal: &Proposal, missing: &[(u32, String)], is_partial: bool) -> String {
+    if missing.is_empty() && !is_partial {
+        return proposal.hash();
+    }
+    let missing: BTreeSet<u32> = missing.iter().map(|(id, _)| *id).collect();
+    let accepted = format!("{}/{missing:?}/{is_partial}", proposal.hash());
+    // The second round spreads a change of the last byte over all digits.
+    let mixed = digest(digest(accepted.as_bytes()).as_bytes());
+    proposal.loss_id() + &mixed[..12]
+}
+
 /// Once the lost nodes are removed and their groups revived, nothing more is given up, and any of their hashes will do.
-async fn check_approval(admin: &Admin, proposal: &Proposal, approved: &str) -> Result<(), CommandError> {
+async fn check_approval(
+    admin: &Admin,
+    proposal: &Proposal,
+    hash: &str,
+    approved: &str,
+) -> Result<(), CommandError> {
     let mut lost = admin.nodes().await?;
     lost.retain(|node| proposal.lost_nodes.contains(&node.address.node_id));
     let has_begun = approved.starts_with(&proposal.loss_id()) && lost.iter().all(|node| node.tombstone);
     let why = match (proposal.revivals.len(), has_begun) {
         (0, true) => return Ok(()),
-        (1.., _) if approved == proposal.hash() => return Ok(()),
+        (1.., _) if approved == hash => return Ok(()),
         (left, true) => {
             format!("an earlier run has begun, and the rest ({}) needs a new approval", count(left, "group"))
         }
@@ -176,4 +196,22 @@ async fn repair_catalog(context: &Context, revived: &[u32]) -> Result<Vec<Keyspa
     let admin = overruling(context).await?;
     admin.wait_ready(revived, step_timeout(context), |_, _| {}).await?;
     admin.catalog_repair().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hash_of_an_approval_covers_missing_and_unknown_groups() {
+        let proposal = Proposal::default();
+        let hash = |ids: &[u32], is_partial| {
+            let missing: Vec<_> = ids.iter().map(|id| (*id, String::new())).collect();
+            approval_hash(&proposal, &missing, is_partial)
+        };
+        assert_eq!(hash(&[], false), proposal.hash());
+        let all = [hash(&[], false), hash(&[], true), hash(&[8], false), hash(&[9], false), hash(&[9], true)];
+        assert_eq!(BTreeSet::from_iter(&all).len(), all.len());
+        assert!(all.iter().all(|hash| hash.len() == 16 && hash.starts_with(&proposal.loss_id())));
+    }
 }

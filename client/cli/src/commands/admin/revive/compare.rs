@@ -1,5 +1,6 @@
 //! Compares the survivors of a proposal with a backup.
 
+use crate::commands::admin::lost_option;
 use dtkv_backup::Backup;
 use dtkv_backup::manifest::Group;
 use dtkv_cli::error::CommandError;
@@ -81,7 +82,7 @@ fn restore_commands(
     groups: &[&Group],
     mut give_up: Option<String>,
 ) -> Vec<String> {
-    let lost = Vec::from_iter(proposal.lost_nodes.iter().map(u64::to_string)).join(",");
+    let lost = lost_option(&proposal.lost_nodes);
     let part = |group: &&Group| match &group.shard {
         Some(shard) => format!(" --keyspaces {}", shard.keyspace),
         None => format!(" --groups {}", group.id),
@@ -89,10 +90,11 @@ fn restore_commands(
     let parts: BTreeSet<String> = groups.iter().map(part).collect();
     let destroy = |group: &&Group| {
         let give_up = give_up.take().map(|option| format!(" {option}")).unwrap_or_default();
-        format!("  dtkv group destroy {} --lost {lost}{give_up} --confirm {}", group.id, proposal.cluster_id)
+        format!("  dtkv group destroy {} {lost}{give_up} --confirm {}", group.id, proposal.cluster_id)
     };
     let mut commands = vec![format!("  dtkv backup verify {url}")];
     commands.extend(groups.iter().map(destroy));
-    commands.push(format!("  dtkv backup restore {url}{}", String::from_iter(parts)));
+    // Without the lost nodes, a survivor that has no group left and has missed the backup looks like a new cluster.
+    commands.push(format!("  dtkv backup restore {url}{} {lost}", String::from_iter(parts)));
     commands
 }
