@@ -2,6 +2,7 @@
 
 use crate::{is_simulated, simulation};
 use http::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use std::io;
 use std::net::SocketAddr;
@@ -9,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tonic::transport::{Channel, Endpoint, Error};
-use tower::service_fn;
+use tower::{BoxError, ServiceExt, service_fn};
 
 /// A stream of bytes in both directions.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -81,6 +82,38 @@ pub fn connect_lazily(endpoint: &Endpoint) -> Channel {
         true => endpoint.connect_with_connector_lazy(service_fn(dial)),
         false => endpoint.connect_lazy(),
     }
+}
+
+/// Like [`Endpoint::connect`], over the stream that `open` returns.
+///
+/// # Errors
+/// When `open` fails.
+pub async fn connect_over<S, F>(
+    endpoint: &Endpoint,
+    mut open: impl FnMut(Uri) -> F + Send + 'static,
+) -> Result<Channel, Error>
+where
+    S: Duplex + 'static,
+    F: Future<Output = Result<S, BoxError>> + Send + 'static,
+{
+    let connector = service_fn(move |uri| {
+        let opening = open(uri);
+        async move { opening.await.map(TokioIo::new) }
+    });
+    endpoint.connect_with_connector(connector).await
+}
+
+/// Opens a connection, which sends small writes at once.
+///
+/// # Errors
+/// When the address cannot be reached.
+pub async fn open(uri: Uri) -> Result<Box<dyn Duplex>, BoxError> {
+    if is_simulated() {
+        return Ok(dial(uri).await?.into_inner());
+    }
+    let mut tcp = HttpConnector::new();
+    tcp.set_nodelay(true);
+    Ok(Box::new(tcp.oneshot(uri).await?.into_inner()))
 }
 
 async fn dial(uri: Uri) -> io::Result<TokioIo<Box<dyn Duplex>>> {

@@ -18,6 +18,7 @@ mod server;
 mod snapshot_stream;
 #[cfg(test)]
 mod tests;
+mod wire;
 
 pub use book::{AddressBook, NodeAddress};
 pub use call::Session;
@@ -40,13 +41,15 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use forward::ForwardLane;
+use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use hello::Refusal;
 use liveness::Contact;
 use parking_lot::{Mutex, RwLock};
 use peer_stream::Link;
 use rustc_hash::FxHashMap;
-use snapshot_stream::RateLimit;
+use server::Caller;
+use snapshot_stream::{OnItsWay, RateLimit};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
@@ -56,6 +59,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tonic::transport::server::Connected;
+use wire::Wire;
 
 /// Receives everything that peers send. No method may block.
 pub trait Inbound: Send + Sync + 'static {
@@ -111,8 +116,7 @@ pub(crate) struct Shared {
     snapshot_rate: RateLimit,
     snapshots_incoming: Semaphore,
     extra_snapshots: Arc<Semaphore>,
-    /// Number of snapshots on their way, normally one, and when a part of them was last sent.
-    snapshots_outgoing: Mutex<FxHashMap<(NodeId, GroupId), (usize, std::time::Instant)>>,
+    snapshots_outgoing: Mutex<FxHashMap<(NodeId, GroupId), OnItsWay>>,
     log_limit: LogLimit,
 }
 
@@ -340,12 +344,15 @@ impl Transport {
         let options = &self.0.options;
         let (entrance, metrics) = (options.entrance.clone(), self.0.metrics.accept.clone());
         let incoming = Port::new(listener, PortKind::Peer, entrance, options.accept, metrics).incoming();
+        let incoming = incoming.map_ok(|connection| {
+            let caller = Caller { origin: connection.connect_info(), meter: Arc::default() };
+            Wire::new(Box::new(connection), caller.meter.clone(), options.keep_alive_interval, caller)
+        });
+        // It sends no pings. A peer that is writing a large frame would read nothing more until it has answered one.
         tonic::transport::Server::builder()
             .initial_connection_window_size(options.connection_window_bytes)
             .initial_stream_window_size(options.stream_window_bytes)
             .max_frame_size(options.frame_bytes_max)
-            .http2_keepalive_interval(Some(options.keep_alive_interval))
-            .http2_keepalive_timeout(Some(options.keep_alive_interval))
             .add_service(self.server())
             .serve_with_incoming_shutdown(incoming, self.0.stop.clone().cancelled_owned())
             .await
@@ -376,17 +383,15 @@ impl Transport {
         self.0.peer(peer)?.contact.last()
     }
 
-    /// Whether not even pings have passed on the lane for entries to this peer for so long, now or just before.
+    /// Whether the peer has neither answered nor taken bytes on the lane for entries for so long, now or just before.
     pub fn is_append_jammed(&self, peer: NodeId, limit: Duration) -> bool {
-        self.0
-            .peer(peer)
-            .is_some_and(|peer| peer.append.silence() > limit || peer.contact.was_append_cut(2 * limit))
+        self.0.peer(peer).is_some_and(|peer| peer.append.is_stuck(limit))
     }
 
-    /// Time since a part was sent of any snapshot that is on its way to this peer.
+    /// Time since any snapshot that is on its way to this peer has moved.
     pub fn snapshot_idle(&self, to: NodeId) -> Duration {
         let outgoing = self.0.snapshots_outgoing.lock();
-        let moved_at = outgoing.iter().filter(|((peer, _), _)| *peer == to).map(|(_, (_, at))| *at).max();
+        let moved_at = outgoing.iter().filter(|((peer, _), _)| *peer == to).map(|(_, it)| it.moved_at).max();
         moved_at.map_or(Duration::ZERO, |at| at.elapsed())
     }
 

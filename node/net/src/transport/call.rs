@@ -13,7 +13,7 @@ use prost::Message;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// The receiver of answers with a call id.
@@ -177,6 +177,11 @@ impl Session {
     /// Number of unanswered requests.
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()
+    }
+
+    /// When the lane last carried a part of what waits on it, for this session or for others.
+    pub fn moved_at(&self) -> Option<Instant> {
+        self.attached.link.moved_at()
     }
 
     /// Ready when another request may be sent. A session that has reached its own limits is woken by an

@@ -1,13 +1,27 @@
 //! Opens connections to peers.
 
 use super::TransportOptions;
+use super::wire::{Meter, Wire};
 use crate::tls::PortKind;
 use dtkv_credentials::connect::{Connector, Refusal};
 use dtkv_credentials::names::{Name, Role};
+use dtkv_host::network::{self, Duplex};
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::peer_client::PeerClient;
+use std::sync::Arc;
 use std::time::Duration;
-use tonic::transport::{Channel, Endpoint};
+use tonic::codegen::{Service, StdError};
+use tonic::transport::{Channel, Endpoint, Error, Uri};
+
+/// Pings only give a quiet connection some bytes. Their answers may wait behind data, so `Wire` judges it instead.
+const PING_TIMEOUT: Duration = Duration::from_secs(86_400);
+
+/// A new connection to a peer.
+pub(super) struct Dialled {
+    pub client: PeerClient<Channel>,
+    pub is_tls: bool,
+    pub meter: Arc<Meter>,
+}
 
 /// Why a peer cannot be reached.
 #[derive(Debug)]
@@ -32,31 +46,47 @@ impl Obstacle {
     }
 }
 
-/// Opens a new connection to a peer. Also returns whether it is encrypted.
+/// Opens a new connection to a peer.
 pub(super) async fn dial(
     options: &TransportOptions,
     peer: NodeId,
     address: &str,
     patience: Duration,
-) -> Result<(PeerClient<Channel>, bool), Obstacle> {
+) -> Result<Dialled, Obstacle> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|e| e.to_string())?;
     let endpoint = endpoint
         .connect_timeout(patience)
-        .tcp_nodelay(true)
         .initial_connection_window_size(options.connection_window_bytes)
         .initial_stream_window_size(options.stream_window_bytes)
         .max_frame_size(options.frame_bytes_max)
         .http2_keep_alive_interval(options.keep_alive_interval)
-        .keep_alive_timeout(options.keep_alive_interval)
+        .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true);
-    let (channel, is_tls) = match dial_tls(options, peer, &endpoint).await? {
-        Some(channel) => (channel, true),
-        None => (dtkv_host::network::connect(&endpoint).await.map_err(|e| Obstacle::of(&e))?, false),
+    match dial_tls(options, peer, &endpoint).await? {
+        Some(dialled) => Ok(Dialled { is_tls: true, ..dialled }),
+        None => connect(options, &endpoint, network::open).await.map_err(|e| Obstacle::of(&e)),
+    }
+}
+
+/// Speaks HTTP/2 over the stream that `open` returns.
+async fn connect<F>(
+    options: &TransportOptions,
+    endpoint: &Endpoint,
+    mut open: impl FnMut(Uri) -> F + Send + 'static,
+) -> Result<Dialled, Error>
+where
+    F: Future<Output = Result<Box<dyn Duplex>, StdError>> + Send + 'static,
+{
+    let (meter, keep_alive) = (Arc::<Meter>::default(), options.keep_alive_interval);
+    let measured = meter.clone();
+    let open_wire = move |uri| {
+        let (opening, meter) = (open(uri), measured.clone());
+        async move { opening.await.map(|stream| Wire::new(stream, meter, keep_alive, ())) }
     };
-    let client = PeerClient::new(channel)
+    let client = PeerClient::new(network::connect_over(endpoint, open_wire).await?)
         .max_decoding_message_size(options.message_bytes_max)
         .max_encoding_message_size(options.message_bytes_max);
-    Ok((client, is_tls))
+    Ok(Dialled { client, is_tls: false, meter })
 }
 
 /// None if one of the two nodes has no TLS and plaintext is allowed. An invalid certificate never causes this fallback.
@@ -64,17 +94,19 @@ async fn dial_tls(
     options: &TransportOptions,
     peer: NodeId,
     endpoint: &Endpoint,
-) -> Result<Option<Channel>, Obstacle> {
+) -> Result<Option<Dialled>, Obstacle> {
     let tls = &options.entrance.tls;
     let without =
         |why: &str| if tls.allows_plaintext(PortKind::Peer) { Ok(None) } else { Err(why.to_owned().into()) };
     let Some(loaded) = tls.loaded() else { return without("this node has no certificate yet") };
     let name = Name::new(Role::Node(peer.0), &loaded.cluster).to_string();
-    match endpoint
-        .connect_with_connector(Connector::new(&name, move || loaded.credentials.client_config()))
-        .await
-    {
-        Ok(channel) => Ok(Some(channel)),
+    let mut connector = Connector::new(&name, move || loaded.credentials.client_config());
+    let open = move |uri: Uri| {
+        let opening = connector.call(uri);
+        async move { opening.await.map(|stream| Box::new(stream.into_inner()) as Box<dyn Duplex>) }
+    };
+    match connect(options, endpoint, open).await {
+        Ok(dialled) => Ok(Some(dialled)),
         Err(error) => match Refusal::within(&error) {
             Some(Refusal::NoTls) => without("it does not speak TLS; check its tls.mode and its certificate"),
             Some(refusal) => Err(refusal.to_string().into()),

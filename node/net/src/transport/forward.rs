@@ -124,6 +124,7 @@ impl ForwardLane {
     /// To be called at every ping interval. Closes a connection on which nothing comes back.
     pub fn look(&self, silent_pings_max: u32) {
         let Some(link) = self.link.get() else { return };
+        link.read_meter();
         let (is_answered, has_stalled) = (link.take_answered(), self.has_stalled());
         let is_excused = is_answered || !link.is_connected();
         let mut health = self.health.lock();

@@ -57,6 +57,7 @@ pub(super) fn hello(identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hell
         answers_roll_calls: true,
         data_format: FORMAT_VERSION,
         answers_forwarded: true,
+        takes_snapshot_receipts: true,
         your_disk: None,
         access: None,
     }

@@ -8,7 +8,6 @@ use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::planted::{self, Mistake};
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -16,8 +15,6 @@ use tokio::time::MissedTickBehavior;
 
 /// The append lane gets a ping after this time without an answer.
 const APPEND_QUIET_MAX: Duration = Duration::from_secs(1);
-/// A silent append lane is closed at most this often. On a narrow link, a large entry needs a connection that lasts.
-const APPEND_CUT_INTERVAL: Duration = Duration::from_secs(30);
 const PINGS_PER_ACCESS_REPORT: u64 = 4;
 
 /// When a peer was last heard.
@@ -28,7 +25,6 @@ pub(super) struct Contact {
     heard_ms: AtomicU64,
     ever: AtomicBool,
     lost: AtomicBool,
-    append_cut_at: Mutex<Option<Instant>>,
 }
 
 impl Contact {
@@ -39,7 +35,6 @@ impl Contact {
             heard_ms: AtomicU64::new(0),
             ever: AtomicBool::new(false),
             lost: AtomicBool::new(false),
-            append_cut_at: Mutex::default(),
         }
     }
 
@@ -67,20 +62,6 @@ impl Contact {
 
     pub fn is_lost(&self) -> bool {
         self.lost.load(Ordering::Relaxed)
-    }
-
-    /// Whether the append lane was closed for its silence within this time.
-    pub fn was_append_cut(&self, within: Duration) -> bool {
-        self.append_cut_at.lock().is_some_and(|at| at.elapsed() < within)
-    }
-
-    /// Whether the append lane may be closed for its silence, which is then noted.
-    fn may_cut_append(&self) -> bool {
-        let mut last = self.append_cut_at.lock();
-        last.is_none_or(|at| at.elapsed() > APPEND_CUT_INTERVAL) && {
-            *last = Some(clock::now());
-            !planted::has(Mistake::SilentAppendLaneKept)
-        }
     }
 
     /// Marks the peer as lost. Returns true if it was not lost before.
@@ -129,6 +110,8 @@ fn look(shared: &Shared, stalled: bool) {
     let silence_max = shared.options.ping_interval * shared.options.silent_pings_max;
     let nonce = clock::wall_ms();
     for peer in shared.peers() {
+        peer.control.read_meter();
+        peer.append.read_meter();
         if peer.control.is_connected() {
             // A full queue or a closing stream does not matter here.
             drop(peer.control.send(ping(nonce)));
@@ -142,18 +125,12 @@ fn look(shared: &Shared, stalled: bool) {
             peer.control.excuse();
             peer.append.excuse();
         }
-        if peer.control.silence() > silence_max * 2 {
-            // The peer may still be heard on its own connections. A new attempt shows what is wrong with this one.
-            peer.control.cut();
-        }
-        if peer.append.is_connected()
-            && peer.append.silence() > silence_max.max(APPEND_QUIET_MAX) * 2
-            && peer.contact.silence() <= silence_max
-            && peer.contact.may_cut_append()
-        {
-            peer.append.cut();
-        }
+        // The peer may still be heard on its own connections. A new attempt shows what is wrong with this one.
+        peer.control.cut_if_stuck(silence_max * 2);
         let silence = peer.contact.silence();
+        if silence <= silence_max && !planted::has(Mistake::SilentAppendLaneKept) {
+            peer.append.cut_if_stuck(silence_max.max(APPEND_QUIET_MAX) * 2);
+        }
         if silence > silence_max * 2 {
             // The connection looks alive, but the peer does not answer. Close it instead of waiting for TCP.
             peer.cut();

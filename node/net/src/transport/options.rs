@@ -47,7 +47,7 @@ pub struct TransportOptions {
     pub stream_window_bytes: u32,
     /// Maximum size of an HTTP/2 frame.
     pub frame_bytes_max: u32,
-    /// HTTP/2 keep-alive: the interval, and the timeout for an answer.
+    /// A silent connection gets a ping of HTTP/2 after this time, and ends after twice as long.
     pub keep_alive_interval: Duration,
     /// Limits for connections to the peer port.
     pub accept: AcceptLimits,
@@ -94,6 +94,11 @@ impl TransportOptions {
                 handshake_timeout: Duration::from_millis(peers.handshake_timeout_ms),
             },
         }
+    }
+
+    /// How long a connection and its hello may take. TLS doubles their round trips, from two to four.
+    pub(super) fn connect_patience(&self) -> Duration {
+        self.connect_timeout * if self.entrance.tls.loaded().is_some() { 2 } else { 1 }
     }
 
     pub(super) fn queue_limits(&self) -> QueueLimits {

@@ -4,10 +4,11 @@ mod renewal;
 
 use super::Shared;
 use super::call::{Pending, SessionLimits, push_failure, unreachable};
-use super::dial::{Obstacle, describe, dial};
+use super::dial::{Dialled, Obstacle, describe, dial};
 use super::hello::{Identity, Refusal, other_release};
 use super::metrics::LaneMetrics;
 use super::queue::{AppendBudget, BatchStream, Outbound, QueueLimits};
+use super::wire::Meter;
 use crate::tls::Loaded;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -27,6 +28,8 @@ use tonic::Streaming;
 
 /// A stream that was open for this long is considered stable. The link reconnects immediately when it closes.
 const GOOD_STREAM: Duration = Duration::from_secs(1);
+/// How long a link remembers that it has closed a stuck connection.
+const STUCK_REMEMBERED: Duration = Duration::from_secs(30);
 const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(50);
 
 /// One lane to one peer.
@@ -50,8 +53,14 @@ struct LinkState {
     outbound: Arc<Outbound>,
     pending: FxHashMap<u64, Pending>,
     next_call: u64,
-    /// When the last answer arrived; at first, when the link was made.
+    /// Of the present connection.
+    meter: Arc<Meter>,
+    /// When the last answer arrived, or the connection last moved; at first, when the link was made.
     answered: Instant,
+    /// When the connection last moved, in either direction.
+    moved: Option<Instant>,
+    /// When a stuck connection was last closed, and after which silence.
+    stuck: Option<(Instant, Duration)>,
     /// Whether anything has arrived since [`Link::take_answered`].
     is_answered: bool,
     /// Cancelled to close the stream.
@@ -80,6 +89,7 @@ struct Opened {
     theirs: pb::Hello,
     outbound: Arc<Outbound>,
     is_tls: bool,
+    meter: Arc<Meter>,
     /// Reports a certificate that is newer than the connection.
     certificates: watch::Receiver<Option<Arc<Loaded>>>,
 }
@@ -94,7 +104,10 @@ impl Link {
             outbound: Outbound::new(queue_limits, metrics.clone()),
             pending: FxHashMap::default(),
             next_call: 1,
+            meter: Arc::default(),
             answered: clock::now(),
+            moved: None,
+            stuck: None,
             is_answered: false,
             cut: CancellationToken::new(),
         };
@@ -117,9 +130,44 @@ impl Link {
         matches!(self.state.lock().phase, Phase::Connected)
     }
 
-    /// Time since the last answer on this lane, over all connections.
+    /// Time since the peer last answered or took bytes on this lane, over all connections.
     pub fn silence(&self) -> Duration {
         clock::now().saturating_duration_since(self.state.lock().answered)
+    }
+
+    /// When the lane last carried more than small messages.
+    pub fn moved_at(&self) -> Option<Instant> {
+        self.state.lock().moved
+    }
+
+    /// To be called at every ping interval. Notices an answer that is still arriving.
+    pub fn read_meter(&self) {
+        let mut state = self.state.lock();
+        if state.meter.has_moved() {
+            let now = clock::now();
+            (state.answered, state.moved, state.is_answered) = (now, Some(now), true);
+            state.outbound.send_receipt();
+        }
+    }
+
+    /// Closes a connection on which the peer has neither answered nor taken bytes for this long.
+    ///
+    /// If a new connection has not helped the entries, the next one gets twice as long: earlier releases send no
+    /// receipts, and a leader whose large packets are lost must find the time to resign.
+    pub fn cut_if_stuck(&self, limit: Duration) {
+        let (mut state, now) = (self.state.lock(), clock::now());
+        let recent =
+            state.stuck.filter(|(at, _)| self.lane == pb::Lane::Append && now < *at + STUCK_REMEMBERED);
+        let limit = recent.map_or(limit, |(_, waited)| 2 * waited);
+        if matches!(state.phase, Phase::Connected) && now > state.answered + limit {
+            state.stuck = Some((now, limit));
+            state.cut.cancel();
+        }
+    }
+
+    /// Whether the lane has been stuck for this long, now or just before.
+    pub fn is_stuck(&self, limit: Duration) -> bool {
+        self.silence() > limit || self.state.lock().stuck.is_some_and(|(at, _)| at.elapsed() < 2 * limit)
     }
 
     /// Why the last attempt to connect has failed.
@@ -223,13 +271,13 @@ impl Link {
                 return delays.next();
             }
         };
-        let cut = self.connected(shared);
+        let cut = self.connected(shared, &stream);
         let since = clock::now();
         let why = loop {
             tokio::select! {
                 why = self.serve(&mut stream.answers, &stream.theirs, shared, &basis, &cut) => break why,
                 next = self.successor(shared, &basis, stream.is_tls, &mut stream.certificates) => {
-                    self.switch(shared, std::mem::replace(&mut stream, next), &stream.outbound);
+                    self.switch(shared, std::mem::replace(&mut stream, next), &stream);
                 }
             }
         };
@@ -289,7 +337,7 @@ impl Link {
     fn patience(&self, shared: &Shared) -> Duration {
         let is_there = || shared.peer(self.peer).is_some_and(|peer| !peer.contact.is_lost());
         let may_be_slow = self.lane == pb::Lane::Forward && self.failure().is_some() && is_there();
-        shared.options.connect_timeout * if may_be_slow { 4 } else { 1 }
+        shared.options.connect_patience() * if may_be_slow { 4 } else { 1 }
     }
 
     async fn open(
@@ -300,7 +348,8 @@ impl Link {
         outbound: Arc<Outbound>,
     ) -> Result<Opened, Obstacle> {
         let certificates = shared.options.entrance.tls.changes();
-        let (mut client, is_tls) = dial(&shared.options, self.peer, address, self.patience(shared)).await?;
+        let Dialled { mut client, is_tls, meter } =
+            dial(&shared.options, self.peer, address, self.patience(shared)).await?;
         outbound.greet(shared.hello(identity, self.peer, self.lane));
         let batches = BatchStream(outbound.clone(), shared.disks.clone());
         let answer = client.exchange(batches).await.map_err(|s| describe(&s))?;
@@ -318,14 +367,15 @@ impl Link {
         if let Some(release) = other_release(&theirs) {
             tracing::info!(peer = %self.peer, release, "the peer runs another release");
         }
-        Ok(Opened { answers: stream, theirs, outbound, is_tls, certificates })
+        Ok(Opened { answers: stream, theirs, outbound, is_tls, meter, certificates })
     }
 
-    fn connected(&self, shared: &Shared) -> CancellationToken {
+    fn connected(&self, shared: &Shared, stream: &Opened) -> CancellationToken {
         shared.metrics.link_up(self.peer, self.lane);
         tracing::info!(peer = %self.peer, lane = ?self.lane, "connected");
         let mut state = self.state.lock();
         state.phase = Phase::Connected;
+        state.meter = stream.meter.clone();
         state.answered = clock::now();
         state.cut = CancellationToken::new();
         state.outbound.open();
@@ -374,6 +424,9 @@ impl Link {
         let mut state = self.state.lock();
         state.answered = clock::now();
         state.is_answered = true;
+        if messages.is_empty() {
+            state.moved = Some(state.answered);
+        }
         for message in messages {
             match state.pending.get(&message.call) {
                 Some(Pending::Session(inbox)) => inbox.push(message.body),
@@ -394,6 +447,7 @@ impl Link {
         let (outbound, pending) = {
             let mut state = self.state.lock();
             state.phase = phase(&failure);
+            state.meter = Arc::default();
             let fresh = Outbound::new(self.queue_limits, self.metrics.clone());
             (std::mem::replace(&mut state.outbound, fresh), std::mem::take(&mut state.pending))
         };

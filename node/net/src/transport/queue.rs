@@ -50,6 +50,7 @@ struct State {
     reader: Option<Waker>,
     /// Whether the reader has let other tasks run since the queue was last empty.
     has_yielded: bool,
+    is_receipt_due: bool,
 }
 
 impl Outbound {
@@ -97,6 +98,16 @@ impl Outbound {
         Ok(())
     }
 
+    /// Shows the peer that its bytes arrive, with an empty batch.
+    pub fn send_receipt(&self) {
+        let reader = {
+            let mut state = self.state.lock();
+            state.is_receipt_due = true;
+            state.reader.take()
+        };
+        wake(reader);
+    }
+
     /// Drops the waiting messages and ends the stream.
     pub fn close(&self) {
         let (bytes, reader) = {
@@ -116,6 +127,9 @@ impl Outbound {
         }
         if let Some(hello) = state.hello.take() {
             return Poll::Ready(Some(pb::Batch { hello: Some(hello), ..pb::Batch::default() }));
+        }
+        if state.open && std::mem::take(&mut state.is_receipt_due) {
+            return Poll::Ready(Some(pb::Batch::default()));
         }
         if !state.open || state.messages.is_empty() {
             keep_waker(&mut state.reader, cx);

@@ -2,10 +2,11 @@
 
 use super::hello::{Refusal, judge};
 use super::queue::{BatchStream, Outbound, PushError, Replies};
+use super::wire::Meter;
 use super::{Shared, snapshot_stream};
 use crate::accept::Origin;
 use crate::tls::PortKind;
-use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::peer_v1::peer_server::{Peer, PeerServer as Generated};
@@ -13,6 +14,7 @@ use dtkv_node_base::planted;
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -25,6 +27,13 @@ pub type PeerServer = Generated<PeerService>;
 /// Implements the peer protocol.
 #[derive(Clone, Debug)]
 pub struct PeerService(pub(super) Arc<Shared>);
+
+/// The connection on which a request has arrived.
+#[derive(Clone, Debug)]
+pub(super) struct Caller {
+    pub origin: Arc<Origin>,
+    pub meter: Arc<Meter>,
+}
 
 /// Sends answers back on the stream that a message came from. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -102,16 +111,16 @@ impl Peer for PeerService {
     type ExchangeStream = Replies;
 
     async fn exchange(&self, request: Request<Streaming<pb::Batch>>) -> Result<Response<Replies>, Status> {
-        let (origin, mut stream) = (origin(&request)?, request.into_inner());
+        let (caller, mut stream) = (caller(&request)?, request.into_inner());
         let first = tokio::time::timeout(self.0.options.accept.handshake_timeout, stream.message())
             .await
             .map_err(|_| Status::deadline_exceeded("a stream must begin with a hello"))??;
         let Some(pb::Batch { hello: Some(theirs), .. }) = first else {
             return Err(Status::invalid_argument("a stream must begin with a hello"));
         };
-        let connection = self.admit(&origin, &theirs)?;
+        let connection = self.admit(&caller, &theirs)?;
         let replies = Replies(BatchStream(connection.outbound.clone(), self.0.disks.clone()));
-        self.0.spawn(read(self.0.clone(), connection, theirs, stream));
+        self.0.spawn(read(self.0.clone(), connection, theirs, stream, caller.meter));
         Ok(Response::new(replies))
     }
 
@@ -119,12 +128,12 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotReply>, Status> {
-        let origin = origin(&request)?;
-        snapshot_stream::receive(&self.0, &origin, request.into_inner()).await.map(Response::new)
+        let caller = caller(&request)?;
+        snapshot_stream::receive(&self.0, &caller, request.into_inner()).await.map(Response::new)
     }
 }
 
-fn origin<T>(request: &Request<T>) -> Result<Arc<Origin>, Status> {
+fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     request
         .extensions()
         .get()
@@ -134,9 +143,9 @@ fn origin<T>(request: &Request<T>) -> Result<Arc<Origin>, Status> {
 
 impl PeerService {
     /// Checks the hello and introduces this node.
-    fn admit(&self, origin: &Origin, theirs: &pb::Hello) -> Result<Arc<Connection>, Status> {
+    fn admit(&self, caller: &Caller, theirs: &pb::Hello) -> Result<Arc<Connection>, Status> {
         let shared = &self.0;
-        shared.admit(origin, theirs)?;
+        shared.admit(caller, theirs)?;
         let from = NodeId(theirs.node_id);
         let lane = pb::Lane::try_from(theirs.lane)
             .map_err(|_| Status::invalid_argument(format!("there is no lane {}", theirs.lane)))?;
@@ -151,8 +160,8 @@ impl PeerService {
 
 impl Shared {
     /// Checks the hello of a peer that opens a stream. Refusals are counted, and logged at a limited rate.
-    pub(super) fn admit(&self, origin: &Origin, theirs: &pb::Hello) -> Result<(), Status> {
-        let met = self.check_certificate(origin, theirs).and_then(|()| self.meet(theirs));
+    pub(super) fn admit(&self, caller: &Caller, theirs: &pb::Hello) -> Result<(), Status> {
+        let met = self.check_certificate(&caller.origin, theirs).and_then(|()| self.meet(theirs));
         met.map_err(|Refusal { reason, message }| {
             self.metrics.refused_hello(reason);
             if self.log_limit.allows(NodeId(theirs.node_id)) {
@@ -175,13 +184,16 @@ impl Shared {
     }
 }
 
-/// Receives messages until the stream ends.
+/// Receives messages until the stream ends, and sends receipts while bytes arrive.
 async fn read(
     shared: Arc<Shared>,
     connection: Arc<Connection>,
     theirs: pb::Hello,
     mut stream: Streaming<pb::Batch>,
+    meter: Arc<Meter>,
 ) {
+    let mut ticks = tokio::time::interval(shared.options.ping_interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut changes = shared.book.changes();
     // Something may have changed since the hello.
     changes.mark_changed();
@@ -190,6 +202,9 @@ async fn read(
             batch = stream.message() => match batch {
                 Ok(Some(batch)) => deliver(&shared, &connection, batch),
                 Ok(None) | Err(_) => break,
+            },
+            _ = ticks.tick() => if meter.has_moved() {
+                connection.outbound.send_receipt();
             },
             () = connection.cut.cancelled() => break,
             _ = changes.changed() => {
@@ -220,6 +235,9 @@ fn deliver(shared: &Shared, connection: &Arc<Connection>, batch: pb::Batch) {
             (Some(Body::Ping(nonce)), _) => reply.send(with_body(&message, Body::Pong(*nonce))),
             (Some(Body::AccessReport(report)), _) => {
                 shared.options.entrance.peers.hear(connection.from, Some(report))
+            }
+            (Some(Body::SnapshotReceipt(_)), _) => {
+                shared.note_snapshot_receipt(connection.from, GroupId(message.group_id))
             }
             (_, Some(inbound)) => inbound.message(connection.from, message, reply.clone()),
             (_, None) => reply.send(with_body(&message, Body::Refused("the node is starting".into()))),

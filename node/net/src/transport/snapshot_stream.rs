@@ -1,10 +1,11 @@
 //! Snapshots between nodes: each on its own connection, rate limited, and protected by a CRC-32C.
 
 use super::call::unreachable;
-use super::dial::{describe, dial};
+use super::dial::{Dialled, describe, dial};
 use super::hello::hello;
+use super::server::Caller;
+use super::wire::Meter;
 use super::{Shared, SnapshotSink, Transport};
-use crate::accept::Origin;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use dtkv_contract::records;
 use dtkv_contract::v1::failure::Reason;
@@ -14,13 +15,15 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::reclaim_buffers;
 use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::peer_v1::snapshot_chunk::Part;
 use futures::Stream;
 use parking_lot::Mutex;
+use std::convert::Infallible;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc};
 use tonic::{Code, Status, Streaming};
@@ -205,7 +208,6 @@ impl Transport {
 /// Shared by the sending stream and the task that watches its progress.
 #[derive(Default)]
 struct Progress {
-    chunks: AtomicU64,
     /// Whether the end has been sent.
     is_sent: AtomicBool,
     broken: Mutex<Option<io::Error>>,
@@ -226,8 +228,7 @@ impl Outgoing {
     fn into_stream(self) -> impl Stream<Item = pb::SnapshotChunk> + Send + 'static {
         futures::stream::unfold(self, async |mut this| {
             let part = this.next().await?;
-            this.progress.chunks.fetch_add(1, Ordering::Relaxed);
-            this.shared.snapshots_outgoing.lock().entry(this.key).and_modify(|(_, at)| *at = clock::now());
+            this.shared.snapshots_outgoing.lock().entry(this.key).and_modify(|it| it.moved_at = clock::now());
             this.progress.is_sent.store(matches!(part, Part::End(_)), Ordering::Relaxed);
             Some((pb::SnapshotChunk { part: Some(part) }, this))
         })
@@ -257,6 +258,26 @@ impl Outgoing {
     }
 }
 
+/// The snapshots of one group that are on their way to one peer.
+pub(super) struct OnItsWay {
+    /// Normally one.
+    count: usize,
+    /// When a part was last sent, or a receipt last arrived.
+    pub moved_at: Instant,
+    /// Of the newest connection.
+    meter: Arc<Meter>,
+}
+
+impl Shared {
+    /// Nothing comes back on the connection of a snapshot, so its receipts arrive on the control lane.
+    pub(super) fn note_snapshot_receipt(&self, from: NodeId, group: GroupId) {
+        if let Some(snapshot) = self.snapshots_outgoing.lock().get_mut(&(from, group)) {
+            snapshot.moved_at = clock::now();
+            snapshot.meter.add(1);
+        }
+    }
+}
+
 /// Marks a snapshot as being sent.
 struct Marked {
     shared: Arc<Shared>,
@@ -264,16 +285,32 @@ struct Marked {
 }
 
 impl Marked {
-    fn new(shared: &Arc<Shared>, key: (NodeId, GroupId)) -> Marked {
-        shared.snapshots_outgoing.lock().entry(key).or_insert((0, clock::now())).0 += 1;
+    fn new(shared: &Arc<Shared>, key: (NodeId, GroupId), meter: Arc<Meter>) -> Marked {
+        let mut outgoing = shared.snapshots_outgoing.lock();
+        let count = outgoing.get(&key).map_or(0, |earlier| earlier.count) + 1;
+        outgoing.insert(key, OnItsWay { count, moved_at: clock::now(), meter });
         Marked { shared: shared.clone(), key }
+    }
+
+    /// Completes when the snapshot has not moved for `idle_max`. The installation after the last chunk takes as long as
+    /// the group is large; the connection ends if the receiver is gone.
+    async fn stuck(&self, progress: &Progress, idle_max: Duration) {
+        let mut seen = None;
+        loop {
+            let moved_at = self.shared.snapshots_outgoing.lock().get(&self.key).map(|it| it.moved_at);
+            if moved_at == seen && !progress.is_sent.load(Ordering::Relaxed) {
+                return;
+            }
+            seen = moved_at;
+            tokio::time::sleep(idle_max).await;
+        }
     }
 }
 
 impl Drop for Marked {
     fn drop(&mut self) {
         let mut outgoing = self.shared.snapshots_outgoing.lock();
-        if let Some((count, _)) = outgoing.get_mut(&self.key) {
+        if let Some(OnItsWay { count, .. }) = outgoing.get_mut(&self.key) {
             *count -= 1;
             if *count == 0 {
                 outgoing.remove(&self.key);
@@ -303,10 +340,11 @@ pub(super) async fn send(
         let text = "this node is already sending as many snapshots as its memory allows; try again later";
         return Err(Failure::overloaded(text, 1000));
     };
-    let (mut client, _) = dial(&shared.options, to, &address, shared.options.connect_timeout)
-        .await
-        .map_err(|why| unreachable(to, why.text))?;
-    let _marked = Marked::new(&shared, (to, group));
+    let Dialled { mut client, meter, .. } =
+        dial(&shared.options, to, &address, shared.options.connect_patience())
+            .await
+            .map_err(|why| unreachable(to, why.text))?;
+    let marked = Marked::new(&shared, (to, group), meter);
     let chunks = Chunks::new(shared.clone(), records);
     let progress = Arc::new(Progress::default());
     let idle_max = shared.options.snapshot_idle_timeout;
@@ -322,7 +360,7 @@ pub(super) async fn send(
     let reply = tokio::select! {
         reply = client.snapshot(outgoing.into_stream()) => reply,
         () = stop.cancelled() => return Err(Failure::stopping("this node").unknown()),
-        () = stuck(&progress, idle_max) => {
+        () = marked.stuck(&progress, idle_max) => {
             let text = format!("the snapshot of {group} to {to} made no progress for {idle_max:?}");
             return Err(Failure::new(Reason::Timeout, text).unknown());
         }
@@ -338,20 +376,6 @@ pub(super) async fn send(
     Ok(reply.into_inner())
 }
 
-/// Completes when no chunk was sent for `idle_max`. The installation after the last one takes as long as the group is
-/// large; the keep-alive of the connection notices if the receiver is gone.
-async fn stuck(progress: &Progress, idle_max: Duration) {
-    let mut seen = u64::MAX;
-    loop {
-        let chunks = progress.chunks.load(Ordering::Relaxed);
-        if chunks == seen && !progress.is_sent.load(Ordering::Relaxed) {
-            return;
-        }
-        seen = chunks;
-        tokio::time::sleep(idle_max).await;
-    }
-}
-
 fn failure(to: NodeId, group: GroupId, status: &Status) -> Failure {
     let text = format!("{to} did not accept the snapshot of {group}: {}", describe(status));
     match status.code() {
@@ -364,14 +388,14 @@ fn failure(to: NodeId, group: GroupId, status: &Status) -> Failure {
 /// Receives one snapshot.
 pub(super) async fn receive(
     shared: &Arc<Shared>,
-    origin: &Origin,
+    caller: &Caller,
     mut stream: Streaming<pb::SnapshotChunk>,
 ) -> Result<pb::SnapshotReply, Status> {
     let Some(pb::SnapshotChunk { part: Some(Part::Header(mut header)) }) = stream.message().await? else {
         return Err(Status::invalid_argument("a snapshot must begin with its header"));
     };
     let theirs = header.hello.take().unwrap_or_default();
-    shared.admit(origin, &theirs)?;
+    shared.admit(caller, &theirs)?;
     let Ok(_permit) = shared.snapshots_incoming.try_acquire() else {
         shared.metrics.snapshots_refused.inc();
         let max = shared.options.snapshots_incoming_max;
@@ -389,11 +413,24 @@ pub(super) async fn receive(
         () = shared.stop.cancelled() => Err(Status::unavailable("the node is stopping")),
         reply = outdated => Ok(reply),
         taken = fill(shared, stream, sink) => taken,
+        never = send_receipts(shared, &caller.meter, NodeId(theirs.node_id), group), if theirs.takes_snapshot_receipts => match never {},
     };
     taken.inspect_err(|status| {
         shared.metrics.snapshots_refused.inc();
         tracing::warn!(%group, from = theirs.node_id, "did not receive the snapshot: {}", status.message());
     })
+}
+
+async fn send_receipts(shared: &Arc<Shared>, meter: &Meter, to: NodeId, group: GroupId) -> Infallible {
+    let receipt =
+        pb::Message { group_id: group.0, body: Some(Body::SnapshotReceipt(true)), ..Default::default() };
+    loop {
+        tokio::time::sleep(shared.options.ping_interval).await;
+        if meter.has_moved() {
+            // If the lane is down, the sender still sees its buffer drain.
+            drop(shared.watch(to).control.send(receipt.clone()));
+        }
+    }
 }
 
 /// Passes the records to the sink. Calls `finish` only if everything that was sent has arrived undamaged.

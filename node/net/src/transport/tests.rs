@@ -3,6 +3,7 @@
 mod earlier_release;
 mod forward;
 mod links;
+mod narrow;
 mod tls;
 
 use super::dial::dial;
@@ -544,7 +545,7 @@ async fn a_damaged_snapshot_is_never_finished() {
     let good = pb::SnapshotEnd { records: 1, crc32c: crc32c::crc32c(&records) };
     let flipped = pb::SnapshotEnd { crc32c: good.crc32c ^ 1, ..good };
     let missing = pb::SnapshotEnd { records: 2, ..good };
-    let (mut client, _) = dial(a.transport.options(), b.id(), &b.address, PATIENCE).await.unwrap();
+    let mut client = dial(a.transport.options(), b.id(), &b.address, PATIENCE).await.unwrap().client;
     for end in [Some(flipped), Some(missing), None] {
         let hello = Some(hello::hello(&a.transport.identity(), NodeId(2), pb::Lane::Control));
         let head = pb::SnapshotHeader { hello, ..header(1) };

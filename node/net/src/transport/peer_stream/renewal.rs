@@ -55,12 +55,12 @@ impl Link {
         }
     }
 
-    /// Sends new messages to `outbound`. Sessions never end by themselves, so they fail, and Raft opens new ones.
-    pub(super) fn switch(self: &Arc<Self>, shared: &Shared, old: Opened, outbound: &Arc<Outbound>) {
-        outbound.open();
+    /// Sends new messages on `next`. Sessions never end by themselves, so they fail, and Raft opens new ones.
+    pub(super) fn switch(self: &Arc<Self>, shared: &Shared, old: Opened, next: &Opened) {
+        next.outbound.open();
         let first_new = {
             let mut state = self.state.lock();
-            state.outbound = outbound.clone();
+            (state.outbound, state.meter) = (next.outbound.clone(), next.meter.clone());
             state.next_call
         };
         self.give_up(|id, pending| id < first_new && matches!(pending, Pending::Session(_)));

@@ -62,7 +62,7 @@ impl Peer for Earlier {
 #[tokio::test]
 async fn is_answered_when_it_asks() {
     let b = Node::start(2, |_, _| {}).await;
-    let (mut client, _) = dial(b.transport.options(), b.id(), &b.address, PATIENCE).await.unwrap();
+    let mut client = dial(b.transport.options(), b.id(), &b.address, PATIENCE).await.unwrap().client;
     let question = pb::Batch { messages: vec![vote(7)], ..pb::Batch::default() };
     let said = futures::stream::iter([hello(1, 2), question]).chain(futures::stream::pending());
     let mut answers = client.exchange(said).await.unwrap().into_inner();

@@ -211,7 +211,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         let client = &*self;
         Box::pin(async move {
             let answers: BoxStream<'s, _> = match client.appends {
-                Appends::Pipelined => AppendStream::open(client, input, &option).await?,
+                Appends::Pipelined => AppendStream::open(client, input).await?,
                 Appends::Heartbeats => Box::pin(input.then(move |rpc| {
                     let option = option.clone();
                     async move { client.append_once(rpc, &option).await }

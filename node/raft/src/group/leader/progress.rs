@@ -79,6 +79,7 @@ impl Group {
             silence: transport.last_contact(node),
             finds_us_mute: peers.finds_us_mute(node),
             reaches_instead: callers.iter().find(|(id, _)| *id == node).map(|(_, reached)| reached.clone()),
+            carried_at: self.0.quorum.carried_at(node),
             is_append_jammed: transport.is_append_jammed(node, stall_max),
             snapshot: transport.is_sending_snapshot(node, self.id()).then(|| Snapshot {
                 idle_for: transport.snapshot_idle(node),

@@ -22,6 +22,8 @@ use tokio::sync::futures::Notified;
 pub struct QuorumClock {
     me: NodeId,
     accepted: Mutex<BTreeMap<NodeId, Accepted>>,
+    /// For each replica: when its lane last moved while requests of this group waited on it.
+    carried: Mutex<BTreeMap<NodeId, Instant>>,
     /// The last term in which this leader offered its leadership to another node.
     offered_term: AtomicU64,
     /// When it last did.
@@ -47,6 +49,7 @@ impl QuorumClock {
         QuorumClock {
             me,
             accepted: Mutex::default(),
+            carried: Mutex::default(),
             offered_term: AtomicU64::new(0),
             offered_at: Mutex::default(),
             resigned_term: AtomicU64::new(0),
@@ -116,6 +119,16 @@ impl QuorumClock {
         } else if last.term == term {
             last.told = told;
         }
+    }
+
+    /// Requests wait on the lane to `node`, which last moved at this time. That confirms no leader.
+    pub fn note_carried(&self, node: NodeId, at: Instant) {
+        self.carried.lock().insert(node, at);
+    }
+
+    /// When the lane to `node` last moved while requests waited on it.
+    pub fn carried_at(&self, node: NodeId) -> Option<Instant> {
+        self.carried.lock().get(&node).copied()
     }
 
     /// The replica on `node` may have lost what it was sent.

@@ -1,5 +1,7 @@
 //! Which replica takes over leadership, and which replicas may report ready.
 
+mod late_answers;
+
 use super::harness::{Cluster, Options};
 use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::v1::failure::Reason;

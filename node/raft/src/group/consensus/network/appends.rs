@@ -1,8 +1,8 @@
 //! Append requests in a session: several are on their way at a time, and their answers come in order.
 
-use super::{NetworkClient, RpcError, protocol_error, vote_of};
+use super::{GroupNetwork, NetworkClient, RpcError, protocol_error, vote_of};
 use crate::group::consensus::types::{
-    LogId, TypeConfig, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_to_pb,
+    LogId, TypeConfig, Vote, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_to_pb,
 };
 use crate::group::storage::log_store::LogStore;
 use crate::group::storage::log_store::outline::{is_outline, with_outlines};
@@ -14,7 +14,7 @@ use futures::{Stream, StreamExt, stream};
 use openraft::base::BoxStream;
 use openraft::entry::RaftEntry;
 use openraft::error::NetworkError;
-use openraft::network::{RPCOption, RPCTypes};
+use openraft::network::RPCTypes;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -22,10 +22,10 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::time::Sleep;
 
-/// Minimum time without progress after which an append session is given up. If a follower's disk stalls for
-/// less, waiting is cheaper than resending everything in flight. The transport notices broken connections by
-/// itself.
-const PROGRESS_MIN: Duration = Duration::from_secs(2);
+/// After this time without an answer, and at this interval, a session checks whether its requests were lost.
+const CHECK_AFTER: Duration = Duration::from_secs(2);
+/// Further checks would fill the queue of a follower whose disk hangs.
+const CHECKS_MAX: usize = 64;
 
 /// What an unanswered request covers.
 #[derive(Debug)]
@@ -62,7 +62,8 @@ fn last_of(rpc: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
 
 type AppendOutcome = Result<StreamAppendResult<TypeConfig>, RpcError>;
 
-/// Sends requests while there is room, and yields their answers in order.
+/// Sends requests while there is room, and yields their answers in order. It waits for them however long the link or
+/// the follower's disk takes, because a second copy could only queue behind the first.
 pub(super) struct AppendStream<'c, S> {
     client: &'c NetworkClient,
     session: Session,
@@ -73,9 +74,15 @@ pub(super) struct AppendStream<'c, S> {
     sent: VecDeque<Sent>,
     /// Whether anything was sent in this session. The first request may be a question whether the logs match.
     has_sent: bool,
-    patience: Duration,
-    /// Time of the last answer, or of the first request after an idle period.
+    /// Of the last request.
+    vote: Option<Vote>,
+    /// Time of the last answer or check, or of the first request after an idle period.
     progress: Instant,
+    /// Carries the empty requests that follow unanswered ones. A replica answers in order, so an answer here shows that
+    /// those were lost. It confirms no leader.
+    check: Option<Session>,
+    /// Whether other sessions have used up the budget of the lane.
+    lacks_room: bool,
     alarm: Option<Pin<Box<Sleep>>>,
     /// The follower needs entries that are to be purged.
     is_given_up: bool,
@@ -90,9 +97,7 @@ where
     pub async fn open(
         client: &'c NetworkClient,
         mut input: S,
-        option: &RPCOption,
     ) -> Result<BoxStream<'c, AppendOutcome>, RpcError> {
-        let patience = option.soft_ttl().max(PROGRESS_MIN);
         let network = &client.network;
         // openraft waits out its backoff in the stream of requests and nowhere else. Without this read, it would try an
         // unreachable peer a hundred thousand times a second.
@@ -105,14 +110,17 @@ where
         let session = network.transport.session(client.target, network.group, network.generation);
         Ok(Box::pin(AppendStream {
             client,
-            session: session.map_err(|failure| client.error(RPCTypes::AppendEntries, patience, &failure))?,
+            session: session
+                .map_err(|failure| client.error(RPCTypes::AppendEntries, CHECK_AFTER, &failure))?,
             input: first.is_some().then_some(input),
             first,
             outlined_by,
             sent: VecDeque::new(),
             has_sent: false,
-            patience,
+            vote: None,
             progress: clock::now(),
+            check: None,
+            lacks_room: false,
             alarm: None,
             is_given_up: false,
             ended: false,
@@ -127,7 +135,8 @@ where
     /// Sends requests from the input while there is room.
     fn send(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
         while let Some(input) = &mut self.input {
-            if self.session.poll_room(cx).is_pending() {
+            self.lacks_room = self.session.poll_room(cx).is_pending();
+            if self.lacks_room {
                 return Ok(());
             }
             match self
@@ -147,6 +156,7 @@ where
                     let sent = Sent::of(&rpc, self.has_sent && rpc.entries.is_empty());
                     self.session.send(append_to_pb(&rpc, &self.client.network))?;
                     self.has_sent = true;
+                    self.vote = Some(rpc.vote);
                     self.sent.push_back(sent);
                 }
                 Poll::Ready(None) => self.input = None,
@@ -157,14 +167,17 @@ where
     }
 
     fn failed(&self, failure: &Failure) -> AppendOutcome {
-        Err(self.client.error(RPCTypes::AppendEntries, self.patience, failure))
+        Err(self.client.error(RPCTypes::AppendEntries, CHECK_AFTER, failure))
     }
 
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Option<AppendOutcome>> {
         while self.input.is_some() || !self.sent.is_empty() {
+            // Read first, because the answers that precede it may arrive meanwhile.
+            let is_overtaken = self.check.as_mut().is_some_and(|check| check.poll_reply(cx).is_ready());
             match self.session.poll_reply(cx) {
                 Poll::Ready(Ok(reply)) => {
                     self.progress = clock::now();
+                    self.check = None;
                     let Some(sent) = self.sent.pop_front() else {
                         return Poll::Ready(Some(Err(protocol_error("no request"))));
                     };
@@ -174,25 +187,68 @@ where
                     }
                 }
                 Poll::Ready(Err(failure)) => return Poll::Ready(Some(self.failed(&failure))),
-                Poll::Pending if self.sent.is_empty() => return Poll::Pending,
+                Poll::Pending if is_overtaken => {
+                    return Poll::Ready(Some(Err(self.client.timeout(RPCTypes::AppendEntries, CHECK_AFTER))));
+                }
+                Poll::Pending if self.sent.is_empty() && !self.lacks_room => return Poll::Pending,
                 Poll::Pending => return self.poll_alarm(cx).map(Some),
             }
         }
         Poll::Ready(None)
     }
 
-    /// One timer for the whole session. It is set again only when it fires too early.
+    /// One timer for the whole session, which fires at every ping interval while it waits.
     fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<AppendOutcome> {
+        let network = &self.client.network;
+        let interval = network.transport.options().ping_interval;
         loop {
-            let due = self.progress + self.patience;
-            let alarm = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due.into())));
+            let alarm = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep(interval)));
             ready!(alarm.as_mut().poll(cx));
-            if clock::now() >= due {
-                return Poll::Ready(Err(self.client.timeout(RPCTypes::AppendEntries, self.patience)));
+            let now = clock::now();
+            alarm.as_mut().reset((now + interval).into());
+            if let Some(at) = self.session.moved_at() {
+                network.quorum.note_carried(self.client.target, at);
             }
-            alarm.as_mut().reset(due.into());
+            let Some(oldest) = self.sent.front().filter(|_| now >= self.progress + CHECK_AFTER) else {
+                continue;
+            };
+            if network.catch_up.is_given_up(oldest.prev.map_or(0, |id| id.index())) {
+                return Poll::Ready(given_up());
+            }
+            self.progress = now;
+            if let Err(failure) = self.send_check(cx) {
+                return Poll::Ready(self.failed(&failure));
+            }
         }
     }
+
+    fn send_check(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
+        let network = &self.client.network;
+        // A leader that has resigned must not renew the vote holds of its followers.
+        let leads = |vote: &Vote| network.quorum.resigned_term() != Some(vote.leader_id.term);
+        let Some(vote) = self.vote.filter(leads) else { return Ok(()) };
+        let check = match &mut self.check {
+            Some(check) => check,
+            None => self.check.insert(network.transport.session(
+                self.client.target,
+                network.group,
+                network.generation,
+            )?),
+        };
+        if check.in_flight() < CHECKS_MAX {
+            let empty =
+                AppendEntriesRequest { vote, prev_log_id: None, leader_commit: None, entries: Vec::new() };
+            check.send(append_to_pb(&empty, network))?;
+        }
+        // So that its answer is polled.
+        cx.waker().wake_by_ref();
+        Ok(())
+    }
+}
+
+fn given_up() -> AppendOutcome {
+    let why = "the follower is too slow for raft.log_bytes_max, and gets a snapshot";
+    Err(RpcError::Network(NetworkError::from_string(why)))
 }
 
 impl<S> Stream for AppendStream<'_, S>
@@ -208,8 +264,7 @@ where
         }
         if this.is_given_up {
             this.ended = true;
-            let why = "the follower is too slow for raft.log_bytes_max, and gets a snapshot";
-            return Poll::Ready(Some(Err(RpcError::Network(NetworkError::from_string(why)))));
+            return Poll::Ready(Some(given_up()));
         }
         let answer = match this.send(cx) {
             Ok(()) => ready!(this.poll_answer(cx)),
@@ -226,7 +281,7 @@ where
 /// The request as a message, which is about to be sent.
 pub(super) fn append_to_pb(
     rpc: &AppendEntriesRequest<TypeConfig>,
-    network: &super::GroupNetwork,
+    network: &GroupNetwork,
 ) -> pb::AppendRequest {
     assert!(!rpc.entries.iter().any(is_outline), "an outline must be filled in before it is sent");
     network.quorum.announce(rpc.leader_commit.map_or(0, |commit| commit.index()));

@@ -56,7 +56,9 @@ pub struct Member {
     pub finds_us_mute: bool,
     /// If it answers the leader, but its own calls do not arrive in time: the nodes that it reaches better.
     pub reaches_instead: Option<Vec<NodeId>>,
-    /// Whether not even pings have passed on its lane for entries for `stall_max`.
+    /// When its lane for entries last moved while those of this group waited on it.
+    pub carried_at: Option<Instant>,
+    /// Whether that lane has been stuck for `stall_max`.
     pub is_append_jammed: bool,
     /// The snapshot of this group that is on its way to it.
     pub snapshot: Option<Snapshot>,
@@ -65,7 +67,7 @@ pub struct Member {
 /// A snapshot that the leader is sending.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// Time since a part of any snapshot was sent to that node.
+    /// Time since any snapshot to that node has moved.
     pub idle_for: Duration,
     /// Whether an attempt has just failed after taking longer than `stall_max`.
     pub follows_failure: bool,

@@ -10,7 +10,7 @@
 //! | no | stalled for `stall_max` | give up the writes |
 //! | yes | a working majority cannot call it | resign |
 //! | yes | its disk hangs, and the others could commit | resign |
-//! | yes | stalled for `stall_max`, and the others could commit | resign |
+//! | yes | stalled for `stall_max`, no entries are on their way, and the others could commit | resign |
 //! | yes | stalled for a quarter of `stall_max` | retry |
 
 use super::memory::{Memory, Resignation};
@@ -119,11 +119,21 @@ fn remedy_with_quorum(seen: &Observation, memory: &mut Memory, stalled_for: Dura
     if is_to_blame && disk_hangs && !planted::has(Mistake::HangingDiskIgnored) {
         return Remedy::Resign(Cause::DiskHangs);
     }
-    let is_stalled = stalled_for > seen.stall_max && !planted::has(Mistake::StalledLeaderStays);
+    let is_stalled = stalled_for > seen.stall_max
+        && !are_entries_moving(seen)
+        && !planted::has(Mistake::StalledLeaderStays);
     if is_to_blame && is_stalled && could_others_commit(seen, |voter| !awaits_snapshot(seen, voter)) {
         return Remedy::Resign(Cause::NoCommits);
     }
     if stalled_for > seen.stall_max / 4 { Remedy::Retry } else { Remedy::None }
+}
+
+/// Whether the next commit waits only for lanes that move. Another leader would have to send the same bytes again.
+fn are_entries_moving(seen: &Observation) -> bool {
+    let is_fed = |voter: &Member| voter.carried_at.is_some_and(|at| seen.now <= at + seen.stall_max);
+    let quorum_index = seen.quorum_index();
+    seen.other_voters().any(|voter| is_fed(voter) && voter.matched <= quorum_index)
+        && seen.is_quorum(|voter| voter.node == seen.me || voter.matched > quorum_index || is_fed(voter))
 }
 
 /// Whether the messages of the leader may arrive at another voter, and keep it from voting.

@@ -87,6 +87,21 @@ fn a_stalled_leader_retries_and_then_resigns() {
 }
 
 #[test]
+fn a_leader_stays_while_its_entries_move_to_a_quorum() {
+    assert_remedies(&[
+        (&[EntryWaits, Fed(2, END)], RETRIES),
+        (&[EntryWaits, Fed(2, 200)], &[(26, Retry), (301, Resign(NoCommits))]),
+        (&[FIVE, EntryWaits, Fed(2, END), Matched(3, 11)], RETRIES),
+        // They would not be enough.
+        (&[FIVE, EntryWaits, Fed(2, END)], RETRIES_AND_RESIGNS),
+        (&[JOINT, EntryWaits, Fed(2, END), Fed(3, END)], RETRIES_AND_RESIGNS),
+        (&[EntryWaits, Learner(4), Fed(4, END)], RETRIES_AND_RESIGNS),
+        // A link does not excuse a disk.
+        (&[DiskBusy(101), Fed(2, END)], &[(0, Resign(DiskHangs))]),
+    ]);
+}
+
+#[test]
 fn a_leader_whose_disk_hangs_resigns_at_once() {
     assert_remedies(&[
         (&[DiskBusy(100)], &[]),

@@ -61,6 +61,8 @@ pub enum Fact {
     /// Its forwarded calls do not arrive in time, and it reaches these nodes better.
     CannotForward(u64, &'static [u64]),
     AppendJammed(u64),
+    /// Entries wait on its lane, which moves until this ms.
+    Fed(u64, u64),
     /// It gets a snapshot, of which no part has been sent for so many ms.
     GetsSnapshot(u64, u64),
     /// It gets a snapshot after another one has broken off.
@@ -169,6 +171,7 @@ impl Story {
             Fact::Heard(node, ago) => member(seen, node).silence = Some(Duration::from_millis(ago)),
             Fact::FindsUsMute(node, reached) => cut_off(seen, node, reached).finds_us_mute = true,
             Fact::CannotForward(node, reached) => cut_off(seen, node, reached).finds_us_mute = false,
+            Fact::Fed(node, end) => member(seen, node).carried_at = Some(self.at(ms.min(end))),
             Fact::AppendJammed(node) => member(seen, node).is_append_jammed = true,
             Fact::GetsSnapshot(node, idle) => {
                 let idle_for = Duration::from_millis(idle);
@@ -194,6 +197,7 @@ fn voter(node: NodeId) -> Member {
         silence: Some(Duration::ZERO),
         finds_us_mute: false,
         reaches_instead: None,
+        carried_at: None,
         is_append_jammed: false,
         snapshot: None,
     }

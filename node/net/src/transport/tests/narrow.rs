@@ -1,0 +1,86 @@
+//! Messages that take longer than a lane may be silent.
+
+use super::*;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+
+/// Takes more than 3 s on the link, and fits into the buffers of the kernel.
+const LARGE_BYTES: usize = 1_300_000;
+
+/// Carries 400 kB/s.
+async fn trickle(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) -> std::io::Result<()> {
+    let mut buffer = vec![0; 8_000];
+    while let bytes @ 1.. = from.read(&mut buffer).await? {
+        to.write_all(&buffer[..bytes]).await?;
+        tokio::time::sleep(Duration::from_micros(bytes as u64 * 5 / 2)).await;
+    }
+    Ok(())
+}
+
+/// Two nodes whose connections end after 2 s of silence. The first one reaches the second over a narrow link.
+async fn narrow_pair() -> (Node, Node) {
+    let link = bind("127.0.0.1:0").await;
+    let peer_address = link.local_addr().unwrap().to_string();
+    let impatient = |options: &mut TransportOptions| {
+        (options.silent_pings_max, options.keep_alive_interval) = (20, Duration::from_secs(1));
+    };
+    let a = Node::start(1, |_, options| impatient(options)).await;
+    let b = Node::start(2, |identity, options| {
+        impatient(options);
+        identity.peer_address.clone_from(&peer_address);
+    })
+    .await;
+    let target = b.address.clone();
+    tokio::spawn(async move {
+        while let Ok((near, _)) = link.accept().await {
+            let Ok(far) = TcpStream::connect(&target).await else { return };
+            let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
+            tokio::spawn(trickle(near_read, far_write));
+            tokio::spawn(trickle(far_read, near_write));
+        }
+    });
+    a.transport.book().put(NodeAddress { node: b.id(), peer_address, ..NodeAddress::default() }).unwrap();
+    a.reach(b.id()).await;
+    (a, b)
+}
+
+#[tokio::test]
+async fn no_connection_is_cut_while_it_moves() {
+    let (a, b) = narrow_pair().await;
+    b.transport.set_forward_handler(Arc::new(|calls, reply| {
+        for call in calls {
+            let bytes = if call.group_id == 1 { LARGE_BYTES } else { 0 };
+            reply.send(pb::Message { body: Some(Body::ForwardedResponse(vec![7; bytes].into())), ..call });
+        }
+    }));
+    let entry = async {
+        let mut session = a.open_session(b.id()).await;
+        session.send(append(1, LARGE_BYTES)).unwrap();
+        next_reply(&mut session).await.unwrap();
+        assert!(session.moved_at().is_some() && !a.transport.is_append_jammed(b.id(), PATIENCE));
+    };
+    let question = pb::Message { group_id: 1, ..pb::Message::default() };
+    let answer = a.transport.forward(b.id(), question, clock::now() + PATIENCE);
+    let snapshot = a.transport.send_snapshot(b.id(), header(1), iterate(records(LARGE_BYTES / 100)));
+    let ((), answer, snapshot) = tokio::join!(entry, answer, snapshot);
+    answer.unwrap();
+    snapshot.unwrap();
+    assert!(a.transport.can_forward(b.id()));
+}
+
+#[tokio::test]
+async fn a_connection_on_which_nothing_moves_ends_although_writes_succeed() {
+    let (near, _far) = tokio::io::duplex(1 << 20);
+    let mut wire = Wire::new(Box::new(near), Arc::default(), Duration::from_millis(50), ());
+    let read = async {
+        loop {
+            wire.write_all(b"into the buffer").await.unwrap();
+            if let Ok(read) = tokio::time::timeout(Duration::from_millis(5), wire.read_u8()).await {
+                return read;
+            }
+        }
+    };
+    let error = tokio::time::timeout(PATIENCE, read).await.unwrap().unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
+}

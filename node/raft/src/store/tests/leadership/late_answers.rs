@@ -1,0 +1,104 @@
+//! A leader whose only follower answers late.
+
+use super::super::harness::{Cluster, Options};
+use dtkv_checker::wait::eventually;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_net::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The append requests of one lane to the follower.
+#[derive(Default)]
+struct Way {
+    /// The number of entries in each.
+    seen: Vec<usize>,
+    /// None: they are lost.
+    delay: Option<Duration>,
+}
+
+struct Tap(Arc<dyn Inbound>, pb::Lane, Arc<Mutex<Way>>);
+
+impl Inbound for Tap {
+    fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
+        let entries = match &message.body {
+            Some(Body::Append(append)) if reply.lane() == self.1 => append.entries.len(),
+            _ => return self.0.message(from, message, reply),
+        };
+        let (mut way, follower) = (self.2.lock(), self.0.clone());
+        way.seen.push(entries);
+        match way.delay {
+            Some(Duration::ZERO) => follower.message(from, message, reply),
+            Some(delay) => drop(tokio::spawn(async move {
+                tokio::time::sleep(delay).await;
+                follower.message(from, message, reply);
+            })),
+            None => {}
+        }
+    }
+
+    fn snapshot(
+        &self,
+        from: NodeId,
+        header: pb::SnapshotHeader,
+    ) -> BoxFuture<'static, Result<Box<dyn SnapshotSink>, Failure>> {
+        self.0.snapshot(from, header)
+    }
+
+    fn peer_lost(&self, peer: NodeId) {
+        self.0.peer_lost(peer);
+    }
+
+    fn peer_found(&self, peer: NodeId) {
+        self.0.peer_found(peer);
+    }
+
+    fn address_changed(&self, node: NodeAddress) {
+        self.0.address_changed(node);
+    }
+}
+
+/// Two nodes, their leader, and the way to the other one.
+async fn start(lane: pb::Lane, delay: Option<Duration>) -> (Cluster, u64, Arc<Mutex<Way>>) {
+    let cluster = Cluster::start(2, Options::default()).await;
+    cluster.disable_balancing().await;
+    cluster.bootstrap(1, &[1, 2]).await;
+    let leader = cluster.leader(1).await;
+    cluster.put(leader, 1, "key", "before").await.unwrap();
+    cluster.wait_equal(1, &[1, 2]).await;
+    let way = Arc::new(Mutex::new(Way { seen: Vec::new(), delay }));
+    cluster.transport(3 - leader).tap_inbound(|follower| Arc::new(Tap(follower, lane, way.clone())));
+    (cluster, leader, way)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_whose_answer_is_late_is_sent_once() {
+    let (cluster, leader, way) = start(pb::Lane::Append, Some(Duration::ZERO)).await;
+    let engine = cluster.store(3 - leader).0.engine.clone();
+    engine.hold_syncs(true);
+    let release = async {
+        let after_entry = || way.lock().seen.iter().skip_while(|entries| **entries == 0).count();
+        eventually("a request follows the entry", || async { after_entry() > 1 }).await;
+        engine.hold_syncs(false);
+    };
+    let (written, ()) = tokio::join!(cluster.put(leader, 1, "key", "late"), release);
+    written.unwrap();
+    assert_eq!(way.lock().seen.iter().sum::<usize>(), 1);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_that_the_follower_has_lost_is_sent_again() {
+    let (cluster, leader, way) = start(pb::Lane::Append, None).await;
+    let repair = async {
+        eventually("the entry is lost", || async { way.lock().seen.contains(&1) }).await;
+        way.lock().delay = Some(Duration::ZERO);
+    };
+    let (written, ()) = tokio::join!(cluster.put(leader, 1, "key", "lost"), repair);
+    written.unwrap();
+    cluster.stop().await;
+}
