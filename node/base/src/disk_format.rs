@@ -202,7 +202,7 @@ fn prefix_range(prefix: &[u8]) -> KeyRange {
 }
 
 /// The first key after all keys with this prefix.
-fn successor(prefix: &[u8]) -> Vec<u8> {
+pub fn successor(prefix: &[u8]) -> Vec<u8> {
     match prefix.iter().rposition(|b| *b != u8::MAX) {
         Some(at) => {
             let mut next = prefix[..=at].to_vec();

@@ -1,8 +1,9 @@
-//! For tests: the content of a data directory after a power failure of its node.
+//! For tests: the content of a data directory after a power failure of its node, or a fault of its disk.
 
 use crate::directory::manifest::DATABASES;
 use std::collections::BTreeMap;
 use std::iter;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// Copies a data directory as it is on disk at one moment. RocksDB keeps unsynced data in its own memory, so
@@ -34,4 +35,20 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, u64> {
         }
     }
     found
+}
+
+/// Flips a bit where the tables of a database (`db` or `state`) have these bytes.
+pub fn flip_bit(directory: &Path, database: &str, bytes: &[u8]) {
+    let mut flipped = 0;
+    let is_table =
+        |name: &PathBuf| name.starts_with(database) && name.extension().is_some_and(|it| it == "sst");
+    for path in files(directory).into_keys().filter(is_table).map(|name| directory.join(name)) {
+        let content = std::fs::read(&path).expect("a table");
+        if let Some(at) = content.windows(bytes.len()).position(|window| window == bytes) {
+            let file = std::fs::File::options().write(true).open(path).expect("a table");
+            file.write_all_at(&[content[at] ^ 1], at as u64).expect("a write");
+            flipped += 1;
+        }
+    }
+    assert!(flipped > 0, "no table has these bytes");
 }

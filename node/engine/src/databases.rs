@@ -55,6 +55,10 @@ pub trait Databases: Send + Sync {
     /// Memory of the state that has not begun its way to the disk.
     fn unflushed_state_bytes(&self) -> io::Result<u64>;
 
+    /// The room on the disk that flushes and compactions may still need, also for the removal of every key. `log_bytes` is
+    /// the size of the entries that are not purged.
+    fn owed_bytes(&self, log_bytes: u64) -> u64;
+
     /// Makes all state durable that has been written.
     fn flush_state(&self) -> io::Result<()>;
 
@@ -73,4 +77,9 @@ pub trait Databases: Send + Sync {
 
     /// The records of a range.
     fn cursor(&self, family: Family, range: &KeyRange) -> Cursor<'_>;
+
+    /// The first damaged table that was found since the start in the database of a family.
+    fn damage(&self, _family: Family) -> Option<&str> {
+        None
+    }
 }

@@ -26,14 +26,14 @@ pub use directory::advice::advice;
 pub use directory::foreign::foreign_files;
 pub use dtkv_node_base::config::Durability;
 pub use error::EngineError;
-pub use health::space::{DiskProbe, DiskSize, DiskSpace, disk_size};
+pub use health::space::{DISK_COPIES, DiskProbe, DiskSize, DiskSpace, Logs, disk_size};
 pub use metrics::EngineMetrics;
 pub use options::{EngineOptions, FailStop, OPEN_TABLES_MAX};
 pub use write::settle::Mark;
 
 use databases::{Databases, Scan, StateBatch};
 use directory::{foreign, format, inspect, manifest, watermark, write_ahead};
-use health::space::SpaceWatch;
+use health::space::{Limit, STATE_COPIES, SpaceWatch};
 use health::stall::StallWatch;
 use housekeeping::Housekeeping;
 use rocks::Rocks;
@@ -150,6 +150,7 @@ impl Engine {
     /// directory is as it was, except for the checksum of a record that must not be replayed.
     pub fn open(options: EngineOptions, metrics: EngineMetrics) -> Result<Engine, EngineError> {
         std::fs::create_dir_all(&options.path).map_err(|e| EngineError::io(&options.path, e))?;
+        let options = options.fit_to_disk();
         let format = format::read(&options.path)?;
         let mut file = match format {
             Some(format) => {
@@ -196,7 +197,9 @@ impl Engine {
 
     /// Queues a write from any thread, without waiting. Writes are done in the order of these calls.
     pub fn submit(&self, write: Write) {
-        self.0.commit.submit(write);
+        let bytes = write.ops.iter().map(WriteOp::bytes).sum();
+        self.0.space.take(DISK_COPIES * bytes as u64);
+        self.0.commit.submit(write, bytes);
     }
 
     /// Queues a write and waits until it is done.
@@ -263,6 +266,7 @@ impl Engine {
     /// # Errors
     /// When the disk failed or the engine was shut down.
     pub async fn write_state(&self, ops: Vec<WriteOp>) -> io::Result<Mark> {
+        self.0.space.take(STATE_COPIES * ops.iter().map(WriteOp::bytes).sum::<usize>() as u64);
         let engine = self.clone();
         let write = thread::spawn_blocking(move || {
             dtkv_node_base::planted::pause(dtkv_node_base::planted::Spot::StateWrite);
@@ -332,7 +336,33 @@ impl Engine {
 
     /// Whether the disk has too little free space for more data.
     pub fn is_disk_low(&self) -> bool {
-        self.0.space.is_low()
+        self.disk_space().is_low
+    }
+
+    /// How much of the disk new data may take, with all its [`DISK_COPIES`]. The latest writes are already deducted.
+    pub fn disk_room(&self) -> u64 {
+        self.0.space.room(Limit::Growth)
+    }
+
+    /// Whether the disk can take entries of other leaders that grow the data.
+    pub fn has_room_for_entries(&self) -> bool {
+        self.0.space.room(Limit::Entries) > 0
+    }
+
+    /// Whether the disk can take more of a snapshot. That may replace a larger state, so it can use more of the reserve.
+    pub fn has_room_for_snapshot(&self) -> bool {
+        // The estimate counts the latest chunks twice, which must not end a snapshot that fits.
+        (0..3).any(|attempt| {
+            if attempt > 0 {
+                self.look_at_space();
+            }
+            self.0.space.room(Limit::Snapshots) > 0
+        })
+    }
+
+    /// Notes what the logs contain, for which the reserve must have room. To be called regularly.
+    pub fn note_logs(&self, logs: Logs) {
+        self.0.space.set_logs(logs);
     }
 
     /// Free space of the disk, measured a few 100 ms ago at most.
@@ -390,6 +420,22 @@ impl Engine {
         self.0.databases.get(family, key)
     }
 
+    /// The first damaged table that was found since the start in the database of a family. That database is not compacted
+    /// any more. The next start rewrites it, and leaves an empty record for each log entry or progress record that it
+    /// cannot read.
+    pub fn damage(&self, family: Family) -> Option<&str> {
+        self.0.databases.damage(family)
+    }
+
+    /// Deletes the databases that a start has kept because it could not read all of them. Blocks the thread.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn remove_damaged_tables(&self) -> io::Result<()> {
+        let originals = self.path().join(rocks::salvage::ORIGINALS);
+        if originals.exists() { std::fs::remove_dir_all(originals) } else { Ok(()) }
+    }
+
     /// The data directory.
     pub fn path(&self) -> &std::path::Path {
         &self.0.options.path
@@ -427,10 +473,11 @@ impl Inner {
         databases: Arc<dyn Databases>,
         commit: Commit,
     ) -> Inner {
-        let (probe, reserve) = (options.disk_probe.clone(), options.disk_reserve_bytes);
         let (commit, settler) = (Arc::new(commit), Arc::new(Settler::new(&options, databases.clone())));
         let mut threads = commit::spawn(&commit);
         threads.push(settle::spawn(&settler, &commit));
+        let (owing, queue) = (databases.clone(), commit.clone());
+        let owed = move |log_bytes| owing.owed_bytes(log_bytes) + DISK_COPIES * queue.queue_bytes() as u64;
         Inner {
             format: AtomicU32::new(format),
             upgrading: parking_lot::Mutex::default(),
@@ -438,7 +485,7 @@ impl Inner {
             commit,
             settler,
             housekeeping: None,
-            space: Arc::new(SpaceWatch::new(&options.path, probe, reserve, metrics.clone())),
+            space: Arc::new(SpaceWatch::new(&options, Box::new(owed), metrics.clone())),
             stall: StallWatch::new(options.disk_stall, metrics.clone()),
             threads: parking_lot::Mutex::new(threads),
             stopped: AtomicBool::new(false),

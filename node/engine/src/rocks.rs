@@ -1,6 +1,9 @@
 //! The engine's two databases on RocksDB, and the conversion of its errors.
 
 pub(crate) mod cursor;
+pub(crate) mod damage;
+pub(crate) mod room;
+pub(crate) mod salvage;
 pub(crate) mod scan;
 pub(crate) mod seal;
 pub(crate) mod tuning;
@@ -40,6 +43,8 @@ pub(super) struct Rocks {
     log_buffer_bytes: usize,
     log_buffers_max: u8,
     logged_bytes: AtomicU64,
+    accounts: room::Accounts,
+    damage: damage::Damage,
 }
 
 impl Rocks {
@@ -49,14 +54,18 @@ impl Rocks {
             let (path, database, families) = layout(options, family, &cache)?;
             DB::open_cf_descriptors(&database, path, families).map_err(|e| open_error(&options.path, e))
         };
+        let (mut log, mut state) = (open(Family::Log)?, open(Family::State)?);
+        salvage::run(&mut log, &mut state, options, &cache).map_err(|e| EngineError::io(&options.path, e))?;
         Ok(Rocks {
             path: options.path.clone(),
-            log: open(Family::Log)?,
-            state: open(Family::State)?,
+            log,
+            state,
             seal: Mutex::new(Seal::random()),
             log_buffer_bytes: options.write_buffer_bytes,
             log_buffers_max: options.write_buffers_max,
             logged_bytes: AtomicU64::new(0),
+            accounts: room::Accounts::new(),
+            damage: damage::Damage::default(),
         })
     }
 
@@ -80,7 +89,7 @@ impl Rocks {
             return Ok(0);
         }
         let size = batch.size_in_bytes();
-        self.log.write(batch).map_err(io_error)?;
+        self.log.write(batch).map_err(|e| self.failed(Family::Log, e))?;
         Ok(size)
     }
 
@@ -125,7 +134,7 @@ impl Rocks {
         options.set_readahead_size(SNAPSHOT_READAHEAD_BYTES);
         let records = snapshot.iterator_cf_opt(self.family(family), options, mode);
         for record in records {
-            if !each(record.map_err(io_error)) {
+            if !each(record.map_err(|e| self.failed(family, e))) {
                 return;
             }
         }
@@ -146,6 +155,9 @@ impl Rocks {
     /// Rewrites the tables of a range without what was deleted, and returns when this is done. Writes, and the
     /// compactions that RocksDB begins by itself, go on.
     pub(super) fn compact(&self, family: Family, (from, to): &KeyRange) {
+        if self.damage(family).is_some() {
+            return;
+        }
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         self.database(family).compact_range_cf_opt(self.family(family), Some(from), Some(to), &options);
@@ -202,22 +214,28 @@ impl Databases for Rocks {
             }
         })?;
         self.logged_bytes.fetch_add(size as u64, Ordering::Relaxed);
+        writes
+            .iter()
+            .flat_map(|write| &write.ops)
+            .for_each(|op| self.accounts.note(op.family(), room::garbage_of(op)));
         Ok(size)
     }
 
     fn flush_log(&self, sync: bool) -> io::Result<()> {
-        self.log.flush_wal(sync).map_err(io_error)
+        self.log.flush_wal(sync).map_err(|e| self.failed(Family::Log, e))
     }
 
     fn state_batch(&self, ops: &mut dyn Iterator<Item = WriteOp>) -> StateBatch<'_> {
         let handle = self.family(Family::State);
-        let mut batch = WriteBatch::default();
+        let (mut batch, mut garbage) = (WriteBatch::default(), 0);
         for op in ops {
             debug_assert_eq!(op.family(), Family::State);
             add(&mut batch, handle, &op);
+            garbage += room::garbage_of(&op);
         }
         Box::new(move || {
-            self.state.write_without_wal(batch).map_err(io_error)?;
+            self.state.write_without_wal(batch).map_err(|e| self.failed(Family::State, e))?;
+            self.accounts.note(Family::State, garbage);
             Ok(self.latest_sequence(Family::State))
         })
     }
@@ -226,8 +244,12 @@ impl Databases for Rocks {
         self.property(Family::State, CUR_SIZE_ACTIVE_MEM_TABLE)
     }
 
+    fn owed_bytes(&self, log_bytes: u64) -> u64 {
+        self.owed(log_bytes)
+    }
+
     fn flush_state(&self) -> io::Result<()> {
-        self.state.flush_cf(self.family(Family::State)).map_err(io_error)
+        self.state.flush_cf(self.family(Family::State)).map_err(|e| self.failed(Family::State, e))
     }
 
     fn write_format(&self, version: u32) -> io::Result<()> {
@@ -235,7 +257,7 @@ impl Databases for Rocks {
     }
 
     fn get(&self, family: Family, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.database(family).get_cf(self.family(family), key).map_err(io_error)
+        self.database(family).get_cf(self.family(family), key).map_err(|e| self.failed(family, e))
     }
 
     fn scan(&self, family: Family, from: &[u8], to: &[u8]) -> Scan<'_> {
@@ -244,7 +266,8 @@ impl Databases for Rocks {
             self.database(family).iterator_cf_opt(self.family(family), range_options(from, to), mode);
         // RocksDB treats a range that ends before it begins as the whole family.
         let empty = from >= to;
-        Box::new(records.take_while(move |_| !empty).map(|record| record.map_err(io_error)))
+        let records = records.take_while(move |_| !empty);
+        Box::new(records.map(move |record| record.map_err(|e| self.failed(family, e))))
     }
 
     fn snapshot_scan(
@@ -258,7 +281,11 @@ impl Databases for Rocks {
 
     fn cursor(&self, family: Family, (from, to): &KeyRange) -> Cursor<'_> {
         let records = self.database(family).raw_iterator_cf_opt(self.family(family), range_options(from, to));
-        Box::new(cursor::RawCursor(records))
+        Box::new(cursor::RawCursor { records, rocks: self, family })
+    }
+
+    fn damage(&self, family: Family) -> Option<&str> {
+        self.damage.of(family).get().map(String::as_str)
     }
 }
 
@@ -273,10 +300,14 @@ fn layout(
         Family::State => (state, tuning::state_database(options, &threads), &[Family::State][..]),
         _ => (log, tuning::log_database(options, &threads), &Family::LOGGED[..]),
     };
-    let families = families
-        .iter()
-        .map(|family| ColumnFamilyDescriptor::new(family.name(), tuning::family(*family, options, cache)));
-    Ok((options.path.join(name), database, families.collect()))
+    let path = options.path.join(name);
+    let is_damaged = damage::is_marked(&path);
+    let families = families.iter().map(|family| {
+        let mut settings = tuning::family(*family, options, cache);
+        settings.set_disable_auto_compactions(is_damaged);
+        ColumnFamilyDescriptor::new(family.name(), settings)
+    });
+    Ok((path, database, families.collect()))
 }
 
 /// What a database would have if it were opened.
@@ -284,12 +315,17 @@ pub(super) struct Content {
     /// Sequence number of the last operation.
     pub sequence: u64,
     pub has_identity: bool,
+    /// Whether a table has a damaged block among the logs or states.
+    pub is_damaged: bool,
 }
 
-/// Recovers the database of a family in memory, and checks that its tables are there. Its folder must exist.
+/// Recovers the database of a family in memory, checks that its tables are there, and reads all records. Its folder must
+/// exist.
 pub(super) fn read_only(options: &EngineOptions, family: Family) -> Result<Content, EngineError> {
     let failed = |error| open_error(&options.path, error);
-    let (path, settings, families) = layout(options, family, &Cache::new_lru_cache(0))?;
+    let (path, settings, mut families) = layout(options, family, &Cache::new_lru_cache(0))?;
+    let is_copied = |family: &Family| salvage::copy_path(&path, *family).exists();
+    families.retain(|it| !Family::ALL.iter().any(|family| family.name() == it.name() && is_copied(family)));
     let database = DB::open_cf_descriptors_read_only(&settings, &path, families, false).map_err(failed)?;
     for table in database.live_files().map_err(failed)? {
         let name = table.name.trim_start_matches('/');
@@ -299,8 +335,17 @@ pub(super) fn read_only(options: &EngineOptions, family: Family) -> Result<Conte
     }
     let meta = database.cf_handle(Family::Meta.name());
     let identity = meta.map(|meta| database.get_cf(meta, MetaKey::Identity.encode()));
-    let has_identity = identity.transpose().map_err(failed)?.flatten().is_some();
-    Ok(Content { sequence: database.latest_sequence_number(), has_identity })
+    let has_identity = identity.transpose().map_err(failed)?.flatten().is_some() || is_copied(&Family::Meta);
+    let mut is_damaged = false;
+    // The two families with state have the same name.
+    for family in Family::LOGGED {
+        let Some(handle) = database.cf_handle(family.name()) else { continue };
+        match damage::read_all(&database, handle) {
+            Err(error) if damage::is_damage(&error) && family != Family::Meta => is_damaged = true,
+            read => read.map_err(failed)?,
+        }
+    }
+    Ok(Content { sequence: database.latest_sequence_number(), has_identity, is_damaged })
 }
 
 fn add(batch: &mut WriteBatch, handle: &ColumnFamily, op: &WriteOp) {

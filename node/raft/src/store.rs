@@ -12,12 +12,12 @@ pub mod identity;
 pub mod inbound;
 mod integrity;
 mod known_groups;
-mod memory;
 mod progress;
 pub mod records;
 mod recovery;
 mod removal;
 pub mod roll_call;
+mod room;
 mod shards;
 mod sweep;
 pub mod ticker;
@@ -101,7 +101,7 @@ struct Inner {
     /// When a write first needed a data format that not every node had confirmed.
     format_needed_at: OnceLock<Instant>,
     peers: Arc<PeerLiveness>,
-    member_memory: memory::MemberMemory,
+    member_room: room::MemberRoom,
     roles: Mutex<roll_call::Roles>,
     progress: Mutex<progress::Reviews>,
     identity: RwLock<NodeIdentity>,
@@ -154,7 +154,7 @@ impl Store {
             started: dtkv_node_base::clock::now(),
             format_needed_at: OnceLock::new(),
             peers: Arc::default(),
-            member_memory: memory::MemberMemory::default(),
+            member_room: room::MemberRoom::default(),
             roles: Mutex::default(),
             progress: Mutex::default(),
             identity: RwLock::new(identity),
@@ -177,8 +177,8 @@ impl Store {
     async fn start(self) -> Result<Store, StoreError> {
         self.begin_run().await?;
         self.0.tasks.lock().spawn(disks::run(Arc::downgrade(&self.0)));
-        self.0.tasks.lock().spawn(memory::report(Arc::downgrade(&self.0)));
-        self.0.tasks.lock().spawn(memory::release(Arc::downgrade(&self.0)));
+        self.0.tasks.lock().spawn(room::report(Arc::downgrade(&self.0)));
+        self.0.tasks.lock().spawn(room::memory::release(Arc::downgrade(&self.0)));
         let greeting = tokio::spawn(self.clone().greet_peers());
         self.0.external.load(&self.0.engine)?;
         self.recall_destroyed_index()?;
@@ -207,7 +207,7 @@ impl Store {
         tasks.spawn(roll_call::run(Arc::downgrade(&self.0)));
         tasks.spawn(balance::run(Arc::downgrade(&self.0)));
         tasks.spawn(format::run(Arc::downgrade(&self.0)));
-        tasks.spawn(memory::recover(Arc::downgrade(&self.0)));
+        tasks.spawn(room::memory::recover(Arc::downgrade(&self.0)));
         tasks.spawn(sweep::run(Arc::downgrade(&self.0)));
         tasks.spawn(destroyed::run(Arc::downgrade(&self.0)));
         tasks.spawn(known_groups::run(Arc::downgrade(&self.0)));
@@ -302,8 +302,13 @@ impl Store {
     /// Waits until a replica that has run for at least `steady_after` stops by itself, and returns its group
     /// and the cause. The next start of the node loads the replica from disk. A replica that stops sooner
     /// would do so after every start, so it stays stopped while the others serve.
+    ///
+    /// Also returns when a table is damaged, as soon as the node has saved what it can. Only a start removes that table.
     pub async fn broken_replica(&self, steady_after: Duration) -> String {
         loop {
+            if let Some(damage) = self.save_from_damaged_table(steady_after).await {
+                return damage;
+            }
             let broken = self.0.groups.read().values().find_map(|group| {
                 let fatal_error =
                     group.fatal_error().filter(|fatal_error| fatal_error.ran >= steady_after)?;
@@ -344,8 +349,8 @@ impl Store {
         }
         let disk = self.0.engine.disk_space();
         let message = format!(
-            "the disk of this node is nearly full: {} bytes are free, node.disk_reserve_bytes is {}; only reads \
-             and removes are served until space is available again",
+            "the disk of this node is nearly full: {} bytes are free, node.disk_reserve_bytes is {}; writes \
+             that grow the data are refused until space is available again",
             disk.free_bytes, disk.reserve_bytes
         );
         Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS))
@@ -370,11 +375,13 @@ impl Store {
     }
 
     fn is_evicting_leaders(&self) -> bool {
-        self.is_disk_stalled() || self.is_asked_to_evict() || self.lacks_rules()
+        self.is_disk_stalled() || self.prefers_to_follow() || self.lacks_rules()
     }
 
-    fn is_asked_to_evict(&self) -> bool {
+    /// Whether it was asked to evict its leaders, or its disk takes no more entries.
+    fn prefers_to_follow(&self) -> bool {
         self.0.evicting_until.lock().is_some_and(|until| dtkv_node_base::clock::now() < until)
+            || self.0.engine.disk_space().is_exhausted
     }
 
     /// A node that lacks the access rules of the others refuses clients.
@@ -384,6 +391,7 @@ impl Store {
 
     async fn start_group(&self, descriptor: &pb::Descriptor) -> io::Result<Group> {
         let id = GroupId(descriptor.group_id);
+        self.drop_unreadable_state(id).await?;
         self.plant_seed(descriptor).await?;
         let group = Group::start(GroupParts {
             id,

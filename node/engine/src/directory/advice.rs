@@ -1,7 +1,15 @@
 //! What to do about a data directory that cannot be read or written.
 
+/// Ends the error of a damaged table that a running node has found.
+pub(crate) const REWRITTEN_AT_START: &str = "the next start rewrites the damaged tables";
+
 /// Fragments of the operating system's errors, which RocksDB passes on, and what to do about them.
-const KNOWN: [(&[&str], &str); 6] = [
+const KNOWN: [(&[&str], &str); 7] = [
+    (
+        &[REWRITTEN_AT_START],
+        "Restart the node on the same directory: its replicas then copy what they have lost from the other nodes. Check \
+         the disk of node.data_dir; see also the kernel's log",
+    ),
     (
         &["no space left", "quota exceeded"],
         "Free space on the disk of node.data_dir, then restart the node on the same directory: no acknowledged write \

@@ -10,7 +10,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// Fails unless both databases have everything that was known to be durable.
+/// Fails unless both databases have everything that was known to be durable. Then marks those that must be rewritten.
 pub(crate) fn used(options: &EngineOptions, format: u32, known: Watermark) -> Result<(), EngineError> {
     if planted::has(Mistake::LossIgnored) {
         return Ok(());
@@ -18,7 +18,7 @@ pub(crate) fn used(options: &EngineOptions, format: u32, known: Watermark) -> Re
     let [log, state] = DATABASES.map(|name| options.path.join(name));
     let [log_end, state_end] = known.manifests;
     let end = manifest(&log, log_end)?;
-    let Content { sequence: found, has_identity } = rocks::read_only(options, Family::Log)?;
+    let Content { sequence: found, has_identity, is_damaged } = rocks::read_only(options, Family::Log)?;
     if found < known.durable {
         return Err(EngineError::LostWrites { path: options.path.clone(), found, durable: known.durable });
     }
@@ -29,9 +29,15 @@ pub(crate) fn used(options: &EngineOptions, format: u32, known: Watermark) -> Re
     // Releases that knew only the first format had no database for the state.
     if format >= FORMAT_STATE_DATABASE || state_end.number > 0 {
         manifest(&state, state_end)?;
-        rocks::read_only(options, Family::State)?;
+        if rocks::read_only(options, Family::State)?.is_damaged {
+            mark_damaged(&state)?;
+        }
     }
-    Ok(())
+    if is_damaged { mark_damaged(&log) } else { Ok(()) }
+}
+
+fn mark_damaged(database: &Path) -> Result<(), EngineError> {
+    rocks::damage::mark(database).map_err(|e| EngineError::io(database, e))
 }
 
 /// Fails if a directory without a format has data. An interrupted first start leaves none.

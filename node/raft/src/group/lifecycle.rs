@@ -24,6 +24,7 @@ use crate::group::requests::refresh::Refresh;
 use crate::group::storage::catch_up::CatchUp;
 use crate::group::storage::log_store::LogStore;
 use crate::group::storage::replica::Replica;
+use crate::group::storage::unreadable;
 use crate::group::storage::upkeep::Upkeep;
 use crate::group::ttl::expiry::Scheduler;
 use crate::group::{Group, GroupOptions, Inner};
@@ -99,8 +100,13 @@ impl Group {
         let first_index = parts.first_index;
         let opened = dtkv_host::thread::spawn_blocking(move || {
             let replica = Replica::open(engine.clone(), id, first_epoch, &watch, memory, metrics)?;
-            let log = LogStore::open(engine.clone(), id, log_budget)?;
-            log.fit_to_stored_state(replica.applied_state().0)?;
+            let (open_log, stored) =
+                (|| LogStore::open(engine.clone(), id, log_budget.clone()), replica.applied_state().0);
+            let log = match open_log() {
+                Err(_) if unreadable::drop_entries(&engine, &set_aside, id, stored)? => open_log()?,
+                opened => opened?,
+            };
+            log.fit_to_stored_state(stored)?;
             let is_new = log.last_index() <= first_index && replica.applied_index() <= first_index;
             let integrity = Integrity::open(engine, set_aside, &replica, is_new)?;
             Ok::<_, io::Error>((replica, log, integrity))

@@ -7,4 +7,5 @@ pub mod receive;
 pub mod replica;
 pub mod snapshot;
 pub mod stored_state;
+pub mod unreadable;
 pub mod upkeep;

@@ -3,9 +3,11 @@
 use crate::group::Group;
 use crate::group::integrity::set_aside::{self, SetAside};
 use crate::group::storage::replica::read_back;
+use crate::group::storage::unreadable;
 use crate::store::{Inner, Store};
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use std::io;
@@ -18,6 +20,10 @@ const BEGUN_PER_ROUND: usize = 16;
 const PARKED_ROUNDS: u32 = 8;
 /// The reader waits this many rounds between two passes.
 const READ_BACK_ROUNDS: u32 = 8;
+/// A node with a damaged table runs at least this long, so that a failing disk does not keep it restarting.
+const DAMAGED_RUN_MIN: Duration = Duration::from_secs(60);
+/// How often such a node looks whether its replicas are repaired.
+const REPAIRED_INTERVAL: Duration = Duration::from_millis(100);
 
 fn round_time(store: &Weak<Inner>) -> Option<Duration> {
     store.upgrade().map(|inner| Duration::from_millis(inner.options.group.heartbeat_interval_ms))
@@ -43,7 +49,13 @@ pub(super) async fn read_back(store: Weak<Inner>) {
     let Some(interval) = round_time(&store) else { return };
     loop {
         let Some(this) = store.upgrade().map(Store) else { return };
-        if let Err(failure) = this.with_set_aside(SetAside::refresh).await {
+        // Looked at first: a replica sets its state aside before it is sound again.
+        let (is_sound, engine) = (this.are_replicas_sound(), this.0.engine.clone());
+        let refresh = move |files: &SetAside| {
+            files.refresh()?;
+            if is_sound && files.count() == 0 { engine.remove_damaged_tables() } else { Ok(()) }
+        };
+        if let Err(failure) = this.with_set_aside(refresh).await {
             tracing::debug!(%failure, "cannot count the states that were set aside");
         }
         let due: Vec<GroupId> =
@@ -62,6 +74,51 @@ pub(super) async fn read_back(store: Weak<Inner>) {
 }
 
 impl Store {
+    fn are_replicas_sound(&self) -> bool {
+        self.0.failed.read().is_empty() && !self.0.groups.read().values().any(Group::is_damaged)
+    }
+
+    /// To be called before a replica is opened.
+    pub(super) async fn drop_unreadable_state(&self, id: GroupId) -> io::Result<()> {
+        let (engine, files) = (self.0.engine.clone(), self.0.set_aside.clone());
+        if !unreadable::lacks_progress(&engine, id)? {
+            return Ok(());
+        }
+        let dropped = dtkv_host::thread::spawn_blocking(move || unreadable::drop_state(&engine, &files, id));
+        dropped.await.map_err(io::Error::other)?
+    }
+
+    /// If a table is damaged, moves everything out of it that the replicas have in memory, and describes the damage. Never
+    /// returns if the node could not start again.
+    pub(super) async fn save_from_damaged_table(&self, steady_after: Duration) -> Option<String> {
+        let engine = &self.0.engine;
+        let damage = engine.damage(Family::State).or(engine.damage(Family::Log))?;
+        // A block may have records of many groups.
+        for group in self.groups() {
+            group.read_back().await;
+        }
+        while self.0.started.elapsed() < steady_after.min(DAMAGED_RUN_MIN)
+            || self.groups().iter().any(Group::is_repairing_from_memory)
+        {
+            tokio::time::sleep(REPAIRED_INTERVAL).await;
+        }
+        let (from, to) = (disk_format::all_groups_meta_range().0, [u8::MAX]);
+        let unreadable = engine.scan(Family::Meta, &from, &to).find_map(Result::err);
+        if let Some(error) = unreadable {
+            tracing::error!(
+                %error,
+                "votes or descriptors are damaged, so this node cannot start again. Take a backup and move its groups \
+                 away while it runs, then replace it by a node with a new id and an empty directory"
+            );
+            return std::future::pending().await;
+        }
+        for group in self.groups() {
+            // An error has stopped the engine, and with it the node.
+            let _ = group.store_applied().await;
+        }
+        Some(format!("a table is damaged, and the next start rewrites it ({damage})"))
+    }
+
     /// A digest over the state of a replica.
     ///
     /// # Errors

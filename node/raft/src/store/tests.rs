@@ -2,6 +2,8 @@
 
 mod catch_up;
 mod cost;
+mod damage;
+mod disk;
 mod expiry;
 mod first_index;
 mod format;

@@ -50,6 +50,21 @@ impl Group {
         }
     }
 
+    /// Whether the only sound state of the replica is in memory, or a new one is being stored.
+    pub fn is_repairing_from_memory(&self) -> bool {
+        let damage = self.0.replica.damage().filter(|_| self.fatal_error().is_none());
+        damage.is_some_and(|damage| damage.remedy == Remedy::Memory || self.0.receiving.try_lock().is_err())
+    }
+
+    /// Makes everything durable that the replica has applied, so that it needs none of these entries after a restart.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn store_applied(&self) -> io::Result<()> {
+        self.0.replica.checkpoint_now().await?;
+        self.0.replica.settle().await
+    }
+
     /// Shows in the status why the replica is still damaged.
     pub fn note_repair_failure(&self, failure: Failure) -> Failure {
         let earlier = self.0.integrity.known.lock().repair_failure.replace(failure.message.clone());
@@ -75,6 +90,10 @@ impl Group {
         replica.checkpoint_now().await.map_err(internal)?;
         blocking(move || {
             let (viewed, records) = replica.view();
+            // The machine has everything that comes after a damaged block.
+            let is_in_memory = replica.damage().is_some_and(|damage| damage.remedy == Remedy::Memory);
+            let is_lost = |error: &io::Error| is_in_memory && replica.is_unreadable(error);
+            let records = records.take_while(|item| !item.as_ref().is_err_and(is_lost));
             set_aside.write(replica.id(), viewed, &reason.unwrap_or_default(), records)
         })
         .await

@@ -6,6 +6,8 @@
 //! So it is the newest leader, and has everything. The replica accepts the log of this leader alone, and counts again
 //! when it has applied all that the leader had then. If its own log contradicts the leader's (`lineage`), it never does.
 //!
+//! A single replica takes the same steps if a damaged table has cost it entries (`storage/unreadable`).
+//!
 //! A replica that was removed and is added again has forgotten as much, and members that have missed the removal still
 //! count it. So a new replica ignores everyone who lacks what was committed when it was created.
 
@@ -36,6 +38,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// When a loss is accepted, the group skips this many terms. Lost terms must not be used again: a replica that is away
 /// may have other entries under the same ids.
 const TERMS_SKIPPED: u64 = 1_000;
+/// A replica that has lost entries awaits this index in the term of its vote, since its log may have had any of them.
+/// So even a release that knows nothing else of the loss gives no vote to a candidate that may lack them.
+const ANY_INDEX: u64 = u64::MAX;
 
 /// Whether a replica counts in quorums.
 #[derive(Debug, Default)]
@@ -43,6 +48,7 @@ pub struct RollbackGuard {
     disks: Arc<Disks>,
     /// The replica counts while its disk is in this era.
     counted_in: AtomicU64,
+    has_lost_entries: AtomicBool,
     recovery: Mutex<Option<Recovery>>,
     /// What was committed when the replica was created, or the end of the newest log that was left when a loss was
     /// accepted.
@@ -74,6 +80,16 @@ pub fn counted_op(id: GroupId, era: u64, leads_from: Option<pb::LogId>) -> Write
     WriteOp::put(Family::Meta, key, disk_format::encode_record(&Counted { era, leads_from }))
 }
 
+/// The write that keeps a replica out of all quorums until it has caught up.
+///
+/// # Errors
+/// When the engine fails or the vote is damaged.
+pub fn lost_entries_op(engine: &Engine, id: GroupId) -> io::Result<WriteOp> {
+    let record = engine.get(Family::Meta, &MetaKey::Group(id, GroupKind::Vote).encode())?;
+    let vote: Option<pb::Vote> = record.map(|bytes| disk_format::decode_record(&bytes)).transpose()?;
+    Ok(counted_op(id, 0, Some(pb::LogId { term: vote.map_or(0, |vote| vote.term), index: ANY_INDEX })))
+}
+
 impl RollbackGuard {
     /// Loads the guard of a replica.
     ///
@@ -86,14 +102,17 @@ impl RollbackGuard {
         Ok(RollbackGuard {
             disks,
             counted_in: era.into(),
+            has_lost_entries: leads_from.is_some_and(|id| id.index == ANY_INDEX).into(),
             leads_from: leads_from.into(),
             ..RollbackGuard::default()
         })
     }
 
-    /// Whether the disk has gone back since the replica last caught up.
+    /// Whether the disk has gone back, or the log has lost entries, since the replica last caught up.
     pub fn has_gone_back(&self) -> bool {
-        self.counted_in.load(Ordering::SeqCst) < self.disks.era() && !planted::has(Mistake::GoneBackCounts)
+        let is_of_earlier_era = self.counted_in.load(Ordering::SeqCst) < self.disks.era();
+        (is_of_earlier_era || self.has_lost_entries.load(Ordering::SeqCst))
+            && !planted::has(Mistake::GoneBackCounts)
     }
 
     /// Calls `change` unless another era has begun.
@@ -119,7 +138,8 @@ impl Group {
 
     /// The entry that the group is known to have reached, while this replica's log ends before it.
     fn awaited_entry(&self) -> Option<LogId> {
-        let leads_from = self.0.rollback_guard.leads_from.lock().as_ref().map(log_id_from_pb)?;
+        let leads_from = self.0.rollback_guard.leads_from.lock().filter(|id| id.index != ANY_INDEX)?;
+        let leads_from = log_id_from_pb(&leads_from);
         (self.0.raft.data_metrics().borrow_watched().last_log < Some(leads_from)).then_some(leads_from)
     }
 
@@ -273,6 +293,7 @@ impl Group {
         self.0.log.engine().write(vec![counted_op(self.id(), era, leads_from)]).await?;
         *self.0.rollback_guard.leads_from.lock() = leads_from;
         self.0.rollback_guard.counted_in.fetch_max(era, Ordering::SeqCst);
+        self.0.rollback_guard.has_lost_entries.store(false, Ordering::SeqCst);
         self.want_comparison();
         Ok(())
     }

@@ -2,7 +2,7 @@
 //! their log id and tally.
 //!
 //! The first data format kept it in the log's database. A node still writes it there until all nodes of the cluster
-//! support the state database; then the next checkpoint moves it.
+//! support the state database; then the next checkpoint moves it. The same happens while that database has a damaged table.
 
 use bytes::Bytes;
 use dtkv_node_base::disk_format::{self, FORMAT_STATE_DATABASE, Family, GroupKind, MetaKey};
@@ -68,9 +68,11 @@ pub struct StoredState {
 }
 
 impl Database {
-    /// The database for new records.
+    /// The database for new records. A damaged block hides all keys between its first and its last one from scans, also
+    /// those that are written later, so they avoid a damaged state database.
     pub fn of_new(engine: &Engine) -> Database {
-        if engine.format() < FORMAT_STATE_DATABASE { Database::Log } else { Database::State }
+        let is_usable = engine.format() >= FORMAT_STATE_DATABASE && engine.damage(Family::State).is_none();
+        if is_usable { Database::State } else { Database::Log }
     }
 
     /// The family of its records.

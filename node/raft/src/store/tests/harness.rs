@@ -16,6 +16,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_engine::DiskProbe;
 use dtkv_node_machine::watch::{Outbox, OutboxOptions, WatchRequest};
 use dtkv_node_net::transport::Transport;
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ pub struct Options {
     group: GroupOptions,
     priorities: BTreeMap<u64, u32>,
     settle_interval: Duration,
+    disks: BTreeMap<u64, DiskProbe>,
 }
 
 impl Default for Options {
@@ -48,13 +50,24 @@ impl Options {
     fn of(group: GroupOptions) -> Options {
         let small_checkpoint_interval = group.checkpoint_interval;
         let group = GroupOptions { small_checkpoint_interval, ..group };
-        Options { group, priorities: BTreeMap::new(), settle_interval: Duration::from_millis(100) }
+        Options {
+            group,
+            priorities: BTreeMap::new(),
+            disks: BTreeMap::new(),
+            settle_interval: Duration::from_millis(100),
+        }
     }
 
     /// Gives nodes 1, 2 and so on these leader priorities, and lets them balance their leaders soon.
     pub fn with_priorities(self, priorities: &[u32]) -> Options {
         let group = GroupOptions { heartbeat_interval_ms: 20, ..self.group };
         Options { group, priorities: (1..).zip(priorities.iter().copied()).collect(), ..self }
+    }
+
+    /// Lets a test choose the size of the disk of a node.
+    pub fn with_disk(mut self, node: u64, probe: DiskProbe) -> Options {
+        self.disks.insert(node, probe);
+        self
     }
 
     fn node(&self, id: u64) -> NodeOptions {
@@ -64,6 +77,7 @@ impl Options {
             // A killed node refuses connections, so it is lost at once. Silence only means that the machine is busy.
             silence_max: PATIENCE,
             disk_stall: None,
+            disk_probe: self.disks.get(&id).cloned(),
             settle_interval: self.settle_interval,
             silent_pings_max: PATIENT_PINGS,
         }
@@ -98,7 +112,11 @@ impl Options {
 
     /// Checkpoints become durable only when something waits for that.
     pub fn no_settling() -> Options {
-        Options { settle_interval: Duration::from_secs(3_600), ..Options::default() }
+        Options::default().and_no_settling()
+    }
+
+    pub fn and_no_settling(self) -> Options {
+        Options { settle_interval: Duration::from_secs(3_600), ..self }
     }
 
     /// Elections only on request.
@@ -202,6 +220,11 @@ impl Cluster {
     /// Changes the data format that the directory of a killed node names.
     pub fn set_format(&self, id: u64, format: u32) {
         std::fs::write(self.dirs[&id].path().join("FORMAT"), format!("dtkv data format {format}\n")).unwrap();
+    }
+
+    /// Flips a bit where the tables of a node's database have this text.
+    pub fn flip_bit(&self, id: u64, database: &str, text: &str) {
+        dtkv_node_engine::crash::flip_bit(self.dirs[&id].path(), database, text.as_bytes());
     }
 
     /// Sets the memory of the replicas that start from now on; 0: no limit.

@@ -188,7 +188,7 @@ impl Replica {
     /// Moves the stored state to the state database. Nothing else may change it meanwhile.
     async fn move_stored_state(&self) -> io::Result<()> {
         let (database, epoch) = self.location();
-        if database == Database::of_new(&self.engine) {
+        if database == Database::State || Database::of_new(&self.engine) == Database::Log {
             return Ok(());
         }
         if let Some(progress) = database.progress(&self.engine, self.id)? {

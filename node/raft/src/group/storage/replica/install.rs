@@ -7,6 +7,7 @@ use super::{
     Checkpointed, Position, Replica, Settling, State, apply_commands, progress_record, read_back, term_of,
 };
 use crate::group::consensus::types::SnapshotMeta;
+use crate::group::lifecycle::delete_state_op;
 use crate::group::requests::cost;
 use crate::group::storage::log_store::LogStore;
 use crate::group::storage::snapshot::Received;
@@ -149,7 +150,11 @@ impl Replica {
 
     /// Drops the machine, loads the new one, and makes its records the stored state. The caller holds `disk`.
     async fn switch_stored_state(&self, meta: &SnapshotMeta, received: Received) -> io::Result<Loaded> {
-        let (engine, id, database) = (self.engine.clone(), self.id, Database::of_new(&self.engine));
+        let (engine, id) = (self.engine.clone(), self.id);
+        let database = match received.database {
+            Database::State => Database::State,
+            Database::Log => Database::of_new(&engine),
+        };
         let (epoch, metrics, (old_database, _)) = (received.epoch, self.metrics.clone(), self.location());
         let old = {
             let mut state = self.state.write();
@@ -192,7 +197,10 @@ impl Replica {
         }
         // The log is purged as soon as this returns.
         self.engine.settle(mark).await?;
-        if database != received.database || database != old_database {
+        if (old_database, database) == (Database::State, Database::Log) {
+            // A start would prefer the old state.
+            self.engine.settle(self.engine.write_state(vec![delete_state_op(id)]).await?).await?;
+        } else if database != received.database || database != old_database {
             self.engine.write(stored_state::leave_log_ops(id, epoch)).await?;
         }
         *self.settling.lock() = Settling { index, ..Settling::default() };

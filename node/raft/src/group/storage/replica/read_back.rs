@@ -90,8 +90,10 @@ impl Replica {
     pub fn read_back(&self) -> io::Result<()> {
         let (viewed, records) = self.view();
         let (mut tally, mut began) = (Tally::default(), clock::now());
+        let progress = self.location().0.progress(&self.engine, self.id);
+        progress.inspect_err(|error| self.note_unreadable(viewed, error))?;
         for item in records {
-            let (key, record) = item?;
+            let (key, record) = item.inspect_err(|error| self.note_unreadable(viewed, error))?;
             tally.add(&key, &record);
             if began.elapsed() >= WORK {
                 if self.is_closed() {
@@ -114,7 +116,8 @@ impl Replica {
         let range = disk_format::state_range(self.id, epoch);
         let cursor = self.engine.cursor(database.family(), &range);
         drop(disk);
-        let walked = machine::walk_records(&mut InEpoch { cursor, prefix: range.0.len(), key: range.0 })?;
+        let walked = machine::walk_records(&mut InEpoch { cursor, prefix: range.0.len(), key: range.0 })
+            .inspect_err(|error| self.note_unreadable(viewed, error))?;
         self.check_view(viewed, walked.tally)?;
         Ok((viewed.index, walked))
     }
@@ -128,12 +131,27 @@ impl Replica {
                 tally.as_mut()?.add(&key, &record);
                 Some(Ok((key, record)))
             }
-            Some(Err(error)) => tally.take().map(|_| Err(error)),
+            Some(Err(error)) => {
+                replica.note_unreadable(viewed, &error);
+                tally.take().map(|_| Err(error))
+            }
             None => {
                 let checked = replica.check_view(viewed, tally.take()?);
                 checked.and_then(|()| replica.check_stored_state().map_err(io::Error::other)).err().map(Err)
             }
         }))
+    }
+
+    /// Whether this error of a read of the stored state comes from a damaged table.
+    pub fn is_unreadable(&self, error: &io::Error) -> bool {
+        error.kind() == io::ErrorKind::InvalidData && self.engine.damage(self.location().0.family()).is_some()
+    }
+
+    fn note_unreadable(&self, viewed: Viewed, error: &io::Error) {
+        if self.is_unreadable(error) && !self.is_closed() {
+            self.metrics.record_mismatches.inc();
+            self.mark_damaged(viewed.epoch, Remedy::Memory, &format!("its records cannot be read: {error}"));
+        }
     }
 
     fn check_view(&self, viewed: Viewed, found: Tally) -> io::Result<()> {

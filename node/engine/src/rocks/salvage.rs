@@ -1,0 +1,261 @@
+//! Gets rid of damaged tables at a start, by copying what can be read into a new column family.
+//!
+//! The copy is a table file beside the database. From the moment it has its final name, it replaces the family, so a start
+//! after a crash continues there. The database itself stays, and with it the numbers of its writes.
+//!
+//! Checksums are always verified: RocksDB does not check the lengths within a block.
+//!
+//! | unreadable | in the copy |
+//! |---|---|
+//! | a log entry or a progress record | an empty record, which makes its replica give up what depends on it |
+//! | records of a state | nothing, because the tally shows that they are missing |
+//! | a vote, a descriptor or another small record | there is no copy, and the node does not start |
+
+use super::damage::{self, is_damage};
+use super::{io_error, range_options, tuning};
+use crate::EngineOptions;
+use crate::directory::format::sync_directory;
+use dtkv_node_base::disk_format::{self, Family, GroupKind, KeyRange, MetaKey};
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::storage_v1::LogMeta;
+use rocksdb::checkpoint::Checkpoint;
+use rocksdb::{Cache, ColumnFamily, DB, IngestExternalFileOptions, IteratorMode, Options, SstFileWriter};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// The folder that keeps a database as it was, if its copy lacks something.
+pub(crate) const ORIGINALS: &str = "damaged-tables";
+/// No block has this many entries. After so many unreadable ones, the end of the log is unknown.
+const UNREADABLE_ENTRIES_MAX: u64 = 2_048;
+/// The end of a damaged block is searched among keys that are this much longer than the last readable one.
+const SEARCHED_BYTES: usize = 256;
+
+/// The replicas of the node, and the index of the first entry in each log.
+type Replicas = BTreeMap<GroupId, u64>;
+
+/// Rewrites the databases that are marked as damaged. Their compactions must be off.
+pub(super) fn run(log: &mut DB, state: &mut DB, options: &EngineOptions, cache: &Cache) -> io::Result<()> {
+    let rewrite = |database: &mut DB, family, replicas: &Replicas| {
+        let settings = tuning::family(family, options, cache);
+        if !copy_path(database.path(), family).exists() {
+            write_copy(database, family, &settings, replicas, &options.path)?;
+        }
+        install_copy(database, family, &settings)
+    };
+    if damage::is_marked(log.path()) {
+        rewrite(log, Family::Meta, &Replicas::new())?;
+        let replicas = replicas(log)?;
+        rewrite(log, Family::State1, &replicas)?;
+        rewrite(log, Family::Log, &replicas)?;
+        finish(log.path())?;
+    }
+    if damage::is_marked(state.path()) {
+        rewrite(state, Family::State, &replicas(log)?)?;
+        finish(state.path())?;
+    }
+    Ok(())
+}
+
+/// The complete copy of a family. While it exists, the database may lack that family.
+pub(super) fn copy_path(folder: &Path, family: Family) -> PathBuf {
+    folder.join(format!("{}.copy", family.name()))
+}
+
+fn finish(folder: &Path) -> io::Result<()> {
+    tracing::error!(folder = %folder.display(), "rewrote a database that had a damaged table; check the disk");
+    fs::remove_file(folder.join(damage::MARKER))?;
+    sync_directory(folder)
+}
+
+fn handle(database: &DB, family: Family) -> &ColumnFamily {
+    database.cf_handle(family.name()).expect("the family was opened with its database")
+}
+
+fn replicas(log: &DB) -> io::Result<Replicas> {
+    let mut replicas = Replicas::new();
+    for item in log.iterator_cf(handle(log, Family::Meta), IteratorMode::Start) {
+        let (key, record) = item.map_err(io_error)?;
+        match MetaKey::decode(&key) {
+            Some(MetaKey::Group(id, GroupKind::LogMeta)) => {
+                let LogMeta { purged } = disk_format::decode_record(&record)?;
+                replicas.insert(id, purged.map_or(0, |id| id.index + 1));
+            }
+            Some(MetaKey::Group(id, _)) => _ = replicas.entry(id).or_default(),
+            _ => {}
+        }
+    }
+    Ok(replicas)
+}
+
+fn write_copy(
+    database: &DB,
+    family: Family,
+    settings: &Options,
+    replicas: &Replicas,
+    data: &Path,
+) -> io::Result<()> {
+    let partial = database.path().join("copy.partial");
+    let table = SstFileWriter::create(settings);
+    table.open(&partial).map_err(io_error)?;
+    let mut copy =
+        Copier { database, family: handle(database, family), table, is_empty: true, is_whole: true };
+    let written = copy.all(family, replicas).and_then(|()| copy.finish());
+    let (is_empty, is_whole) = (copy.is_empty, copy.is_whole);
+    drop(copy);
+    written.map_err(io_error).inspect_err(|_| drop(fs::remove_file(&partial)))?;
+    if is_empty {
+        // RocksDB has no empty tables.
+        fs::File::create(&partial)?.sync_all()?;
+    }
+    if !is_whole {
+        keep_original(database, &data.join(ORIGINALS))?;
+    }
+    fs::rename(&partial, copy_path(database.path(), family))?;
+    sync_directory(database.path())
+}
+
+/// What cannot be read may be the last copy of something. The tables are linked, not copied.
+fn keep_original(database: &DB, originals: &Path) -> io::Result<()> {
+    fs::create_dir_all(originals)?;
+    let folder = originals.join((fs::read_dir(originals)?.count() + 1).to_string());
+    Checkpoint::new(database).and_then(|original| original.create_checkpoint(folder)).map_err(io_error)?;
+    sync_directory(originals)
+}
+
+fn install_copy(database: &mut DB, family: Family, settings: &Options) -> io::Result<()> {
+    let copy = copy_path(database.path(), family);
+    database.drop_cf(family.name()).map_err(io_error)?;
+    database.create_cf(family.name(), settings).map_err(io_error)?;
+    if copy.metadata()?.len() > 0 {
+        let mut options = IngestExternalFileOptions::default();
+        options.set_move_files(true);
+        let family = handle(database, family);
+        database.ingest_external_file_cf_opts(family, &options, vec![&copy]).map_err(io_error)?;
+    }
+    if copy.exists() {
+        fs::remove_file(&copy)?;
+    }
+    // A copy that came back after a crash would undo later writes.
+    sync_directory(database.path())
+}
+
+/// Copies the records of a family, in the order of their keys.
+struct Copier<'a> {
+    database: &'a DB,
+    family: &'a ColumnFamily,
+    table: SstFileWriter<'a>,
+    is_empty: bool,
+    is_whole: bool,
+}
+
+type Copied<T = ()> = Result<T, rocksdb::Error>;
+
+impl Copier<'_> {
+    fn all(&mut self, family: Family, replicas: &Replicas) -> Copied {
+        match family {
+            Family::Meta => {
+                self.database.iterator_cf(self.family, IteratorMode::Start).try_for_each(|item| {
+                    let (key, record) = item?;
+                    self.put(&key, &record)
+                })
+            }
+            Family::Log => replicas.iter().try_for_each(|(id, first)| self.log(*id, *first)),
+            Family::State1 | Family::State => replicas.keys().try_for_each(|id| {
+                if family == Family::State {
+                    self.record(&disk_format::progress_key(*id))?;
+                }
+                self.state(disk_format::epochs_after(*id, 0))
+            }),
+        }
+    }
+
+    fn finish(&mut self) -> Copied {
+        if self.is_empty { Ok(()) } else { self.table.finish() }
+    }
+
+    fn put(&mut self, key: &[u8], record: &[u8]) -> Copied {
+        self.is_empty = false;
+        self.table.put(key, record)
+    }
+
+    /// Copies one record, and returns whether it is readable; None if there is none. Unlike a scan, this finds a record in
+    /// a newer table even if its key is among those of a damaged block.
+    fn record(&mut self, key: &[u8]) -> Copied<Option<bool>> {
+        match self.database.get_cf(self.family, key) {
+            Ok(None) => Ok(None),
+            Ok(Some(record)) => self.put(key, &record).map(|()| Some(true)),
+            Err(error) if is_damage(&error) => {
+                self.is_whole = false;
+                self.put(key, b"").map(|()| Some(false))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Copies a range up to its end and returns true, or up to a damaged block. Moves `from` past what it has copied.
+    fn range(&mut self, from: &mut Vec<u8>, to: &[u8]) -> Copied<bool> {
+        let database = self.database;
+        let mut records = database.raw_iterator_cf_opt(self.family, range_options(from, to));
+        records.seek(&from);
+        while let Some((key, record)) = records.item() {
+            self.put(key, record)?;
+            *from = [key, &[0]].concat();
+            records.next();
+        }
+        records
+            .status()
+            .map(|()| true)
+            .or_else(|error| if is_damage(&error) { Ok(false) } else { Err(error) })
+    }
+
+    fn log(&mut self, id: GroupId, first: u64) -> Copied {
+        let (mut from, to) = (disk_format::log_key(id, first).to_vec(), disk_format::group_log_range(id).1);
+        let mut unreadable = 0;
+        while !self.range(&mut from, &to)? {
+            let (key, after) = from.split_at(size_of_val(&disk_format::log_key(id, 0)));
+            let next =
+                disk_format::decode_log_key(key).map_or(first, |(_, index)| index + after.len() as u64);
+            match self.record(&disk_format::log_key(id, next))? {
+                // A log has no holes.
+                None => break,
+                Some(true) => unreadable = 0,
+                Some(false) => unreadable += 1,
+            }
+            if unreadable == UNREADABLE_ENTRIES_MAX {
+                return self.put(&disk_format::log_key(id, u64::MAX), b"");
+            }
+            from = disk_format::log_key(id, next + 1).to_vec();
+        }
+        Ok(())
+    }
+
+    fn state(&mut self, (mut from, to): KeyRange) -> Copied {
+        while from < to && !self.range(&mut from, &to)? {
+            self.is_whole = false;
+            from = self.end_of_damage(&from, &to);
+        }
+        Ok(())
+    }
+
+    /// The first key after the damaged block at `from`. RocksDB does not reveal it, so it is found bit by bit.
+    fn end_of_damage(&self, from: &[u8], to: &[u8]) -> Vec<u8> {
+        let is_unreadable = |key: &[u8]| {
+            let mut records = self.database.raw_iterator_cf_opt(self.family, range_options(from, to));
+            records.seek(key);
+            records.status().is_err()
+        };
+        let mut last = [from, &[0; SEARCHED_BYTES]].concat();
+        for (at, bit) in (0..last.len()).flat_map(|at| (0..8).rev().map(move |shift| (at, 1u8 << shift))) {
+            let later = [&last[..at], &[(last[at] | bit) & !(bit - 1)]].concat();
+            if last[at] & bit == 0 && later.as_slice() < to && is_unreadable(&later) {
+                last[at..].fill(0);
+                last[at] = later[at];
+            }
+        }
+        disk_format::successor(&last)
+    }
+}
+
+#[cfg(test)]
+mod tests;

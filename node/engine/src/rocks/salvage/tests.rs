@@ -1,0 +1,172 @@
+use super::*;
+use crate::crash::{copy_unsynced_lost, flip_bit};
+use crate::{Engine, EngineError, EngineMetrics, WriteOp, advice};
+use std::sync::Arc;
+use tempfile::TempDir;
+
+const GROUPS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
+const RECORDS: u64 = 100;
+
+fn options(path: &Path) -> EngineOptions {
+    EngineOptions { fail_stop: Arc::new(|_| {}), ..EngineOptions::new(path) }
+}
+
+fn open(path: &Path) -> Result<Engine, EngineError> {
+    Engine::open(options(path), EngineMetrics::register(&prometheus::Registry::new()))
+}
+
+/// A block has about 16 of them.
+fn value(id: GroupId, number: u64) -> String {
+    format!("<{id}:{number}>{}", "x".repeat(1_000))
+}
+
+/// Each family has one table, with the records of all groups.
+fn filled() -> (TempDir, Engine) {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path()).unwrap();
+    let mut logged = vec![WriteOp::put(Family::Meta, MetaKey::Identity.encode(), "n1")];
+    let mut state = Vec::new();
+    for id in GROUPS {
+        logged.push(WriteOp::put(Family::Meta, MetaKey::Group(id, GroupKind::Vote).encode(), "a vote"));
+        state.push(WriteOp::put(Family::State, disk_format::progress_key(id), "progress"));
+        for number in 0..RECORDS {
+            let key = disk_format::state_key(id, 1, format!("key{number:03}").as_bytes());
+            state.push(WriteOp::put(Family::State, key, value(id, number)));
+            logged.push(WriteOp::put(Family::Log, disk_format::log_key(id, number), value(id, number)));
+        }
+    }
+    engine.write_blocking(logged).unwrap();
+    engine.write_state_blocking(state).unwrap();
+    engine.rocks().flush_tables();
+    (directory, engine)
+}
+
+/// For each group, the number of records that have their values, and the number of empty ones.
+fn counts(engine: &Engine, family: Family) -> [(u64, u64); 3] {
+    GROUPS.map(|id| {
+        let (from, to) = disk_format::group_log_range(id);
+        let records: Vec<_> = engine.scan(family, &from, &to).map(|item| item.unwrap().1).collect();
+        let is_whole = |number: &u64| records.iter().any(|record| **record == *value(id, *number).as_bytes());
+        let empty = records.iter().filter(|record| record.is_empty()).count();
+        ((0..RECORDS).filter(is_whole).count() as u64, empty as u64)
+    })
+}
+
+#[test]
+fn a_start_loses_only_the_damaged_blocks_and_keeps_the_originals() {
+    let (directory, engine) = filled();
+    let (path, sequence) = (directory.path(), engine.sequence());
+    drop(engine);
+    ["db", "state"].into_iter().for_each(|database| flip_bit(path, database, b"<g2:50>"));
+    for _ in 0..2 {
+        let engine = open(path).unwrap();
+        let (log, state) = (counts(&engine, Family::Log), counts(&engine, Family::State));
+        assert_eq!([log[0], log[2], state[0], state[2]], [(RECORDS, 0); 4]);
+        assert!(matches!(state[1], (80..RECORDS, 0)), "{state:?}");
+        assert!(matches!(log[1], (whole @ 80..RECORDS, empty) if whole + empty == RECORDS), "{log:?}");
+        assert!(engine.sequence() >= sequence);
+        assert_eq!(path.join(ORIGINALS).read_dir().unwrap().count(), 2);
+    }
+    open(path).unwrap().remove_damaged_tables().unwrap();
+    assert!(!path.join(ORIGINALS).exists());
+}
+
+#[test]
+fn a_block_between_two_groups_leaves_the_end_of_a_log_and_a_progress_unknown() {
+    let (directory, engine) = filled();
+    drop(engine);
+    ["db", "state"].into_iter().for_each(|database| flip_bit(directory.path(), database, b"<g1:99>"));
+    let engine = open(directory.path()).unwrap();
+    assert_eq!(
+        engine.get(Family::Log, &disk_format::log_key(GROUPS[0], u64::MAX)).unwrap(),
+        Some(Vec::new())
+    );
+    assert_eq!(engine.get(Family::State, &disk_format::progress_key(GROUPS[1])).unwrap(), Some(Vec::new()));
+    for family in [Family::Log, Family::State] {
+        let counts = counts(&engine, family);
+        assert!(matches!(counts, [(80..RECORDS, _), (80..RECORDS, 1..), (RECORDS, 0)]), "{counts:?}");
+    }
+}
+
+#[test]
+fn after_a_read_has_found_damage_no_compaction_stops_the_writes() {
+    let (directory, engine) = filled();
+    flip_bit(directory.path(), "state", b"<g2:50>");
+    assert!(engine.scan(Family::State, &[0], &[1]).any(|item| item.is_err()));
+    assert!(engine.damage(Family::State).is_some() && engine.damage(Family::Log).is_none());
+    for _ in 0..8 {
+        let op = WriteOp::put(
+            Family::State,
+            disk_format::progress_key(GROUPS[1]),
+            value(GROUPS[1], 0).repeat(200),
+        );
+        engine.write_state_blocking([op]).unwrap();
+        engine.rocks().flush_tables();
+    }
+    engine.rocks().compact(Family::State, &(vec![0], vec![1]));
+    engine.rocks().state.wait_for_compact(&Default::default()).unwrap();
+    engine.write_state_blocking([WriteOp::delete(Family::State, [0])]).unwrap();
+}
+
+/// No scan reads deleted records, so only the note on disk keeps the next start from failing in the same way.
+#[test]
+fn a_compaction_that_finds_damage_among_deleted_records_fails_only_once() {
+    for (database, family) in [("db", Family::Log), ("state", Family::State)] {
+        let (directory, engine) = filled();
+        flip_bit(directory.path(), database, b"<g2:50>");
+        let delete_and_compact = |engine: &Engine| {
+            let write = || {
+                let op = WriteOp::delete_range(family, disk_format::group_log_range(GROUPS[1]));
+                match family {
+                    Family::State => engine.write_state_blocking([op]).map(drop),
+                    _ => engine.write_blocking(vec![op]),
+                }
+            };
+            write()?;
+            engine.rocks().compact(family, &(vec![0], vec![1]));
+            write()
+        };
+        let error = delete_and_compact(&engine).unwrap_err().to_string();
+        assert!(advice(&error).contains("Restart the node on the same directory"), "{error}");
+        drop(engine);
+        let engine = open(directory.path()).unwrap();
+        delete_and_compact(&engine).unwrap();
+        assert_eq!(counts(&engine, family), [(RECORDS, 0), (0, 0), (RECORDS, 0)]);
+        assert!(!directory.path().join(ORIGINALS).exists());
+    }
+}
+
+#[test]
+fn a_start_continues_a_rewrite_that_a_crash_has_interrupted() {
+    let (whole, engine) = filled();
+    drop(engine);
+    for family in [Family::Meta, Family::Log, Family::State] {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        copy_unsynced_lost(whole.path(), path);
+        let engine = open(path).unwrap();
+        let (database, replicas) = (engine.rocks().database(family), replicas(&engine.rocks().log).unwrap());
+        damage::mark(database.path()).unwrap();
+        write_copy(database, family, &Options::default(), &replicas, path).unwrap();
+        drop(engine);
+        let (folder, settings, families) =
+            crate::rocks::layout(&options(path), family, &Cache::new_lru_cache(0)).unwrap();
+        DB::open_cf_descriptors(&settings, folder, families).unwrap().drop_cf(family.name()).unwrap();
+        let engine = open(path).unwrap();
+        assert_eq!(
+            [Family::Log, Family::State].map(|family| counts(&engine, family)),
+            [[(RECORDS, 0); 3]; 2]
+        );
+        assert!(engine.get(Family::Meta, &MetaKey::Identity.encode()).unwrap().is_some());
+    }
+}
+
+#[test]
+fn a_node_with_a_damaged_vote_does_not_start() {
+    let (directory, engine) = filled();
+    drop(engine);
+    flip_bit(directory.path(), "db", b"a vote");
+    let error = open(directory.path()).err().unwrap().to_string();
+    assert!(error.contains("must not vote") && error.contains("empty directory"), "{error}");
+    assert!(!damage::is_marked(&directory.path().join("db")));
+}

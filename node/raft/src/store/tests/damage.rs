@@ -1,0 +1,166 @@
+//! Flipped bits in the tables of RocksDB.
+
+use super::harness::{Cluster, Options};
+use crate::group::Group;
+use dtkv_checker::wait::eventually;
+use dtkv_contract::v1::{self, Consistency};
+use dtkv_node_base::disk_format::FORMAT_VERSION;
+use dtkv_node_base::ids::GroupId;
+use std::time::Duration;
+
+/// A block has about eight of the values.
+const KEYS: u32 = 20;
+
+fn value(group: u32, key: u32) -> String {
+    format!("<g{group}:{key}>{}", "x".repeat(2_000))
+}
+
+fn replica(cluster: &Cluster, node: u64, group: u32) -> Group {
+    cluster.store(node).group(GroupId(group)).unwrap()
+}
+
+/// The last node has every key of these groups in its log, and no checkpoint.
+async fn filled(nodes: &[u64], groups: &[u32]) -> Cluster {
+    let cluster = Cluster::start(nodes.len() as u64, Options::no_checkpoints().and_no_settling()).await;
+    for group in groups {
+        cluster.bootstrap(*group, nodes).await;
+        let leader = cluster.leader(*group).await;
+        for key in 0..KEYS {
+            cluster.put(leader, *group, &format!("k{key:02}"), &value(*group, key)).await.unwrap();
+        }
+        let (index, last) = (replica(&cluster, leader, *group).applied_index(), nodes[nodes.len() - 1]);
+        eventually("the keys are applied", || async {
+            replica(&cluster, last, *group).applied_index() >= index
+        })
+        .await;
+    }
+    let is_upgraded = |node: &u64| cluster.store(*node).identity().disk_format_version == FORMAT_VERSION;
+    eventually("the newest format", || async { nodes.iter().all(is_upgraded) }).await;
+    cluster
+}
+
+/// Writes the states of all groups into one table.
+async fn store_applied(cluster: &Cluster, node: u64) {
+    let groups = cluster.store(node).groups();
+    for group in &groups {
+        group.digest_of_disk().await.unwrap();
+    }
+    for group in groups {
+        group.store_applied().await.unwrap();
+    }
+}
+
+/// A start moves the log into a table.
+async fn kill_and_flip(cluster: &mut Cluster, node: u64, database: &str, bytes: &str) {
+    cluster.restart(node).await;
+    cluster.kill(node).await;
+    cluster.flip_bit(node, database, bytes);
+}
+
+async fn assert_has_all_keys(cluster: &Cluster, node: u64, group: u32) {
+    for key in 0..KEYS {
+        let name = format!("k{key:02}");
+        eventually("the replica has the key", || async {
+            cluster.get(node, group, &name, Consistency::Stale).await == Ok(Some(value(group, key)))
+        })
+        .await;
+    }
+}
+
+async fn assert_votes_again(cluster: &Cluster, node: u64, group: u32) {
+    eventually("the replica votes", || async { !replica(cluster, node, group).has_gone_back() }).await;
+    assert_has_all_keys(cluster, node, group).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_saves_all_groups_of_a_damaged_block_from_memory() {
+    let mut cluster = filled(&[1], &[1, 2]).await;
+    store_applied(&cluster, 1).await;
+    // This block ends with the first records of g2, so it also hides all later epochs of g1.
+    cluster.flip_bit(1, "state", "<g1:19>");
+    replica(&cluster, 1, 1).read_back().await;
+    assert_eq!(cluster.store(1).0.metrics.record_mismatches.get(), 1);
+    let why = cluster.store(1).broken_replica(Duration::ZERO).await;
+    assert!(why.contains("a table is damaged"), "{why}");
+    assert_eq!(cluster.store(1).identity().states_set_aside, 2);
+    cluster.restart(1).await;
+    for group in [1, 2] {
+        assert_has_all_keys(&cluster, 1, group).await;
+        cluster.put(cluster.leader(group).await, group, "later", "value").await.unwrap();
+        cluster.wait_equal(group, &[1]).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_state_that_is_damaged_at_a_start_is_copied_from_another_replica() {
+    let mut cluster = filled(&[1, 2, 3], &[1]).await;
+    store_applied(&cluster, 3).await;
+    // The first block also has the progress record.
+    for (count, bytes) in (1..).zip(["<g1:12>", "<g1:0>"]) {
+        cluster.kill(3).await;
+        cluster.flip_bit(3, "state", bytes);
+        cluster.revive(3).await;
+        assert_votes_again(&cluster, 3, 1).await;
+        assert_eq!(cluster.store(3).list_set_aside().await.unwrap().states.len(), count);
+        cluster.wait_equal(1, &[1, 2, 3]).await;
+        store_applied(&cluster, 3).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_without_progress_and_with_a_purged_log_begins_again() {
+    let mut cluster = filled(&[1, 2, 3], &[1]).await;
+    store_applied(&cluster, 3).await;
+    kill_and_flip(&mut cluster, 3, "db", "<g1:10>").await;
+    cluster.revive(3).await;
+    // The stored state has the damaged entries.
+    assert!(!replica(&cluster, 3, 1).has_gone_back() && cluster.status(3, 1).purged_index > 0);
+    cluster.kill(3).await;
+    cluster.flip_bit(3, "state", "<g1:0>");
+    cluster.revive(3).await;
+    assert!(replica(&cluster, 3, 1).has_gone_back());
+    assert_votes_again(&cluster, 3, 1).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_has_lost_entries_does_not_vote_until_it_has_them_again() {
+    let mut cluster = filled(&[1, 2, 3], &[1]).await;
+    cluster.lead(1).await;
+    cluster.kill(2).await;
+    cluster.put(1, 1, "late", "only on n1 and n3").await.unwrap();
+    cluster.kill(1).await;
+    kill_and_flip(&mut cluster, 3, "db", "<g1:10>").await;
+    cluster.revive(3).await;
+    cluster.restart(3).await;
+    cluster.revive(2).await;
+    // With its vote, n2 would lead without the last write.
+    assert!(replica(&cluster, 3, 1).has_gone_back() && replica(&cluster, 3, 1).refusal(None).is_some());
+    cluster.revive(1).await;
+    assert_votes_again(&cluster, 3, 1).await;
+    assert!(cluster.get(3, 1, "late", Consistency::Stale).await.unwrap().is_some());
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_copy_keeps_what_it_cannot_use_and_serves_once_the_loss_is_accepted() {
+    let mut cluster = filled(&[1], &[1]).await;
+    kill_and_flip(&mut cluster, 1, "db", "<g1:10>").await;
+    cluster.revive(1).await;
+    let (store, status) = (cluster.store(1), cluster.status(1, 1));
+    assert!(status.gone_back && store.0.engine.path().join("damaged-tables").exists());
+    assert!(store.list_set_aside().await.unwrap().states[0].bytes > 2_000);
+    let request = v1::AcceptLossRequest {
+        cluster_id: "c".into(),
+        group_id: 1,
+        newest_term: status.last_term,
+        newest_index: status.last_index,
+        ..Default::default()
+    };
+    assert!(store.accept_loss(request).await.unwrap().accepted);
+    let leader = cluster.leader(1).await;
+    assert_eq!(cluster.get(leader, 1, "k00", Consistency::Linearizable).await, Ok(Some(value(1, 0))));
+    cluster.stop().await;
+}
