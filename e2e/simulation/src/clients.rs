@@ -2,6 +2,7 @@
 
 mod accounts;
 pub(crate) mod admin;
+mod bursts;
 mod imports;
 pub(crate) mod keyspaces;
 mod leases;

@@ -98,6 +98,9 @@ impl Program {
         if let Some((group, _)) = self.setup().lone_group() {
             tokio::task::spawn_local(steady::run(self.clone(), group));
         }
+        if self.setup().has(crate::plan::Addition::Bursts) {
+            tokio::task::spawn_local(super::bursts::run(self.clone()));
+        }
         probes::run(self).await;
     }
 

@@ -122,7 +122,7 @@ impl Side {
     }
 }
 
-pub(super) async fn connect(from: ProcessId, to: SocketAddr) -> io::Result<Box<dyn Duplex>> {
+pub(crate) async fn connect(from: ProcessId, to: SocketAddr) -> io::Result<Box<dyn Duplex>> {
     let IpAddr::V4(host) = to.ip() else { return Err(io::ErrorKind::NetworkUnreachable.into()) };
     let (processes, mut resend_after) = ([from, host.octets()[3].into()], SYN_RESEND_AFTER_MIN);
     loop {

@@ -32,6 +32,8 @@ pub enum Addition {
     NoDial,
     /// Monotonic clocks whose rates differ by up to 1 %
     Drift,
+    /// Clients that burst, read slowly, freeze and cancel
+    Bursts,
 }
 
 impl Addition {
@@ -53,6 +55,7 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
             }
             Addition::Drift => setup.drifts = setup.nodes().map(|_| spread(rng, 1, DRIFT_MAX)).collect(),
             Addition::LargeRequests | Addition::PausesInWork => fit_limits(setup),
+            Addition::Bursts => fit_bursts(setup),
             Addition::NoDial => {}
         }
     }
@@ -79,6 +82,16 @@ fn fit_limits(setup: &mut Setup) {
         for queue in queues.into_iter().filter(|_| has_large_requests) {
             *queue = QUEUE_BYTES_MIN.max(*queue);
         }
+    }
+}
+
+/// Gives nodes the least memory for connections, so that few calls fill it, and room for the values that are read.
+fn fit_bursts(setup: &mut Setup) {
+    if std::mem::take(&mut setup.has_small_node) {
+        setup.configs[0].node.memory_bytes = setup.configs[1].node.memory_bytes;
+    }
+    for config in &mut setup.configs {
+        config.limits.inflight_bytes_max = QUEUE_BYTES_MIN;
     }
 }
 
@@ -143,9 +156,10 @@ mod tests {
                 has(Kind::PauseInWork),
                 has(Kind::NoDial),
                 !setup.drifts.is_empty(),
+                setup.config(1).limits.inflight_bytes_max == QUEUE_BYTES_MIN,
             ]
         };
-        assert_eq!(added(&[]), [false; 6]);
+        assert_eq!(added(&[]), [false; 7]);
         for (position, addition) in Addition::value_variants().iter().enumerate() {
             assert_eq!(added(&[*addition]), std::array::from_fn(|at| at == position), "{addition:?}");
         }
