@@ -5,7 +5,7 @@
 use super::bounds::bytes_of;
 use super::replicas::Replicas;
 use crate::cluster::Cluster;
-use crate::machine::network::Links;
+use crate::machine::network::{self, Effect, Links};
 use crate::time::{self, Ms};
 use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::ids::GroupId;
@@ -16,27 +16,33 @@ pub(super) const CROSSINGS_MAX: u64 = 2;
 #[derive(Default)]
 pub(super) struct Owed {
     links: Links,
-    /// The bytes that were owed at each look.
-    history: Vec<(Ms, u64)>,
+    /// The time for the bytes that were owed at each look.
+    history: Vec<(Ms, Ms)>,
 }
 
 impl Owed {
     pub fn look(&mut self, cluster: &Cluster, replicas: &Replicas) {
         let setup = &cluster.records.setup;
         self.links = setup.links;
-        if self.links.bytes_per_second.is_some() {
+        if let Some(rate) = self.links.bytes_per_second.into_iter().chain(lowest_rate_of_faults()).min() {
             let lacking: u64 = setup.groups().map(|group| lacking_bytes(cluster, replicas, group)).sum();
             // A request crosses a link to the leader, and then one to each follower.
             let requested = cluster.records.requested_bytes.get() * setup.configs.len() as u64;
-            self.history.push((time::tick(), lacking + requested));
+            self.history.push((time::tick(), CROSSINGS_MAX * (lacking + requested) * 1_000 / rate));
         }
     }
 
     /// What to add to the limit of a wait that began at this time.
     pub fn allowance(&self, since: Ms) -> Ms {
         let during = self.history.iter().rev().take_while(|(at, _)| *at >= since);
-        self.links.allowance(CROSSINGS_MAX * during.map(|(_, bytes)| *bytes).max().unwrap_or(0))
+        self.links.allowance(0) + during.map(|(_, time)| *time).max().unwrap_or(0)
     }
+}
+
+/// A leader stays while its entries move, also on a link that a fault has narrowed.
+fn lowest_rate_of_faults() -> Option<u64> {
+    let rate = |effect| if let Effect::BytesPerSecond(rate) = effect { Some(rate) } else { None };
+    network::with(|network| network.rules.active.iter().filter_map(|(.., effect)| rate(*effect)).min())
 }
 
 /// What the running members of a group need to reach its newest log.
