@@ -18,6 +18,7 @@ mod server;
 mod snapshot_stream;
 #[cfg(test)]
 mod tests;
+mod tunnel;
 mod wire;
 
 pub use book::{AddressBook, NodeAddress};
@@ -41,8 +42,9 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use forward::ForwardLane;
-use futures::TryStreamExt;
+use futures::channel::mpsc;
 use futures::future::BoxFuture;
+use futures::{StreamExt, TryStreamExt};
 use hello::Refusal;
 use liveness::Contact;
 use parking_lot::{Mutex, RwLock};
@@ -117,6 +119,8 @@ pub(crate) struct Shared {
     snapshots_incoming: Semaphore,
     extra_snapshots: Arc<Semaphore>,
     snapshots_outgoing: Mutex<FxHashMap<(NodeId, GroupId), OnItsWay>>,
+    /// Passes the connections in tunnels to the server of the peer port, while that runs.
+    tunnel_port: Mutex<Option<mpsc::UnboundedSender<Wire<Caller>>>>,
     log_limit: LogLimit,
 }
 
@@ -136,6 +140,7 @@ struct Peer {
     /// Its own permit to be sent a snapshot, so that it never waits for a slow peer.
     first_snapshot: Arc<Semaphore>,
     refused_snapshots: snapshot_stream::Refused,
+    tunnels: tunnel::Tunnels,
     contact: Contact,
     /// Whether it said in its last hello that it answers roll calls. True until it has said hello.
     answers_roll_calls: AtomicBool,
@@ -181,6 +186,7 @@ impl Transport {
             peers: RwLock::default(),
             stop: CancellationToken::new(),
             tasks: Mutex::new(JoinSet::new()),
+            tunnel_port: Mutex::default(),
             log_limit: LogLimit::default(),
         });
         shared.spawn(liveness::run(shared.clone()));
@@ -345,9 +351,12 @@ impl Transport {
         let (entrance, metrics) = (options.entrance.clone(), self.0.metrics.accept.clone());
         let incoming = Port::new(listener, PortKind::Peer, entrance, options.accept, metrics).incoming();
         let incoming = incoming.map_ok(|connection| {
-            let caller = Caller { origin: connection.connect_info(), meter: Arc::default() };
+            let caller = Caller { origin: connection.connect_info(), meter: Arc::default(), dialled: None };
             Wire::new(Box::new(connection), caller.meter.clone(), options.keep_alive_interval, caller)
         });
+        let (tunnel_port, tunnels) = mpsc::unbounded();
+        *self.0.tunnel_port.lock() = Some(tunnel_port);
+        let incoming = futures::stream::select(incoming, tunnels.map(Ok));
         // It sends no pings. A peer that is writing a large frame would read nothing more until it has answered one.
         tonic::transport::Server::builder()
             .initial_connection_window_size(options.connection_window_bytes)
@@ -461,6 +470,7 @@ impl Shared {
             forward: ForwardLane::default(),
             first_snapshot: Arc::new(Semaphore::new(1)),
             refused_snapshots: snapshot_stream::Refused::default(),
+            tunnels: tunnel::Tunnels::default(),
             contact: Contact::new(),
             answers_roll_calls: AtomicBool::new(true),
             data_format: AtomicU32::new(0),

@@ -81,8 +81,9 @@ fn is_without_quorum(cluster: &Cluster, voters: ProcessSet) -> bool {
     let running = cluster.nodes().filter(|(_, machine)| machine.is_running());
     let running: Vec<_> = running.map(|(node, machine)| (node, !machine.disk.has(stalls))).collect();
     !running.iter().any(|(leader, _)| {
-        let is_reached =
-            |node| node == *leader || !network::with(|network| network.rules.is_cut(*leader, node));
+        // One direction is enough for a tunnel.
+        let is_cut = |from, to| network::with(|network| network.rules.is_cut(from, to));
+        let is_reached = |node| node == *leader || !is_cut(*leader, node) || !is_cut(node, *leader);
         is_majority(
             running.iter().filter(|(node, stores)| *stores && is_reached(*node)).map(|it| it.0).collect(),
             voters,

@@ -52,6 +52,7 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
 /// For a mistake that fewer than one seed in a hundred finds: what has to come together.
 pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
     Some(match mistake {
+        CallsTakenForAnswers | UnreachableLeaderStays => "calls that fail in one direction, even in a tunnel",
         OwnLossTakenForAll => "a leader that has lost one follower, and gets no entries to the other",
         SlowFollowerPinsLog => "a follower that stays slower than the writes for 40 s",
         DemotedVoterRests => "a final configuration that reaches only the demoted voter",

@@ -10,6 +10,7 @@ use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::peer_client::PeerClient;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::DuplexStream;
 use tonic::codegen::{Service, StdError};
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 
@@ -29,11 +30,13 @@ pub(super) struct Obstacle {
     pub text: String,
     /// Nobody listens at the address, so the process of the peer has ended.
     pub is_refused: bool,
+    /// The network is the cause, not a certificate or a hello, so a tunnel may help.
+    pub is_of_network: bool,
 }
 
 impl From<String> for Obstacle {
     fn from(text: String) -> Obstacle {
-        Obstacle { text, is_refused: false }
+        Obstacle { text, is_refused: false, is_of_network: false }
     }
 }
 
@@ -42,7 +45,7 @@ impl Obstacle {
         let causes = std::iter::successors(Some(error), |error| error.source());
         let mut io = causes.filter_map(|error| error.downcast_ref::<std::io::Error>());
         let is_refused = io.any(|error| error.kind() == std::io::ErrorKind::ConnectionRefused);
-        Obstacle { text: chain(error), is_refused }
+        Obstacle { text: chain(error), is_refused, is_of_network: true }
     }
 }
 
@@ -53,19 +56,33 @@ pub(super) async fn dial(
     address: &str,
     patience: Duration,
 ) -> Result<Dialled, Obstacle> {
+    let endpoint = endpoint(options, address)?.connect_timeout(patience);
+    match dial_tls(options, peer, &endpoint).await? {
+        Some(dialled) => Ok(Dialled { is_tls: true, ..dialled }),
+        None => connect(options, &endpoint, network::open).await.map_err(|e| Obstacle::of(&e)),
+    }
+}
+
+/// Opens a connection in a tunnel. The outer connection has the encryption.
+pub(super) async fn speak_over(
+    options: &TransportOptions,
+    tunnel: DuplexStream,
+) -> Result<Dialled, Obstacle> {
+    let mut tunnel = Some(Box::new(tunnel) as Box<dyn Duplex>);
+    let open =
+        move |_| std::future::ready(tunnel.take().ok_or_else(|| StdError::from("the tunnel is closed")));
+    connect(options, &endpoint(options, "tunnel")?, open).await.map_err(|e| Obstacle::of(&e))
+}
+
+fn endpoint(options: &TransportOptions, address: &str) -> Result<Endpoint, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|e| e.to_string())?;
-    let endpoint = endpoint
-        .connect_timeout(patience)
+    Ok(endpoint
         .initial_connection_window_size(options.connection_window_bytes)
         .initial_stream_window_size(options.stream_window_bytes)
         .max_frame_size(options.frame_bytes_max)
         .http2_keep_alive_interval(options.keep_alive_interval)
         .keep_alive_timeout(PING_TIMEOUT)
-        .keep_alive_while_idle(true);
-    match dial_tls(options, peer, &endpoint).await? {
-        Some(dialled) => Ok(Dialled { is_tls: true, ..dialled }),
-        None => connect(options, &endpoint, network::open).await.map_err(|e| Obstacle::of(&e)),
-    }
+        .keep_alive_while_idle(true))
 }
 
 /// Speaks HTTP/2 over the stream that `open` returns.

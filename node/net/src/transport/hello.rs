@@ -58,6 +58,7 @@ pub(super) fn hello(identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hell
         data_format: FORMAT_VERSION,
         answers_forwarded: true,
         takes_snapshot_receipts: true,
+        opens_tunnels: true,
         your_disk: None,
         access: None,
     }

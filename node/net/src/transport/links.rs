@@ -1,9 +1,11 @@
 //! Reports whether the connections that this node opens work. That a peer is heard does not show it, because the peer
-//! has connections of its own.
+//! has connections of its own. A lane in a tunnel works, but the fault that it goes around is still reported.
 
+use super::peer_stream::Link;
 use super::{Peer, Transport};
 use dtkv_contract::v1;
 use dtkv_node_base::planted::{self, Mistake};
+use std::sync::Arc;
 use std::time::Duration;
 
 impl Transport {
@@ -17,17 +19,20 @@ impl Transport {
 impl Peer {
     fn report(&self, ping_interval: Duration) -> v1::PeerLink {
         let lanes = || [&self.control, &self.append].into_iter().chain(self.forward.failed_link());
+        let silence_of = |link: &Arc<Link>| link.undialled().map_or_else(|| link.silence(), |(time, _)| time);
         let silence = match planted::has(Mistake::LinkJudgedByContact) {
             true => self.contact.last().unwrap_or_default(),
-            false => lanes().map(|link| link.silence()).max().unwrap_or_default(),
+            false => lanes().map(silence_of).max().unwrap_or_default(),
         };
         let millis = |time: Duration| time.as_millis() as u64;
         v1::PeerLink {
             node_id: self.node.0,
-            connected: lanes().all(|link| link.is_connected()),
+            connected: lanes().all(|link| link.is_connected() && !link.is_tunnelled()),
             // Between two pings, no answer is due.
             unanswered_ms: millis(silence.saturating_sub(ping_interval)),
-            failure: lanes().find_map(|link| link.failure()).unwrap_or_default(),
+            failure: lanes()
+                .find_map(|link| link.failure().or_else(|| Some(link.undialled()?.1)))
+                .unwrap_or_default(),
             last_contact_ms: self.contact.last().map_or(u64::MAX, millis),
         }
     }

@@ -1,6 +1,6 @@
 //! One lane to one peer: keeps a stream open, sends queued messages, and passes answers to their callers.
 
-mod renewal;
+pub(super) mod renewal;
 
 use super::Shared;
 use super::call::{Pending, SessionLimits, push_failure, unreachable};
@@ -8,6 +8,7 @@ use super::dial::{Dialled, Obstacle, describe, dial};
 use super::hello::{Identity, Refusal, other_release};
 use super::metrics::LaneMetrics;
 use super::queue::{AppendBudget, BatchStream, Outbound, QueueLimits};
+use super::tunnel::Doorbell;
 use super::wire::Meter;
 use crate::tls::Loaded;
 use dtkv_node_base::clock;
@@ -63,6 +64,8 @@ struct LinkState {
     stuck: Option<(Instant, Duration)>,
     /// Whether anything has arrived since [`Link::take_answered`].
     is_answered: bool,
+    /// Since the lane has needed a tunnel: the last answer on a connection of its own, and why it has none.
+    undialled: Option<(Instant, String)>,
     /// Cancelled to close the stream.
     cut: CancellationToken,
 }
@@ -89,6 +92,7 @@ struct Opened {
     theirs: pb::Hello,
     outbound: Arc<Outbound>,
     is_tls: bool,
+    is_tunnel: bool,
     meter: Arc<Meter>,
     /// Reports a certificate that is newer than the connection.
     certificates: watch::Receiver<Option<Arc<Loaded>>>,
@@ -108,6 +112,7 @@ impl Link {
             answered: clock::now(),
             moved: None,
             stuck: None,
+            undialled: None,
             is_answered: false,
             cut: CancellationToken::new(),
         };
@@ -133,6 +138,17 @@ impl Link {
     /// Time since the peer last answered or took bytes on this lane, over all connections.
     pub fn silence(&self) -> Duration {
         clock::now().saturating_duration_since(self.state.lock().answered)
+    }
+
+    /// While the lane is in a tunnel, or between two: how long it has had no connection of its own, and why.
+    pub fn undialled(&self) -> Option<(Duration, String)> {
+        self.state.lock().undialled.clone().map(|(since, why)| (since.elapsed(), why))
+    }
+
+    /// Whether the lane is open, in a tunnel.
+    pub fn is_tunnelled(&self) -> bool {
+        let state = self.state.lock();
+        matches!(state.phase, Phase::Connected) && state.undialled.is_some()
     }
 
     /// When the lane last carried more than small messages.
@@ -255,28 +271,19 @@ impl Link {
     }
 
     /// Connects once and serves until the stream ends. Returns how long to wait before the next attempt.
-    async fn round(self: &Arc<Self>, shared: &Shared, delays: &mut Delays) -> Duration {
-        let (basis, outbound) = (self.basis(shared), self.state.lock().outbound.clone());
-        let connected = tokio::select! {
-            () = shared.stop.cancelled() => return Duration::ZERO,
-            connected = self.connect(shared, &basis, outbound) => connected,
-        };
-        let mut stream = match connected {
-            Ok(stream) => stream,
-            Err(failure) => {
-                if shared.log_limit.allows(self.peer) {
-                    tracing::warn!(peer = %self.peer, lane = ?self.lane, "{failure}");
-                }
-                self.fail(|failure| Phase::Down(failure.clone()), failure);
-                return delays.next();
-            }
+    async fn round(self: &Arc<Self>, shared: &Arc<Shared>, delays: &mut Delays) -> Duration {
+        let basis = self.basis(shared);
+        let mut stream = match shared.stop.run_until_cancelled(self.connect_somehow(shared, &basis)).await {
+            Some(Some(stream)) => stream,
+            Some(None) => return delays.next(),
+            None => return Duration::ZERO,
         };
         let cut = self.connected(shared, &stream);
         let since = clock::now();
         let why = loop {
             tokio::select! {
                 why = self.serve(&mut stream.answers, &stream.theirs, shared, &basis, &cut) => break why,
-                next = self.successor(shared, &basis, stream.is_tls, &mut stream.certificates) => {
+                next = self.successor(shared, &basis, stream.is_tls, stream.is_tunnel, &mut stream.certificates) => {
                     self.switch(shared, std::mem::replace(&mut stream, next), &stream);
                 }
             }
@@ -296,40 +303,72 @@ impl Link {
         Basis { identity: shared.identity(), address: shared.book.peer_address(self.peer) }
     }
 
+    /// Dials the peer, or else asks it for a tunnel. Each failure takes the link down.
+    async fn connect_somehow(&self, shared: &Shared, basis: &Basis) -> Option<Opened> {
+        // Read first: a peer that has only just come back can be dialled at the next attempt.
+        let doorbell = shared.doorbell(self.peer);
+        let outbound = || self.state.lock().outbound.clone();
+        let go_down = |obstacle: &Obstacle| {
+            self.fail(|failure| Phase::Down(failure.clone()), unreachable(self.peer, &obstacle.text))
+        };
+        let obstacle = match self.connect(shared, basis, outbound(), None).await {
+            Ok(stream) => return Some(stream),
+            Err(obstacle) => obstacle,
+        };
+        let failure = unreachable(self.peer, &obstacle.text);
+        if shared.log_limit.allows(self.peer) {
+            tracing::warn!(peer = %self.peer, lane = ?self.lane, "{failure}");
+        }
+        go_down(&obstacle);
+        let doorbell = doorbell.filter(|_| obstacle.is_of_network)?;
+        let tunnelled = self.connect(shared, basis, outbound(), Some(&doorbell)).await;
+        let stream = tunnelled.inspect_err(|_| go_down(&obstacle)).ok()?;
+        let mut state = self.state.lock();
+        let since = state.undialled.as_ref().map_or(state.answered, |(since, _)| *since);
+        state.undialled = Some((since, failure.message));
+        Some(stream)
+    }
+
+    /// With a doorbell, it asks for a tunnel instead of dialling.
     async fn connect(
         &self,
         shared: &Shared,
         basis: &Basis,
         outbound: Arc<Outbound>,
-    ) -> Result<Opened, Failure> {
+        doorbell: Option<&Doorbell>,
+    ) -> Result<Opened, Obstacle> {
         let Some(address) = &basis.address else {
             let why = if shared.book.is_tombstone(self.peer) {
                 "it was removed from the cluster"
             } else {
                 "its peer address is not known; add the node to the address book"
             };
-            return Err(unreachable(self.peer, why));
+            return Err(why.to_owned().into());
         };
         if basis.identity.cluster_id.is_empty() {
-            return Err(unreachable(self.peer, "this node has not joined a cluster yet"));
+            return Err("this node has not joined a cluster yet".to_owned().into());
         }
         if self.lane == pb::Lane::Forward && shared.predates_forwarding(self.peer) {
-            return Err(unreachable(self.peer, "it was downgraded to a release without forwarding"));
+            return Err("it was downgraded to a release without forwarding".to_owned().into());
         }
-        let patience = self.patience(shared);
-        match tokio::time::timeout(patience, self.open(shared, &basis.identity, address, outbound)).await {
-            Ok(Ok(stream)) => Ok(stream),
-            Ok(Err(Obstacle { text, is_refused })) => {
-                shared
-                    .is_removed
-                    .fetch_or(text == super::hello::removal(basis.identity.node), Ordering::Relaxed);
-                if is_refused {
-                    shared.lose(self.peer);
-                }
-                Err(unreachable(self.peer, format!("{address}: {text}")))
-            }
-            Err(_) => Err(unreachable(self.peer, format!("{address}: no answer within {patience:?}"))),
+        // A tunnel takes two connections, one after the other.
+        let patience = self.patience(shared) * if doorbell.is_some() { 2 } else { 1 };
+        let opening = self.open(shared, &basis.identity, address, outbound, doorbell);
+        let obstacle = match tokio::time::timeout(patience, opening).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(obstacle)) => obstacle,
+            Err(_) => Obstacle { is_of_network: true, ..format!("no answer within {patience:?}").into() },
+        };
+        shared
+            .is_removed
+            .fetch_or(obstacle.text == super::hello::removal(basis.identity.node), Ordering::Relaxed);
+        // While a tunnel is open, a firewall has refused, and the process is there.
+        let has_tunnel =
+            || self.is_tunnelled() || shared.peer(self.peer).is_some_and(|peer| peer.control.is_tunnelled());
+        if obstacle.is_refused && !has_tunnel() {
+            shared.lose(self.peer);
         }
+        Err(Obstacle { text: format!("{address}: {}", obstacle.text), ..obstacle })
     }
 
     /// How long an attempt to connect may take. The lane for forwarded calls is opened on demand, so the link may have
@@ -346,10 +385,13 @@ impl Link {
         identity: &Identity,
         address: &str,
         outbound: Arc<Outbound>,
+        doorbell: Option<&Doorbell>,
     ) -> Result<Opened, Obstacle> {
         let certificates = shared.options.entrance.tls.changes();
-        let Dialled { mut client, is_tls, meter } =
-            dial(&shared.options, self.peer, address, self.patience(shared)).await?;
+        let Dialled { mut client, is_tls, meter } = match doorbell.zip(shared.peer(self.peer)) {
+            Some((doorbell, peer)) => shared.dial_through(&peer, doorbell).await?,
+            None => dial(&shared.options, self.peer, address, self.patience(shared)).await?,
+        };
         outbound.greet(shared.hello(identity, self.peer, self.lane));
         let batches = BatchStream(outbound.clone(), shared.disks.clone());
         let answer = client.exchange(batches).await.map_err(|s| describe(&s))?;
@@ -367,15 +409,24 @@ impl Link {
         if let Some(release) = other_release(&theirs) {
             tracing::info!(peer = %self.peer, release, "the peer runs another release");
         }
-        Ok(Opened { answers: stream, theirs, outbound, is_tls, meter, certificates })
+        Ok(Opened {
+            answers: stream,
+            theirs,
+            outbound,
+            is_tls,
+            is_tunnel: doorbell.is_some(),
+            meter,
+            certificates,
+        })
     }
 
     fn connected(&self, shared: &Shared, stream: &Opened) -> CancellationToken {
         shared.metrics.link_up(self.peer, self.lane);
-        tracing::info!(peer = %self.peer, lane = ?self.lane, "connected");
+        tracing::info!(peer = %self.peer, lane = ?self.lane, tunnel = stream.is_tunnel, "connected");
         let mut state = self.state.lock();
         state.phase = Phase::Connected;
         state.meter = stream.meter.clone();
+        state.undialled.take_if(|_| !stream.is_tunnel);
         state.answered = clock::now();
         state.cut = CancellationToken::new();
         state.outbound.open();
@@ -387,7 +438,7 @@ impl Link {
         &self,
         stream: &mut Streaming<pb::Batch>,
         theirs: &pb::Hello,
-        shared: &Shared,
+        shared: &Arc<Shared>,
         basis: &Basis,
         cut: &CancellationToken,
     ) -> String {
@@ -402,6 +453,9 @@ impl Link {
                     Ok(Some(batch)) => {
                         shared.heard(self.peer);
                         shared.disks.remember(self.peer, batch.disk);
+                        if self.lane == pb::Lane::Control {
+                            self.obey_tunnel_requests(shared, &batch.messages);
+                        }
                         self.dispatch(batch.messages);
                     }
                     Ok(None) => return "the peer closed the stream".into(),
@@ -415,6 +469,18 @@ impl Link {
                     return refusal.message;
                 },
             }
+        }
+    }
+
+    fn obey_tunnel_requests(&self, shared: &Arc<Shared>, messages: &[pb::Message]) {
+        for _ in messages.iter().filter(|message| matches!(message.body, Some(Body::TunnelRequest(_)))) {
+            let (peer, stop, opening) =
+                (self.peer, shared.stop.clone(), shared.clone().open_tunnel(self.peer));
+            shared.spawn(async move {
+                if let Some(Err(obstacle)) = stop.run_until_cancelled(opening).await {
+                    tracing::debug!(%peer, "cannot open a tunnel: {}", obstacle.text);
+                }
+            });
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::hello::{Refusal, judge};
 use super::queue::{BatchStream, Outbound, PushError, Replies};
+use super::tunnel::Doorbell;
 use super::wire::Meter;
 use super::{Shared, snapshot_stream};
 use crate::accept::Origin;
@@ -11,6 +12,8 @@ use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::peer_v1::peer_server::{Peer, PeerServer as Generated};
 use dtkv_node_base::planted;
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +36,8 @@ pub struct PeerService(pub(super) Arc<Shared>);
 pub(super) struct Caller {
     pub origin: Arc<Origin>,
     pub meter: Arc<Meter>,
+    /// In a tunnel: the node that this one has dialled, and whose certificate it has checked.
+    pub dialled: Option<NodeId>,
 }
 
 /// Sends answers back on the stream that a message came from. Cheap to clone.
@@ -109,19 +114,26 @@ impl ReplySender {
 #[tonic::async_trait]
 impl Peer for PeerService {
     type ExchangeStream = Replies;
+    type TunnelStream = BoxStream<'static, Result<pb::TunnelChunk, Status>>;
 
     async fn exchange(&self, request: Request<Streaming<pb::Batch>>) -> Result<Response<Replies>, Status> {
         let (caller, mut stream) = (caller(&request)?, request.into_inner());
-        let first = tokio::time::timeout(self.0.options.accept.handshake_timeout, stream.message())
-            .await
-            .map_err(|_| Status::deadline_exceeded("a stream must begin with a hello"))??;
-        let Some(pb::Batch { hello: Some(theirs), .. }) = first else {
-            return Err(Status::invalid_argument("a stream must begin with a hello"));
-        };
+        let theirs = self.first_hello(&mut stream, |batch| batch.hello).await?;
         let connection = self.admit(&caller, &theirs)?;
         let replies = Replies(BatchStream(connection.outbound.clone(), self.0.disks.clone()));
         self.0.spawn(read(self.0.clone(), connection, theirs, stream, caller.meter));
         Ok(Response::new(replies))
+    }
+
+    async fn tunnel(
+        &self,
+        request: Request<Streaming<pb::TunnelChunk>>,
+    ) -> Result<Response<Self::TunnelStream>, Status> {
+        let (caller, mut stream) = (caller(&request)?, request.into_inner());
+        let theirs = self.first_hello(&mut stream, |chunk| chunk.hello).await?;
+        self.0.admit(&caller, &theirs)?;
+        let leaving = self.0.accept_tunnel(NodeId(theirs.node_id), stream)?;
+        Ok(Response::new(leaving.map(Ok).boxed()))
     }
 
     async fn snapshot(
@@ -142,6 +154,17 @@ fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
 }
 
 impl PeerService {
+    async fn first_hello<T>(
+        &self,
+        stream: &mut Streaming<T>,
+        hello_of: fn(T) -> Option<pb::Hello>,
+    ) -> Result<pb::Hello, Status> {
+        const RULE: &str = "a stream must begin with a hello";
+        let first = tokio::time::timeout(self.0.options.accept.handshake_timeout, stream.message()).await;
+        let first = first.map_err(|_| Status::deadline_exceeded(RULE))??;
+        first.and_then(hello_of).ok_or_else(|| Status::invalid_argument(RULE))
+    }
+
     /// Checks the hello and introduces this node.
     fn admit(&self, caller: &Caller, theirs: &pb::Hello) -> Result<Arc<Connection>, Status> {
         let shared = &self.0;
@@ -153,15 +176,18 @@ impl PeerService {
         outbound.greet(shared.hello(&shared.identity(), from, lane));
         outbound.open();
         // Both ends watch whether the other one is alive.
-        shared.watch(from);
-        Ok(Arc::new(Connection { from, lane, outbound, cut: shared.stop.child_token(), tap: None }))
+        let (peer, cut) = (shared.watch(from), shared.stop.child_token());
+        if lane == pb::Lane::Control && theirs.opens_tunnels {
+            peer.tunnels.set_doorbell(Doorbell { answers: outbound.clone(), closed: cut.clone() });
+        }
+        Ok(Arc::new(Connection { from, lane, outbound, cut, tap: None }))
     }
 }
 
 impl Shared {
     /// Checks the hello of a peer that opens a stream. Refusals are counted, and logged at a limited rate.
     pub(super) fn admit(&self, caller: &Caller, theirs: &pb::Hello) -> Result<(), Status> {
-        let met = self.check_certificate(&caller.origin, theirs).and_then(|()| self.meet(theirs));
+        let met = self.check_certificate(caller, theirs).and_then(|()| self.meet(theirs));
         met.map_err(|Refusal { reason, message }| {
             self.metrics.refused_hello(reason);
             if self.log_limit.allows(NodeId(theirs.node_id)) {
@@ -172,7 +198,13 @@ impl Shared {
     }
 
     /// A node may use only the id in its certificate. The port has already decided whether a certificate is required.
-    fn check_certificate(&self, origin: &Origin, theirs: &pb::Hello) -> Result<(), Refusal> {
+    fn check_certificate(&self, caller: &Caller, theirs: &pb::Hello) -> Result<(), Refusal> {
+        let origin = &caller.origin;
+        if let Some(dialled) = caller.dialled.filter(|dialled| dialled.0 != theirs.node_id) {
+            let message =
+                format!("n{} uses the tunnel of {dialled}; give each node its own id", theirs.node_id);
+            return Err(Refusal { reason: "certificate", message });
+        }
         let Some(shown) = origin.certificate.as_ref().filter(|shown| !shown.nodes.contains(&theirs.node_id))
         else {
             return Ok(());
@@ -214,6 +246,7 @@ async fn read(
             }
         }
     }
+    connection.cut.cancel();
     connection.outbound.close();
 }
 

@@ -340,10 +340,15 @@ pub(super) async fn send(
         let text = "this node is already sending as many snapshots as its memory allows; try again later";
         return Err(Failure::overloaded(text, 1000));
     };
-    let Dialled { mut client, meter, .. } =
-        dial(&shared.options, to, &address, shared.options.connect_patience())
-            .await
-            .map_err(|why| unreachable(to, why.text))?;
+    let patience = shared.options.connect_patience();
+    let dialled = match shared.doorbell(to).filter(|_| peer.control.is_tunnelled()) {
+        Some(doorbell) => {
+            let tunnelled = tokio::time::timeout(2 * patience, shared.dial_through(&peer, &doorbell)).await;
+            tunnelled.unwrap_or_else(|_| Err("it has not opened a tunnel in time".to_owned().into()))
+        }
+        None => dial(&shared.options, to, &address, patience).await,
+    };
+    let Dialled { mut client, meter, .. } = dialled.map_err(|why| unreachable(to, why.text))?;
     let marked = Marked::new(&shared, (to, group), meter);
     let chunks = Chunks::new(shared.clone(), records);
     let progress = Arc::new(Progress::default());

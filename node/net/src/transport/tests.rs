@@ -5,6 +5,7 @@ mod forward;
 mod links;
 mod narrow;
 mod tls;
+mod tunnel;
 
 use super::dial::dial;
 use super::*;

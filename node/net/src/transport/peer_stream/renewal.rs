@@ -1,4 +1,4 @@
-//! Moves a link to a new connection when the certificate has changed, without losing an answer.
+//! Moves a link to a new connection when the certificate has changed, or out of a tunnel, without losing an answer.
 
 use super::{Basis, Link, Opened};
 use crate::tls::Loaded;
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// A connection is replaced at this age as well, so that the peer's certificate is checked again.
-const AGE_MAX: Duration = Duration::from_secs(3_600);
+pub const AGE_MAX: Duration = Duration::from_secs(3_600);
 /// How often a link that has fallen back to plaintext tries TLS again.
 const PLAINTEXT_AGE_MAX: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -34,20 +34,26 @@ impl Link {
         shared: &Shared,
         basis: &Basis,
         is_tls: bool,
+        is_tunnel: bool,
         certificates: &mut watch::Receiver<Option<Arc<Loaded>>>,
     ) -> Opened {
         let age_max = if is_tls { AGE_MAX } else { PLAINTEXT_AGE_MAX };
-        while timeout(age_max, certificates.changed()).await.is_err() && certificates.borrow().is_none() {}
+        if is_tunnel {
+            sleep(RETRY_DELAY).await;
+        } else {
+            while timeout(age_max, certificates.changed()).await.is_err() && certificates.borrow().is_none() {
+            }
+        }
         loop {
             let outbound = Outbound::new(self.queue_limits, self.metrics.clone());
             let mut attempt = Attempt(Some(outbound.clone()));
-            match self.connect(shared, basis, outbound).await {
+            match self.connect(shared, basis, outbound, None).await {
                 Ok(next) => {
                     attempt.0 = None;
                     return next;
                 }
-                Err(failure) if shared.log_limit.allows(self.peer) => {
-                    tracing::warn!(peer = %self.peer, "keeping the old connection: {}", failure.message);
+                Err(obstacle) if shared.log_limit.allows(self.peer) => {
+                    tracing::warn!(peer = %self.peer, "keeping the old connection: {}", obstacle.text);
                 }
                 Err(_) => {}
             }
@@ -61,6 +67,7 @@ impl Link {
         let first_new = {
             let mut state = self.state.lock();
             (state.outbound, state.meter) = (next.outbound.clone(), next.meter.clone());
+            state.undialled = None;
             state.next_call
         };
         self.give_up(|id, pending| id < first_new && matches!(pending, Pending::Session(_)));

@@ -30,6 +30,15 @@ struct Earlier(u64);
 impl Peer for Earlier {
     type ExchangeStream = BoxStream<'static, Result<pb::Batch, Status>>;
 
+    type TunnelStream = BoxStream<'static, Result<pb::TunnelChunk, Status>>;
+
+    async fn tunnel(
+        &self,
+        _: Request<Streaming<pb::TunnelChunk>>,
+    ) -> Result<Response<Self::TunnelStream>, Status> {
+        Err(Status::unimplemented("it has none"))
+    }
+
     async fn exchange(
         &self,
         request: Request<Streaming<pb::Batch>>,

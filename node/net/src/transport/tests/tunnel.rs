@@ -1,0 +1,61 @@
+//! A node that cannot dial its peer.
+
+use super::*;
+
+/// The second node advertises `address`, and dials the first.
+async fn one_way_pair(address: String) -> (Node, Node) {
+    let a = Node::start(1, |_, options| options.silent_pings_max = 200).await;
+    let b = Node::start(2, |identity, options| {
+        (identity.peer_address, options.silent_pings_max) = (address, 200)
+    })
+    .await;
+    b.knows(&a);
+    b.reach(a.id()).await;
+    (a, b)
+}
+
+#[tokio::test]
+async fn all_lanes_and_snapshots_reach_a_peer_that_cannot_be_dialled() {
+    let deaf = bind("127.0.0.1:0").await;
+    for address in [free_address(), deaf.local_addr().unwrap()] {
+        let (a, b) = one_way_pair(address.to_string()).await;
+        a.reach(b.id()).await;
+        let mut session = eventually("a session", || ready(a.transport.session(b.id(), GroupId(1), 0))).await;
+        session.send(append(5, 2 << 20)).unwrap();
+        assert_eq!(next_reply(&mut session).await.unwrap().log_id.unwrap().index, 5);
+        b.transport.set_forward_handler(Arc::new(|calls, reply| {
+            calls.into_iter().for_each(|call| reply.send(call))
+        }));
+        let forward = || a.transport.forward(b.id(), pb::Message::default(), clock::now() + PATIENCE);
+        eventually("a forwarded call", forward).await;
+        a.transport.send_snapshot(b.id(), header(1), iterate(records(5_000))).await.unwrap();
+        assert_eq!(b.recorder.received.lock().len(), 5_000);
+
+        let link = a.transport.links().remove(0);
+        assert!(!link.connected && link.failure.contains(&address.to_string()), "{link:?}");
+        b.stop().await;
+        eventually("the end of the tunnel", || ready(!a.transport.is_connected(NodeId(2)))).await;
+        a.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_tunnel_speaks_only_for_the_node_that_was_dialled() {
+    let (a, b) = one_way_pair(free_address().to_string()).await;
+    let (peer, doorbell) = (a.transport.0.watch(b.id()), a.transport.0.doorbell(b.id()).unwrap());
+    let mut client = a.transport.0.dial_through(&peer, &doorbell).await.unwrap().client;
+    let other = Identity { node: NodeId(3), ..a.transport.identity() };
+    let hello = Some(hello::hello(&other, b.id(), pb::Lane::Control));
+    let said = futures::stream::iter([pb::Batch { hello, ..pb::Batch::default() }]);
+    let refusal = client.exchange(said).await.unwrap_err();
+    assert!(refusal.message().contains("n3 uses the tunnel of n1"), "{refusal}");
+    assert!(b.transport.book().get(NodeId(3)).is_none());
+}
+
+#[tokio::test]
+async fn a_tunnel_that_was_not_requested_is_refused() {
+    let (a, b) = pair().await;
+    a.reach(b.id()).await;
+    let refusal = a.transport.0.clone().open_tunnel(b.id()).await.unwrap_err();
+    assert!(refusal.text.contains("not waiting for a tunnel"), "{refusal:?}");
+}

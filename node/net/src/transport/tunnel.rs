@@ -1,0 +1,155 @@
+//! Connections to a peer that this node cannot dial, but that can dial this node.
+//!
+//! The node asks on the control stream that the peer has opened. The peer dials, and the bytes of that call carry an
+//! ordinary connection in the opposite direction. So lanes and snapshots work as they always do. The outer connection
+//! proves both identities, and the inner one may speak only for the node that the peer has dialled.
+
+use super::dial::{Dialled, Obstacle, describe, dial, speak_over};
+use super::hello::hello;
+use super::peer_stream::renewal::AGE_MAX;
+use super::queue::Outbound;
+use super::server::Caller;
+use super::wire::Wire;
+use super::{Peer, Shared};
+use crate::accept::Origin;
+use crate::tls::PortKind;
+use bytes::BytesMut;
+use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::peer_v1::message::Body;
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt};
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, WriteHalf};
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+use tonic::{Status, Streaming};
+
+const CHUNK_BYTES_MAX: usize = 64 << 10;
+
+/// The bytes that leave through a tunnel.
+pub(super) type Chunks = BoxStream<'static, pb::TunnelChunk>;
+
+/// What this node needs to get tunnels from one peer.
+#[derive(Debug, Default)]
+pub(super) struct Tunnels {
+    control: Mutex<Option<Doorbell>>,
+    /// The requests that wait, oldest first.
+    wanted: Mutex<VecDeque<oneshot::Sender<DuplexStream>>>,
+}
+
+/// The newest control stream that the peer has opened.
+#[derive(Clone, Debug)]
+pub(super) struct Doorbell {
+    pub answers: Arc<Outbound>,
+    pub closed: CancellationToken,
+}
+
+impl Tunnels {
+    pub fn set_doorbell(&self, doorbell: Doorbell) {
+        *self.control.lock() = Some(doorbell);
+    }
+}
+
+impl Shared {
+    /// None unless the peer opens tunnels, and is heard.
+    pub(super) fn doorbell(&self, node: NodeId) -> Option<Doorbell> {
+        let (peer, silence_max) =
+            (self.peer(node)?, self.options.ping_interval * self.options.silent_pings_max);
+        let doorbell = peer.tunnels.control.lock().clone()?;
+        (!doorbell.closed.is_cancelled() && peer.contact.last()? <= silence_max).then_some(doorbell)
+    }
+
+    /// Opens a new connection to the peer, in a tunnel. The caller must limit the time.
+    pub(super) async fn dial_through(&self, peer: &Peer, doorbell: &Doorbell) -> Result<Dialled, Obstacle> {
+        let (sender, tunnel) = oneshot::channel();
+        {
+            let mut wanted = peer.tunnels.wanted.lock();
+            wanted.retain(|earlier| !earlier.is_closed());
+            wanted.push_back(sender);
+        }
+        let request = pb::Message { body: Some(Body::TunnelRequest(true)), ..pb::Message::default() };
+        let gone = || Obstacle::from("it has closed its own connection".to_owned());
+        doorbell.answers.push(request).map_err(|_| gone())?;
+        let tunnel = doorbell.closed.run_until_cancelled(tunnel).await;
+        speak_over(&self.options, tunnel.and_then(Result::ok).ok_or_else(gone)?).await
+    }
+
+    /// Takes a tunnel from a peer whose hello was admitted.
+    pub(super) fn accept_tunnel(
+        &self,
+        from: NodeId,
+        arriving: Streaming<pb::TunnelChunk>,
+    ) -> Result<Chunks, Status> {
+        let is_waiting = |request: &oneshot::Sender<_>| !request.is_closed();
+        let request = self.peer(from).and_then(|peer| {
+            let mut wanted = peer.tunnels.wanted.lock();
+            std::iter::from_fn(|| wanted.pop_front()).find(is_waiting)
+        });
+        let (inner, leaving, inlet) = self.new_tunnel();
+        request
+            .and_then(|request| request.send(inner).ok())
+            .ok_or_else(|| Status::failed_precondition("this node is not waiting for a tunnel"))?;
+        self.spawn(fill(inlet, arriving, self.stop.clone().cancelled_owned()));
+        Ok(leaving.boxed())
+    }
+
+    /// Obeys the request of a peer, and serves the connection in the tunnel like one of the peer port.
+    pub(super) async fn open_tunnel(self: Arc<Self>, to: NodeId) -> Result<(), Obstacle> {
+        let address = self.book.peer_address(to).ok_or_else(|| "its address is not known".to_owned())?;
+        let mut certificates = self.options.entrance.tls.changes();
+        let patience = self.options.connect_patience();
+        let Dialled { mut client, is_tls, .. } = dial(&self.options, to, &address, patience).await?;
+        let (inner, leaving, inlet) = self.new_tunnel();
+        let first = pb::TunnelChunk {
+            hello: Some(hello(&self.identity(), to, pb::Lane::Control)),
+            ..Default::default()
+        };
+        let arriving = client.tunnel(stream::iter([first]).chain(leaving)).await.map_err(|s| describe(&s))?;
+        let origin = Arc::new(Origin::new(PortKind::Peer, Ipv4Addr::UNSPECIFIED.into(), is_tls, None));
+        let caller = Caller { origin, meter: Arc::default(), dialled: Some(to) };
+        let wire = Wire::new(Box::new(inner), caller.meter.clone(), self.options.keep_alive_interval, caller);
+        let port = self.tunnel_port.lock().clone();
+        port.and_then(|port| port.unbounded_send(wire).ok())
+            .ok_or_else(|| "the peer port is closed".to_owned())?;
+        // As on a lane, the peer's certificate is checked again from time to time.
+        let renewal = async { drop(tokio::time::timeout(AGE_MAX, certificates.changed()).await) };
+        fill(inlet, arriving.into_inner(), renewal).await;
+        Ok(())
+    }
+
+    /// The inner connection, the bytes that are written to it, and the inlet for those that it reads.
+    fn new_tunnel(
+        &self,
+    ) -> (DuplexStream, impl Stream<Item = pb::TunnelChunk> + Send + use<>, WriteHalf<DuplexStream>) {
+        let (inner, outer) = tokio::io::duplex(CHUNK_BYTES_MAX);
+        let (outlet, inlet) = tokio::io::split(outer);
+        let leaving = stream::unfold((outlet, BytesMut::new()), async |(mut outlet, mut buffer)| {
+            buffer.reserve(CHUNK_BYTES_MAX / 4);
+            outlet.read_buf(&mut buffer).await.ok().filter(|bytes| *bytes > 0)?;
+            Some((pb::TunnelChunk { hello: None, bytes: buffer.split().freeze() }, (outlet, buffer)))
+        });
+        (inner, leaving.take_until(self.stop.clone().cancelled_owned()), inlet)
+    }
+}
+
+/// Passes the arriving bytes to the inner connection, and closes that when they end, or at `end`.
+async fn fill(
+    mut inlet: WriteHalf<DuplexStream>,
+    mut arriving: Streaming<pb::TunnelChunk>,
+    end: impl Future<Output = ()>,
+) {
+    let pass = async {
+        while let Ok(Some(chunk)) = arriving.message().await
+            && inlet.write_all(&chunk.bytes).await.is_ok()
+        {}
+    };
+    tokio::select! {
+        () = pass => {}
+        () = end => {}
+    }
+    drop(inlet.shutdown().await);
+}
