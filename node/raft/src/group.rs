@@ -426,7 +426,7 @@ impl Group {
     }
 
     /// Whether the replica has applied the log that it had at its start, and gets the entries of its leader or, as the
-    /// leader, commits its own.
+    /// leader, commits its own and is confirmed for reads.
     pub fn is_ready(&self) -> bool {
         !self.is_stopped()
             && !self.is_damaged()
@@ -434,7 +434,7 @@ impl Group {
             && self.is_recovered()
             && self.0.contact.is_recent(self.0.options.silence_max())
             && self.no_entries().is_none()
-            && self.commit_wait() <= self.0.options.silence_max()
+            && self.commit_wait().max(self.0.reads.unconfirmed_for()) <= self.0.options.silence_max()
             // An idle leader could not even note that it has been replaced.
             && (self.0.log.engine().disk_holds_writes_for() <= self.0.options.silence_max() || !self.is_leader())
     }

@@ -67,8 +67,9 @@ impl Group {
         let state = if broken.is_some() { ServerState::Shutdown } else { state };
         let runs = broken.is_none() && contradiction.is_none() && stopped.is_none();
         let (integrity, integrity_detail, compared_index) = self.integrity();
-        // Only the status reports this. It may be mere overload, which must not take nodes out of service.
-        let too_slow = Some(self.commit_time()).filter(|time| *time > self.0.options.silence_max());
+        // Only the status reports slow commits. They may be mere overload, which must not take nodes out of service.
+        let too_slow = Some(self.commit_time().max(self.0.reads.unconfirmed_for()))
+            .filter(|time| *time > self.0.options.silence_max());
         v1::GroupStatus {
             group_id: self.id().0,
             node_id: self.node_id().0,

@@ -163,6 +163,7 @@ impl NetworkClient {
         option: &RPCOption,
     ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
         let sent = Sent::of(&rpc, false);
+        let _asking = self.network.quorum.asking(self.target);
         let shown = *self.shown.lock();
         let progress = shown.and_then(|(clock_ms, at)| self.network.leader_view.progress_for(clock_ms, at));
         let body = Body::Append(pb::AppendRequest { progress, ..append_to_pb(&rpc, &self.network) });

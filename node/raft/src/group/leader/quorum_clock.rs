@@ -24,6 +24,8 @@ pub struct QuorumClock {
     accepted: Mutex<BTreeMap<NodeId, Accepted>>,
     /// For each replica: when its lane last moved while requests of this group waited on it.
     carried: Mutex<BTreeMap<NodeId, Instant>>,
+    /// The replicas whose answer to a heartbeat is awaited, once for each heartbeat.
+    asked: Mutex<Vec<NodeId>>,
     /// The last term in which this leader offered its leadership to another node.
     offered_term: AtomicU64,
     /// When it last did.
@@ -43,6 +45,18 @@ struct Accepted {
     told: u64,
 }
 
+/// A heartbeat whose answer is awaited.
+pub struct Asking<'c>(&'c QuorumClock, NodeId);
+
+impl Drop for Asking<'_> {
+    fn drop(&mut self) {
+        let mut asked = self.0.asked.lock();
+        if let Some(position) = asked.iter().position(|node| *node == self.1) {
+            asked.swap_remove(position);
+        }
+    }
+}
+
 impl QuorumClock {
     /// The clock of the replica on node `me`. No replica has answered it yet.
     pub fn new(me: NodeId) -> QuorumClock {
@@ -50,6 +64,7 @@ impl QuorumClock {
             me,
             accepted: Mutex::default(),
             carried: Mutex::default(),
+            asked: Mutex::default(),
             offered_term: AtomicU64::new(0),
             offered_at: Mutex::default(),
             resigned_term: AtomicU64::new(0),
@@ -119,6 +134,19 @@ impl QuorumClock {
         } else if last.term == term {
             last.told = told;
         }
+    }
+
+    /// A heartbeat is on its way to `node`, until the result is dropped.
+    pub fn asking(&self, node: NodeId) -> Asking<'_> {
+        self.asked.lock().push(node);
+        Asking(self, node)
+    }
+
+    /// Whether the answers to the heartbeats on their way would make a quorum.
+    pub fn is_asking_quorum(&self, membership: &Membership) -> bool {
+        let asked = self.asked.lock();
+        reached_by_quorum(membership, |node| (node == self.me || asked.contains(&node)).then_some(()))
+            .is_some()
     }
 
     /// Requests wait on the lane to `node`, which last moved at this time. That confirms no leader.

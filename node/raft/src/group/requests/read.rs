@@ -48,6 +48,8 @@ type Grant = Box<dyn FnOnce(Result<(), Failure>) + Send>;
 struct Queue {
     waiting: Vec<(Instant, Grant)>,
     is_round_running: bool,
+    /// When the first round began that no successful one has followed.
+    unconfirmed_since: Option<Instant>,
 }
 
 /// Times that reads depend on.
@@ -55,7 +57,7 @@ struct Queue {
 pub struct Patience {
     /// How long a leader may answer alone after a quorum last confirmed it. Shorter than the vote hold of its voters.
     pub lease: Duration,
-    /// After this time without an answer, the leader asks the quorum again. Answers to earlier questions still count.
+    /// After this time without an answer, the leader asks the quorum again, unless its questions are on their way.
     pub round: Duration,
     /// After this time, the leader cannot reach a quorum.
     pub rounds: Duration,
@@ -168,6 +170,11 @@ impl Reads {
         !self.queue.lock().is_round_running
     }
 
+    /// How long this leader has been trying in vain to be confirmed.
+    pub fn unconfirmed_for(&self) -> Duration {
+        self.queue.lock().unconfirmed_since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     /// Whether this replica leads, a quorum confirmed it recently enough, and no other node can be elected
     /// before the lease runs out.
     fn holds_lease(&self) -> bool {
@@ -200,21 +207,34 @@ impl Reads {
     }
 
     /// Runs one round after another, each for all reads that wait when it begins.
+    ///
+    /// A leader whose round has failed keeps trying without reads. It is not ready meanwhile, so none may come.
     async fn run_rounds(self: Arc<Self>) {
+        let mut is_retry_due = false;
         loop {
+            let now = clock::now();
             let waiting = {
                 let mut queue = self.queue.lock();
-                if queue.waiting.is_empty() {
+                if !is_retry_due {
+                    queue.unconfirmed_since = None;
+                }
+                if queue.waiting.is_empty() && !is_retry_due {
                     queue.is_round_running = false;
                     return;
                 }
+                queue.unconfirmed_since.get_or_insert(now);
                 std::mem::take(&mut queue.waiting)
             };
-            let deadline = waiting.iter().map(|(deadline, _)| *deadline).max().unwrap_or_else(clock::now);
-            let granted = self.round_unless_resigned(deadline).await;
+            let deadline = waiting.iter().map(|(deadline, _)| *deadline).max();
+            let granted = self.round_unless_resigned(deadline.unwrap_or(now + self.patience.rounds)).await;
             for (_, grant) in waiting {
                 grant(granted.clone());
             }
+            // A round that fails at once has another cause, and a leader without a quorum is not ready anyway.
+            let has_waited = now.elapsed() >= self.patience.round;
+            is_retry_due = granted.is_err_and(|failure| has_waited || failure.reason == Reason::Timeout)
+                && self.contact.led_term().is_some()
+                && self.contact.reaches_quorum();
         }
     }
 
@@ -265,12 +285,15 @@ impl Reads {
         }
     }
 
-    /// The heartbeats of a round, or their answers, may have been lost.
+    /// The heartbeats of a round may have failed. A repeat of one that is still on its way would only delay the next round.
     async fn repeat_heartbeats(&self, raft: &Raft<TypeConfig, StateMachine>) -> Infallible {
         loop {
             tokio::time::sleep(self.patience.round).await;
-            // If openraft has stopped, the round fails too.
-            let _ = raft.trigger().heartbeat().await;
+            let members = raft.server_metrics().borrow_watched().membership_config.clone();
+            if !self.quorum.is_asking_quorum(members.membership()) {
+                // If openraft has stopped, the round fails too.
+                let _ = raft.trigger().heartbeat().await;
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::super::harness::{Cluster, Options};
 use dtkv_checker::wait::eventually;
+use dtkv_contract::v1::Consistency;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
@@ -100,5 +101,32 @@ async fn an_entry_that_the_follower_has_lost_is_sent_again() {
     };
     let (written, ()) = tokio::join!(cluster.put(leader, 1, "key", "lost"), repair);
     written.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_on_a_long_link_takes_one_round_trip() {
+    const READS: usize = 5;
+    let (cluster, leader, way) = start(pb::Lane::Control, Some(Duration::from_millis(400))).await;
+    for _ in 0..READS {
+        cluster.get(leader, 1, "key", Consistency::Linearizable).await.unwrap();
+    }
+    // A follower has one heartbeat at a time. A busy machine may cause a few more, but not one for each read.
+    let heartbeats = way.lock().seen.len();
+    assert!((READS..2 * READS - 1).contains(&heartbeats), "{heartbeats} heartbeats");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_is_not_ready_while_no_quorum_confirms_it() {
+    let (cluster, leader, way) = start(pb::Lane::Control, None).await;
+    cluster.try_get(leader, 1, "key", Consistency::Linearizable).await.unwrap_err();
+    eventually("the leader reports it", || async {
+        let status = cluster.status(leader, 1);
+        !cluster.store(leader).is_ready() && !status.ready && status.commit_wait_ms > 0
+    })
+    .await;
+    way.lock().delay = Some(Duration::ZERO);
+    eventually("it is ready without another read", || async { cluster.store(leader).is_ready() }).await;
     cluster.stop().await;
 }
