@@ -3,6 +3,7 @@
 mod accounts;
 pub(crate) mod admin;
 mod bursts;
+mod filling;
 mod imports;
 pub(crate) mod keyspaces;
 mod leases;
@@ -41,6 +42,8 @@ pub(crate) struct Records {
     pub is_set_up: Cell<bool>,
     /// Whether no node has a reason to refuse more data.
     pub may_grow: Cell<bool>,
+    /// Whether small disks are still to be filled or emptied.
+    is_filling: Cell<bool>,
     pub disturbed: Cell<Disturbed>,
     /// The size of the large requests that wait for their answers.
     pub requested_bytes: Cell<u64>,
@@ -64,6 +67,7 @@ impl Records {
             setup,
             is_set_up: Cell::default(),
             may_grow: Cell::default(),
+            is_filling: Cell::default(),
             disturbed: Cell::default(),
             requested_bytes: Cell::default(),
             operations: Cell::default(),
@@ -225,6 +229,9 @@ pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
 /// Reads everything once more, and makes sure that the cluster still takes new data and grants locks. Must run after all other calls.
 pub(crate) async fn read_all(program: Program) {
     while program.records.admin.borrow().is_recovering || program.records.lives.borrow().is_running {
+        time::sleep(200).await;
+    }
+    while program.records.is_filling.get() {
         time::sleep(200).await;
     }
     registers::read_all(&program).await;

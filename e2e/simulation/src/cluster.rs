@@ -80,10 +80,10 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub fn new(records: Rc<Records>, directory: PathBuf, tap: Tap) -> Cluster {
         network::with(|network| network.latency_max = records.setup.latency_max);
-        let machine = |_| Machine {
+        let machine = |id| Machine {
             process: None,
             node: None,
-            disk: Arc::new(Disk::new(records.setup.sync_max)),
+            disk: Arc::new(Disk::on(records.setup.volume(id), records.setup.sync_max)),
             holds: Vec::new(),
             pauses: Vec::new(),
             memory: None,

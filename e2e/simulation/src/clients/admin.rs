@@ -1,7 +1,8 @@
 //! Sets the cluster up, and administers it as a person would: every step may fail, and nobody cleans up after it.
 
 use super::{
-    Program, accounts, imports, keyspaces, leases, locks, noted, probes, quiet, recovery, registers, steady,
+    Program, accounts, filling, imports, keyspaces, leases, locks, noted, probes, quiet, recovery, registers,
+    steady,
 };
 use crate::machine::network::address;
 use crate::plan::pick;
@@ -101,6 +102,10 @@ impl Program {
         if self.setup().has(crate::plan::Addition::Bursts) {
             tokio::task::spawn_local(super::bursts::run(self.clone()));
         }
+        if let Some(group) = self.setup().filled_group() {
+            self.records.is_filling.set(true);
+            tokio::task::spawn_local(filling::run(self.clone(), group));
+        }
         probes::run(self).await;
     }
 
@@ -138,6 +143,9 @@ impl Program {
         }
         if let Some((group, voter)) = setup.lone_group() {
             self.bootstrap(group, &[voter as u64], "first").await?;
+        }
+        if let Some(group) = setup.filled_group() {
+            self.bootstrap(group, &filling::VOTERS, "first").await?;
         }
         imports::add_ballast(self).await
     }

@@ -1,11 +1,11 @@
 //! The program of a node: the product's own wiring, on a simulated disk.
 
-use crate::machine::disk::Disk;
+use crate::machine::disk::{Disk, NO_SPACE};
 use crate::time;
 use crate::trace::{self, reach};
 use dtkv_node_api::Service;
 use dtkv_node_base::config::Config;
-use dtkv_node_engine::{Engine, EngineOptions};
+use dtkv_node_engine::{Engine, EngineError, EngineOptions};
 use dtkv_node_net::transport::{Inbound, Transport};
 use dtkv_node_raft::store::Store;
 use std::cell::{Cell, OnceCell};
@@ -36,6 +36,9 @@ impl Node {
             let options = EngineOptions {
                 disk_probe: Arc::new(move |_| Ok(probed.size())),
                 fail_stop: Arc::new(|cause| {
+                    if cause.contains(NO_SPACE) {
+                        trace::violation("no node ends for space", cause.to_owned());
+                    }
                     if cause.contains("simulated error") {
                         trace::reach(reach::DISK_FAILED);
                         trace::event(&format!("aborting: {cause}"));
@@ -44,6 +47,8 @@ impl Node {
                 }),
                 ..options
             };
+            let recovered = disk.recover(options.write_buffer_bytes);
+            recovered.map_err(|cause| EngineError::Io { path: options.path.clone(), cause })?;
             Ok(Engine::on(disk.clone(), disk.format(), options, &metrics))
         };
         let served = async {

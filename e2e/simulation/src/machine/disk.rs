@@ -1,6 +1,9 @@
 //! The disk of a node: two ordered maps in place of its databases. Each has its own durable prefix.
 
 mod database;
+mod volume;
+
+pub(crate) use volume::{NO_SPACE, Volume};
 
 use crate::machine::traps::{self, Work};
 use crate::time::{Ms, ms};
@@ -13,6 +16,7 @@ use dtkv_node_engine::{DiskSize, Write, WriteOp};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
+use volume::Files;
 
 const TOTAL_BYTES: u64 = 100 << 30;
 /// How often a stalled disk looks whether it may go on.
@@ -47,6 +51,8 @@ pub(crate) enum DiskFault {
 pub(crate) struct Content {
     databases: [Database; 2],
     format: u32,
+    /// None on a disk that never fills.
+    files: Option<Files>,
 }
 
 /// A disk, which outlives the processes that use it.
@@ -55,6 +61,7 @@ pub struct Disk {
     /// Each with the number of its fault.
     pub(crate) faults: Mutex<Vec<(usize, DiskFault)>>,
     sync_max: Ms,
+    volume: Option<Volume>,
 }
 
 impl Content {
@@ -72,8 +79,21 @@ impl Content {
 impl Disk {
     /// An empty disk, on which a sync takes up to this long.
     pub fn new(sync_max: Ms) -> Disk {
-        let content = Content { databases: Default::default(), format: 1 };
-        Disk { content: Mutex::new(content), faults: Mutex::default(), sync_max }
+        Disk::on(None, sync_max)
+    }
+
+    /// Without a volume, the disk never fills, and bytes take no time.
+    pub(crate) fn on(volume: Option<Volume>, sync_max: Ms) -> Disk {
+        let content = Content { databases: Default::default(), format: 1, files: volume.map(Files::new) };
+        Disk { content: Mutex::new(content), faults: Mutex::default(), sync_max, volume }
+    }
+
+    /// Opens the databases with this buffer for the log. The recovery writes the write-ahead file to a table.
+    pub(crate) fn recover(&self, buffer_bytes: usize) -> io::Result<()> {
+        self.files(Part::Log, |files, database| {
+            files.buffer_bytes = buffer_bytes as u64;
+            files.flush(Part::Log, database.live_bytes())
+        })
     }
 
     /// Its data format.
@@ -120,8 +140,28 @@ impl Disk {
     }
 
     pub(crate) fn size(&self) -> DiskSize {
+        if let Some((volume, files)) = self.volume.zip(self.content.lock().files.as_ref()) {
+            return DiskSize { free: files.free_bytes(), total: volume.total_bytes };
+        }
         let free = if self.has(|fault| fault == DiskFault::Full) { 1 << 20 } else { TOTAL_BYTES / 2 };
         DiskSize { free, total: TOTAL_BYTES }
+    }
+
+    /// Changes the files of a database, if the disk counts them.
+    fn files(
+        &self,
+        part: Part,
+        change: impl FnOnce(&mut Files, &Database) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let Content { databases, files, .. } = &mut *self.content.lock();
+        files.as_mut().map_or(Ok(()), |files| change(files, &databases[part as usize]))
+    }
+
+    fn take_room(&self, part: Part, bytes: usize) -> io::Result<()> {
+        self.files(part, |files, database| match files.write(part, bytes as u64)? {
+            true => files.flush(part, database.live_bytes()),
+            false => Ok(()),
+        })
     }
 
     fn database<T>(&self, part: Part, work: impl FnOnce(&mut Database) -> T) -> T {
@@ -141,13 +181,15 @@ impl Disk {
     }
 
     fn sync(&self, part: Part, time_max: Ms) -> io::Result<()> {
-        let sequence = self.database(part, |database| database.sequence);
+        let (sequence, bytes) =
+            self.database(part, |database| (database.sequence, database.unsynced_bytes()));
+        let transfer = self.volume.map_or(0, |volume| volume.time_for(bytes));
         let delay = |(_, fault): &(usize, DiskFault)| match *fault {
             DiskFault::Slow(slow, delay) if slow == part => delay,
             _ => 0,
         };
         let time_max = time_max + self.faults.lock().iter().map(delay).sum::<Ms>();
-        sleep(ms(rand::random_range(time_max.div_ceil(4)..=time_max)));
+        sleep(ms(transfer + rand::random_range(time_max.div_ceil(4)..=time_max)));
         self.pass(part, DiskFault::SyncsStall(part))?;
         self.database(part, |database| database.make_durable(sequence));
         Ok(())
@@ -165,6 +207,7 @@ impl Databases for Disk {
 
     fn write(&self, writes: &[Write], bytes: usize) -> io::Result<usize> {
         self.pass(Part::Log, DiskFault::WritesStall(Part::Log))?;
+        self.take_room(Part::Log, bytes)?;
         self.database(Part::Log, |database| database.write(writes.iter().flat_map(|write| &write.ops)));
         Ok(bytes)
     }
@@ -178,6 +221,7 @@ impl Databases for Disk {
         let ops: Vec<WriteOp> = ops.inspect(|_| traps::pass(Work::Checkpoint)).collect();
         Box::new(move || {
             self.pass(Part::State, DiskFault::WritesStall(Part::State))?;
+            self.take_room(Part::State, ops.iter().map(WriteOp::bytes).sum())?;
             Ok(self.database(Part::State, |database| database.write(&ops)))
         })
     }
@@ -187,6 +231,7 @@ impl Databases for Disk {
     }
 
     fn flush_state(&self) -> io::Result<()> {
+        self.files(Part::State, |files, database| files.flush(Part::State, database.live_bytes()))?;
         self.sync(Part::State, 10 * self.sync_max)
     }
 

@@ -1,10 +1,11 @@
 //! What `--with` adds to a seed. All of it is drawn from numbers of its own, so a seed without additions keeps its course.
 
 use super::{FAULTS_BEGIN, FAULTS_FREEZE, Fault, Kind, Setup, pick, spread};
+use crate::machine::disk::Volume;
 use crate::machine::network::Links;
 use crate::time::Ms;
 use crate::trace::NODES_MAX;
-use dtkv_node_base::config::ByteSize;
+use dtkv_node_base::config::{ByteSize, Config};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -34,6 +35,8 @@ pub enum Addition {
     Drift,
     /// Clients that burst, read slowly, freeze and cancel
     Bursts,
+    /// Disks of 16 to 64 MiB and 5 to 200 MB/s, which a client fills and empties
+    SmallDisks,
 }
 
 impl Addition {
@@ -56,6 +59,7 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
             Addition::Drift => setup.drifts = setup.nodes().map(|_| spread(rng, 1, DRIFT_MAX)).collect(),
             Addition::LargeRequests | Addition::PausesInWork => fit_limits(setup),
             Addition::Bursts => fit_bursts(setup),
+            Addition::SmallDisks => shrink_disks(setup, rng),
             Addition::NoDial => {}
         }
     }
@@ -68,6 +72,21 @@ fn lengthen(links: &mut Links, usual_delay: Ms, rng: &mut SmallRng) {
     let regions = pick(rng, &[2, 3, 3, NODES_MAX]);
     for (process, region) in links.regions.iter_mut().enumerate() {
         *region = if process <= NODES_MAX { process % regions } else { rng.random_range(0..regions) };
+    }
+}
+
+/// In half of the seeds the disks differ so little that they are full at about the same time.
+fn shrink_disks(setup: &mut Setup, rng: &mut SmallRng) {
+    let least = rng.random_range(16 << 20..=24 << 20);
+    let most = pick(rng, &[least + (64 << 10), 64 << 20]);
+    let volume = |_| Volume {
+        total_bytes: rng.random_range(least..=most),
+        bytes_per_second: spread(rng, 5, 200) * 1_000_000,
+    };
+    setup.volumes = setup.nodes().map(volume).collect();
+    // The rules for progress do not allow for snapshots of a minute.
+    for config in &mut setup.configs {
+        config.raft.snapshot_bytes_per_second = Config::default().raft.snapshot_bytes_per_second;
     }
 }
 
@@ -157,9 +176,10 @@ mod tests {
                 has(Kind::NoDial),
                 !setup.drifts.is_empty(),
                 setup.config(1).limits.inflight_bytes_max == QUEUE_BYTES_MIN,
+                !setup.volumes.is_empty(),
             ]
         };
-        assert_eq!(added(&[]), [false; 7]);
+        assert_eq!(added(&[]), [false; 8]);
         for (position, addition) in Addition::value_variants().iter().enumerate() {
             assert_eq!(added(&[*addition]), std::array::from_fn(|at| at == position), "{addition:?}");
         }

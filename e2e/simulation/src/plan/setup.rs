@@ -2,6 +2,7 @@
 //! purges, snapshots and lost histories happen often.
 
 use super::{Addition, pick};
+use crate::machine::disk::Volume;
 use crate::machine::network::{Links, address};
 use crate::time::Ms;
 use crate::trace::ProcessId;
@@ -61,6 +62,8 @@ pub struct Setup {
     pub(crate) links: Links,
     /// How many millionths the monotonic clock of each node loses; empty without drift.
     pub(crate) drifts: Vec<u64>,
+    /// The disk of each node; empty if they never fill.
+    pub(crate) volumes: Vec<Volume>,
 }
 
 impl Setup {
@@ -98,6 +101,7 @@ impl Setup {
             additions: Vec::new(),
             links: Links::default(),
             drifts: Vec::new(),
+            volumes: Vec::new(),
             keyspace: None,
             has_passing_keyspace: matches!(seed % 8, 1 | 2),
             layout: (0..groups).map(voters).collect(),
@@ -167,6 +171,21 @@ impl Setup {
         self.has(Addition::PausesInWork).then(|| (self.recovered_group() + 2, self.configs.len()))
     }
 
+    /// The group that fills small disks.
+    pub(crate) fn filled_group(&self) -> Option<u32> {
+        self.has(Addition::SmallDisks).then(|| self.recovered_group() + 3)
+    }
+
+    /// None for a client, and for a disk that never fills.
+    pub(crate) fn volume(&self, process: ProcessId) -> Option<Volume> {
+        self.volumes.get(process - 1).copied()
+    }
+
+    /// The size of all small disks together.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.volumes.iter().map(|volume| volume.total_bytes).sum()
+    }
+
     pub(crate) fn shards(&self) -> impl Iterator<Item = u32> + Clone {
         self.keyspace.iter().flat_map(Keyspace::group_ids)
     }
@@ -232,6 +251,9 @@ impl fmt::Display for Setup {
         )?;
         if !self.additions.is_empty() {
             write!(f, "; {}; clocks lose {:?} millionths", self.links, self.drifts)?;
+        }
+        for Volume { total_bytes, bytes_per_second } in &self.volumes {
+            write!(f, "; a disk of {} KiB with {} MB/s", total_bytes >> 10, bytes_per_second / 1_000_000)?;
         }
         Ok(())
     }

@@ -76,6 +76,12 @@ impl Database {
         self.unsynced.front().map_or(0, |first| self.written_bytes - first.bytes_before)
     }
 
+    /// The size of all records.
+    pub fn live_bytes(&self) -> u64 {
+        let records = self.families.iter().flat_map(|records| records.iter());
+        records.map(|(key, value)| (key.len() + value.len()) as u64).sum()
+    }
+
     /// Takes so many batches back, and makes the others durable.
     pub fn undo(&mut self, batches: usize) {
         for batch in std::mem::take(&mut self.unsynced).into_iter().rev().take(batches) {

@@ -1,0 +1,63 @@
+//! Fills small disks until growth is refused, and empties them again: once among the faults, and once after them.
+
+use super::{Place, Program, noted};
+use crate::plan::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, pick};
+use crate::time::{self, Ms};
+use crate::trace::{self, require};
+use dtkv_client::{PutOptions, RemoveOptions};
+use futures::future::join_all;
+
+pub(super) const VOTERS: [u64; 3] = [1, 2, 3];
+const DIRECTORY: &str = "filling";
+const VALUE_BYTES: usize = 50_000;
+const PAUSE: Ms = 100;
+const LAST_FILL_BEGINS: Ms = FAULTS_FREEZE - 40_000;
+/// After the faults, the keys must be removed and the cluster must grow again within this time.
+const EMPTIED_WITHIN: Ms = 60_000;
+
+pub(super) async fn run(program: Program, group: u32) {
+    let group = program.place(group);
+    time::sleep(FAULTS_BEGIN).await;
+    fill(&group, LAST_FILL_BEGINS / 2).await;
+    time::sleep(rand::random_range(0..20_000)).await;
+    let _ = tokio::time::timeout(time::ms(EMPTIED_WITHIN), empty(&group)).await;
+    time::sleep(LAST_FILL_BEGINS.saturating_sub(time::now())).await;
+    fill(&group, FAULTS_END).await;
+    time::sleep(FAULTS_END.saturating_sub(time::now())).await;
+    let limit = EMPTIED_WITHIN + program.setup().links.allowance(program.setup().disk_bytes());
+    let is_emptied = tokio::time::timeout(time::ms(limit), empty(&group)).await.is_ok();
+    require!(is_emptied, "a full cluster can be emptied", "it takes no new data after {limit} ms");
+    program.records.is_filling.set(false);
+}
+
+async fn fill(group: &Place, until: Ms) {
+    let at_once = pick(&mut rand::rng(), &[2, 4, 16]);
+    while time::now() < until {
+        let results = join_all((0..at_once).map(|_| put(group))).await;
+        let is_refused = |result: &Result<(), String>| result.as_ref().is_err_and(|it| it.contains("full"));
+        // The client has repeated each of them until its timeout.
+        if results.iter().all(is_refused) {
+            return trace::event("the cluster is full");
+        }
+        time::sleep(PAUSE).await;
+    }
+}
+
+/// Removes the keys, and waits until the cluster takes a new one.
+async fn empty(group: &Place) {
+    let options = RemoveOptions { recursive: true, ..RemoveOptions::default() };
+    loop {
+        let removed = noted("the removal of the filling", group.remove_with(DIRECTORY, options).await);
+        if removed.is_ok() && put(group).await.is_ok() {
+            return trace::event("the cluster has been emptied");
+        }
+        time::sleep(10 * PAUSE).await;
+    }
+}
+
+async fn put(group: &Place) -> Result<(), String> {
+    let key = format!("{DIRECTORY}.{:x}", rand::random::<u64>());
+    let options = PutOptions { create_parents: true, ..PutOptions::default() };
+    let written = group.put_with(key, vec![b'f'; VALUE_BYTES], options).await;
+    noted("a write of the filling", written).map(drop).map_err(|error| error.to_string())
+}
