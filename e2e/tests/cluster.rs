@@ -31,6 +31,7 @@ mod cluster {
     mod console;
     /// Replicas whose stored state is old, damaged or lost.
     mod disks {
+        mod full;
         mod integrity;
         mod lost_disk;
         mod older_copy;

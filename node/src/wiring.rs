@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod confinement;
+mod disk;
 mod listeners;
 mod memory;
 pub(crate) mod open_files;
@@ -156,6 +157,7 @@ impl Node {
         // Recovery blocks on file reads.
         let opened = dtkv_host::thread::spawn_blocking(move || open_engine(options, engine_metrics)).await;
         let engine = opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))?;
+        let plan = disk::fit(&mut config, plan, engine.disk_space().total_bytes);
         // The identity is durable before a port is bound, so other nodes never see one that is lost in a
         // crash.
         let identity = identity::load(&engine, NodeId(config.node.id.unwrap_or_default())).await?;

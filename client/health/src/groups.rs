@@ -37,9 +37,8 @@ pub(super) fn judge(
         let lag_entries = group.lag(node, leader);
         members.insert(node, ReplicaHealth { fault: fault.as_ref().map(|fault| fault.kind), lag_entries });
         faults.extend(fault);
-        // A follower whose disk is nearly full still stores entries.
         let full = reports.identity(node).into_iter().flat_map(|identity| nodes::fullness(node, identity));
-        faults.extend(full.filter(|fault| fault.kind != DiskFull || leader == Some(node)));
+        faults.extend(full);
     }
     let strangers = info.replicas.iter().filter(|status| !members.contains_key(&status.node_id));
     faults.extend(strangers.map(|status| Fault::new(ReplicaLeftOver, [status.node_id], "")));

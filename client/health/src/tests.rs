@@ -210,7 +210,10 @@ fn a_full_member_stops_the_growth_of_its_groups() {
     assert_eq!(cluster.check(true, &[full]).groups[&1].warnings, ["cannot grow: n3 has nearly full memory"]);
     (cluster.node(1).disk_low, cluster.node(2).disk_low) = (true, true);
     let leader = (DiskFull, "100 groups cannot grow, because n1 has a nearly full disk");
-    cluster.check(true, &[leader, (DiskFull, "n2 has a nearly full disk"), full]);
+    cluster.check(
+        true,
+        &[leader, (DiskFull, "100 groups cannot grow, because n2 has a nearly full disk"), full],
+    );
 }
 
 #[test]

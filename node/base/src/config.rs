@@ -93,7 +93,8 @@ settings! {
         durability: Durability = Durability::Fsync,
         /// Free space on the data directory's disk to keep in reserve. With less, writes that grow the data
         /// are refused as OVERLOADED until space is available again; reads and removes continue. Not set:
-        /// 512MiB or 5 % of the disk, whichever is less. 0: no reserve; a full disk stops the node.
+        /// what flushes, checkpoints and compactions may still need, and a margin; at least 512MiB or 5 % of the
+        /// disk, whichever is less. With a lower value, or 0 for no reserve, a full disk can stop the node.
         disk_reserve_bytes: Option<ByteSize> = None,
         /// Memory for this node. Buffers, caches and histories shrink to fit into it, and when little is left
         /// (an eighth, at least 64MiB), writes that grow the data are refused as OVERLOADED; reads and removes

@@ -29,8 +29,8 @@ impl Housekeeping {
         space: Arc<SpaceWatch>,
         metrics: EngineMetrics,
     ) -> Housekeeping {
-        let keeper = Arc::new(WatermarkKeeper::new(commit, rocks.clone(), space, metrics));
-        let reclaimer = Arc::new(Reclaimer::new(rocks.clone()));
+        let reclaimer = Arc::new(Reclaimer::new(rocks.clone(), space.clone()));
+        let keeper = Arc::new(WatermarkKeeper::new(commit, rocks.clone(), space, reclaimer.clone(), metrics));
         let threads = [flush::spawn(&flusher), reclaim::spawn(&reclaimer), watermark::spawn(&keeper, file)];
         Housekeeping {
             #[cfg(test)]

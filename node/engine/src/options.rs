@@ -9,6 +9,10 @@ use std::time::Duration;
 /// Number of table files that stay open, if the process may open enough files.
 pub const OPEN_TABLES_MAX: u32 = 512;
 
+/// The log's memtable has at most this part of the disk, because a dozen files of its size can be there at once.
+const BUFFER_PART: u64 = 64;
+const BUFFER_BYTES_MIN: u64 = 1 << 20;
+
 /// Called with the cause when a write or a sync has failed. It must stop the node.
 pub type FailStop = Arc<dyn Fn(&str) + Send + Sync>;
 
@@ -27,8 +31,8 @@ pub struct EngineOptions {
     pub batch_bytes_max: usize,
     /// With more bytes than this in the queue, [`Engine::room`](super::Engine::room) waits.
     pub queue_bytes_max: usize,
-    /// With fewer free bytes than this, the disk counts as low. None: 512 MiB or 5 % of the disk, whichever
-    /// is less; 0: never.
+    /// With fewer free bytes than this, the disk counts as low. None: what the node still has to write, and a
+    /// margin; 0: never.
     pub disk_reserve_bytes: Option<u64>,
     /// A disk that takes longer for one write or sync counts as stalled; None: never.
     pub disk_stall: Option<Duration>,
@@ -48,6 +52,13 @@ impl EngineOptions {
     /// The default options for this directory.
     pub fn new(path: impl Into<PathBuf>) -> EngineOptions {
         EngineOptions { path: path.into(), ..EngineOptions::of(&Config::default()) }
+    }
+
+    /// Shrinks the buffers to fit the disk, and with them the files of RocksDB.
+    pub fn fit_to_disk(self) -> EngineOptions {
+        let total = (self.disk_probe)(&self.path).map_or(u64::MAX, |size| size.total);
+        let fitting = usize::try_from(BUFFER_BYTES_MIN.max(total / BUFFER_PART)).unwrap_or(usize::MAX);
+        EngineOptions { write_buffer_bytes: self.write_buffer_bytes.min(fitting), ..self }
     }
 
     /// Options from the configuration.

@@ -30,7 +30,7 @@ pub(super) struct Node {
 impl Node {
     pub async fn run(self: Rc<Self>, config: Config, disk: Arc<Disk>, tap: Tap) {
         std::fs::create_dir_all(&config.node.data_dir).expect("a temporary directory");
-        let tapped = disk.clone();
+        let (tapped, watched) = (disk.clone(), disk.clone());
         let open_engine = move |options: EngineOptions, metrics| {
             let probed = disk.clone();
             let options = EngineOptions {
@@ -46,7 +46,8 @@ impl Node {
                     }
                 }),
                 ..options
-            };
+            }
+            .fit_to_disk();
             let recovered = disk.recover(options.write_buffer_bytes);
             recovered.map_err(|cause| EngineError::Io { path: options.path.clone(), cause })?;
             Ok(Engine::on(disk.clone(), disk.format(), options, &metrics))
@@ -55,7 +56,7 @@ impl Node {
             let node = dtkv_node::Node::build_on(config, Box::new(open_engine)).await?;
             let (_, _, transport, engine) = self.parts.get_or_init(|| node.parts());
             self.metrics.get_or_init(|| node.registry());
-            tokio::spawn(watch_space(engine.clone()));
+            tokio::spawn(watch_space(engine.clone(), watched));
             transport.tap_inbound(|inbound| tap(inbound, tapped));
             let stop = self.stop.clone();
             node.run(Box::pin(async move { stop.notified().await })).await
@@ -67,10 +68,13 @@ impl Node {
     }
 }
 
-/// On RocksDB, the thread that keeps the watermark does this.
-async fn watch_space(engine: Engine) {
+/// On RocksDB, the threads of the engine do this.
+async fn watch_space(engine: Engine, disk: Arc<Disk>) {
     loop {
         time::sleep(500).await;
         engine.look_at_space();
+        if engine.is_disk_low() {
+            disk.reclaim();
+        }
     }
 }

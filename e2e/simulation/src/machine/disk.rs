@@ -19,6 +19,8 @@ use std::sync::Arc;
 use volume::Files;
 
 const TOTAL_BYTES: u64 = 100 << 30;
+/// Free on a full disk: less than the reserve, but enough for what the node still has to write.
+const LOW_BYTES: u64 = 256 << 20;
 /// How often a stalled disk looks whether it may go on.
 const STALL_STEP: Ms = 50;
 
@@ -143,8 +145,15 @@ impl Disk {
         if let Some((volume, files)) = self.volume.zip(self.content.lock().files.as_ref()) {
             return DiskSize { free: files.free_bytes(), total: volume.total_bytes };
         }
-        let free = if self.has(|fault| fault == DiskFault::Full) { 1 << 20 } else { TOTAL_BYTES / 2 };
+        let free = if self.has(|fault| fault == DiskFault::Full) { LOW_BYTES } else { TOTAL_BYTES / 2 };
         DiskSize { free, total: TOTAL_BYTES }
+    }
+
+    /// Compacts both databases, as far as there is room for that.
+    pub(crate) fn reclaim(&self) {
+        for part in [Part::Log, Part::State] {
+            let _ = self.files(part, |files, database| files.reclaim(part, database.live_bytes()));
+        }
     }
 
     /// Changes the files of a database, if the disk counts them.
@@ -228,6 +237,10 @@ impl Databases for Disk {
 
     fn unflushed_state_bytes(&self) -> io::Result<u64> {
         Ok(self.database(Part::State, |database| database.unsynced_bytes()))
+    }
+
+    fn owed_bytes(&self, log_bytes: u64) -> u64 {
+        self.content.lock().files.as_ref().map_or(0, |files| files.owed_bytes(log_bytes))
     }
 
     fn flush_state(&self) -> io::Result<()> {

@@ -129,19 +129,14 @@ impl Service {
         // The catalog is small, and destroying a keyspace to make room begins with a write to it.
         let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
         if !is_catalog {
-            self.0.store.check_memory(group, proceeding, in_flight)?;
+            self.0.store.check_room(group, proceeding, in_flight)?;
         }
-        self.check_disk(if is_catalog { &[] } else { &submission.ops })
-            .map_err(|failure| group.refuse_write(failure))?;
+        self.check_disk_queue().map_err(|failure| group.refuse_write(failure))?;
         Ok(hold)
     }
 
-    /// Refuses writes while too much data waits for the disk, and writes that grow the data while the disk is
-    /// nearly full.
-    pub(crate) fn check_disk(&self, ops: &[u8]) -> Result<(), Failure> {
-        if self.0.engine.is_disk_low() && admission::grows(ops) {
-            self.0.store.check_disk_space()?;
-        }
+    /// Refuses writes while too much data waits for the disk.
+    pub(crate) fn check_disk_queue(&self) -> Result<(), Failure> {
         let (waiting, limit) = (self.0.engine.queue_bytes(), self.0.options.queue_bytes_max);
         if waiting <= limit {
             return Ok(());

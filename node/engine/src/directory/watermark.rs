@@ -7,6 +7,7 @@ use crate::directory::manifest::{DATABASES, ManifestEnd};
 use crate::health::space::SpaceWatch;
 use crate::rocks::Rocks;
 use crate::write::commit::Commit;
+use crate::write::reclaim::Reclaimer;
 use crate::{EngineError, EngineMetrics};
 use dtkv_host::thread::Thread;
 use dtkv_node_base::disk_format::Family;
@@ -160,6 +161,7 @@ pub(crate) struct WatermarkKeeper {
     commit: Arc<Commit>,
     rocks: Arc<Rocks>,
     space: Arc<SpaceWatch>,
+    reclaimer: Arc<Reclaimer>,
     metrics: EngineMetrics,
     stopping: Mutex<bool>,
     wake: Condvar,
@@ -170,9 +172,18 @@ impl WatermarkKeeper {
         commit: Arc<Commit>,
         rocks: Arc<Rocks>,
         space: Arc<SpaceWatch>,
+        reclaimer: Arc<Reclaimer>,
         metrics: EngineMetrics,
     ) -> WatermarkKeeper {
-        WatermarkKeeper { commit, rocks, space, metrics, stopping: Mutex::new(false), wake: Condvar::new() }
+        WatermarkKeeper {
+            commit,
+            rocks,
+            space,
+            reclaimer,
+            metrics,
+            stopping: Mutex::new(false),
+            wake: Condvar::new(),
+        }
     }
 
     /// Ends the thread after a last update of the file.
@@ -191,6 +202,9 @@ impl WatermarkKeeper {
                 return;
             }
             self.space.look();
+            if self.space.state().is_low {
+                self.reclaimer.disk_is_low();
+            }
             if round.is_multiple_of(SIZES_EVERY) {
                 self.look_up_sizes();
             }

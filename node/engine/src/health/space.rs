@@ -1,18 +1,26 @@
 //! Watches the free space of the disk under the data directory.
 //!
-//! A write that fails for lack of space ends the process, so growth has to stop earlier: the node refuses it
-//! when less than the reserve is free. The reserve is for votes, removes, entries of other leaders, and the
-//! flushes and compactions that free space.
+//! A write that fails for lack of space ends the process, so growth has to stop earlier. The reserve is what the node still
+//! has to write for the data that it has taken, and a margin for votes, removes and the writes that are on their way. A
+//! filling disk stops the growth of its groups first, then takes no entries that grow the data, and at last no snapshots.
 
-use crate::EngineMetrics;
+use crate::{EngineMetrics, EngineOptions};
+use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The default reserve: this size, or a part of a small disk.
+/// State can be on the disk twice: in a new table, and in the output of a compaction.
+pub(crate) const STATE_COPIES: u64 = 2;
+/// An entry can also be in the write-ahead file, in a table of the log, and in a compaction of the log.
+pub const DISK_COPIES: u64 = STATE_COPIES + 3;
+/// The default reserve is at least this size, or a part of a small disk.
 const RESERVE_BYTES_MAX: u64 = 512 << 20;
 const RESERVE_PART: u64 = 20;
+/// The least margin: the copies of the largest request fit into it, or a part of a tiny disk.
+const MARGIN_BYTES: u64 = 32 << 20;
+const MARGIN_PART: u64 = 8;
 /// Growth is accepted again when this part of the reserve is free beyond it. This prevents flapping.
 const RELIEF_PART: u64 = 8;
 
@@ -43,86 +51,136 @@ pub fn disk_size(directory: &Path) -> io::Result<DiskSize> {
 pub struct DiskSpace {
     /// Free bytes; 0 before the first successful measurement.
     pub free_bytes: u64,
+    /// Size of the disk; 0 before the first successful measurement.
+    pub total_bytes: u64,
     /// Growth is refused when less than this is free.
     pub reserve_bytes: u64,
     /// Whether growth is refused now.
     pub is_low: bool,
+    /// Whether so little of the reserve is left that entries of other leaders are refused too.
+    pub is_exhausted: bool,
+}
+
+/// What the logs of all groups contain.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Logs {
+    /// All entries that are not purged.
+    pub bytes: u64,
+    /// Those that no checkpoint contains yet.
+    pub unsaved_bytes: u64,
+}
+
+/// How many bytes the engine has yet to write, if the logs have this size.
+pub(crate) type Owed = Box<dyn Fn(u64) -> u64 + Send + Sync>;
+
+/// The steps in which a filling disk stops taking data.
+#[derive(Clone, Copy)]
+pub(crate) enum Limit {
+    Growth,
+    Entries,
+    Snapshots,
 }
 
 /// Watches the free space.
 pub(crate) struct SpaceWatch {
     directory: PathBuf,
     probe: DiskProbe,
+    owed: Owed,
     metrics: EngineMetrics,
-    reserve: u64,
-    free: AtomicU64,
-    is_low: AtomicBool,
+    configured_reserve: Option<u64>,
+    logs: Mutex<Logs>,
+    state: Mutex<DiskSpace>,
+    /// What `taken` was at the last measurement. Locked during a measurement.
+    taken_at_look: Mutex<u64>,
+    /// The room that all writes so far may need.
+    taken: AtomicU64,
+    /// For each [`Limit`], the value of `taken` at which it is reached.
+    limits: [AtomicU64; 3],
 }
 
 impl SpaceWatch {
-    /// Measures the disk for the first time. `reserve`: None for a default that fits the disk, 0 for none.
-    pub(crate) fn new(
-        directory: &Path,
-        probe: DiskProbe,
-        reserve: Option<u64>,
-        metrics: EngineMetrics,
-    ) -> SpaceWatch {
-        let fitting = || match probe(directory) {
-            Ok(size) => RESERVE_BYTES_MAX.min(size.total / RESERVE_PART),
-            Err(_) => RESERVE_BYTES_MAX,
-        };
-        let reserve = reserve.unwrap_or_else(fitting);
-        metrics.disk_reserve_bytes.set(as_gauge(reserve));
+    /// Measures the disk for the first time.
+    pub(crate) fn new(options: &EngineOptions, owed: Owed, metrics: EngineMetrics) -> SpaceWatch {
         let watch = SpaceWatch {
-            directory: directory.to_owned(),
-            probe,
+            directory: options.path.clone(),
+            probe: options.disk_probe.clone(),
+            owed,
             metrics,
-            reserve,
-            free: AtomicU64::new(0),
-            is_low: AtomicBool::new(false),
+            configured_reserve: options.disk_reserve_bytes,
+            logs: Mutex::default(),
+            state: Mutex::default(),
+            taken_at_look: Mutex::default(),
+            taken: AtomicU64::new(0),
+            limits: [u64::MAX; 3].map(AtomicU64::new),
         };
         watch.look();
         watch
     }
 
+    /// Notes that writes may need this much room, before any measurement shows them.
+    pub(crate) fn take(&self, bytes: u64) {
+        self.taken.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// How much is left before a limit.
+    pub(crate) fn room(&self, limit: Limit) -> u64 {
+        self.limits[limit as usize].load(Ordering::Relaxed).saturating_sub(self.taken.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_logs(&self, logs: Logs) {
+        *self.logs.lock() = logs;
+    }
+
+    pub(crate) fn logs(&self) -> Logs {
+        *self.logs.lock()
+    }
+
     /// Measures the disk again. If that fails, the last result stays valid.
     pub(crate) fn look(&self) {
-        let free = match (self.probe)(&self.directory) {
-            Ok(size) => size.free,
-            Err(error) => {
-                tracing::debug!(%error, "cannot read the free space of the data directory");
-                return;
-            }
+        let mut taken_at_look = self.taken_at_look.lock();
+        // The writes since the previous measurement count once more: they may be neither in `logs` nor on the disk yet.
+        let seen = std::mem::replace(&mut *taken_at_look, self.taken.load(Ordering::Relaxed));
+        let logs = self.logs();
+        let owed = (self.owed)(logs.bytes) + STATE_COPIES * logs.unsaved_bytes;
+        let DiskSize { free, total } = match (self.probe)(&self.directory) {
+            Ok(size) => size,
+            Err(error) => return tracing::debug!(%error, "cannot read the free space of the data directory"),
         };
-        self.free.store(free, Ordering::Relaxed);
-        self.metrics.disk_free_bytes.set(as_gauge(free));
-        let was_low = self.is_low.load(Ordering::Relaxed);
-        let bound =
-            if was_low { self.reserve.saturating_add(self.reserve / RELIEF_PART) } else { self.reserve };
-        let is_low = free < bound;
-        if is_low == was_low {
-            return;
+        let floors @ [reserve, for_entries, _] = self.floors(total, owed);
+        let was_low = self.state().is_low;
+        let is_low = free < reserve.saturating_add(if was_low { reserve / RELIEF_PART } else { 0 });
+        let is_exhausted = free < for_entries;
+        *self.state.lock() =
+            DiskSpace { free_bytes: free, total_bytes: total, reserve_bytes: reserve, is_low, is_exhausted };
+        let free_for = [if is_low { 0 } else { free }, free, free];
+        for ((limit, floor), free) in self.limits.iter().zip(floors).zip(free_for) {
+            let room = if floor == 0 { u64::MAX } else { free.saturating_sub(floor) };
+            limit.store(seen.saturating_add(room), Ordering::Relaxed);
         }
-        self.is_low.store(is_low, Ordering::Relaxed);
+        self.metrics.disk_free_bytes.set(as_gauge(free));
+        self.metrics.disk_reserve_bytes.set(as_gauge(reserve));
         self.metrics.disk_low.set(is_low.into());
-        let reserve = self.reserve;
-        if is_low {
-            tracing::warn!(free, reserve, "the disk is nearly full: refusing writes that grow the data");
-        } else {
-            tracing::info!(free, reserve, "the disk has space again");
+        match (was_low, is_low) {
+            (false, true) => {
+                tracing::warn!(free, reserve, "the disk is nearly full: refusing writes that grow the data");
+            }
+            (true, false) => tracing::info!(free, reserve, "the disk has space again"),
+            _ => {}
         }
     }
 
-    pub(crate) fn is_low(&self) -> bool {
-        self.is_low.load(Ordering::Relaxed)
+    /// For each [`Limit`], the free space below which it applies.
+    fn floors(&self, total: u64, owed: u64) -> [u64; 3] {
+        let usual = RESERVE_BYTES_MAX.min(total / RESERVE_PART);
+        let margin = MARGIN_BYTES.min(total / MARGIN_PART).max(usual / 4);
+        match self.configured_reserve {
+            None => [usual.max(owed + margin), owed + margin / 2, owed],
+            Some(reserve) => [reserve, (owed + margin / 2).min(reserve / 2), owed.min(reserve / 4)],
+        }
     }
 
     pub(crate) fn state(&self) -> DiskSpace {
-        DiskSpace {
-            free_bytes: self.free.load(Ordering::Relaxed),
-            reserve_bytes: self.reserve,
-            is_low: self.is_low(),
-        }
+        *self.state.lock()
     }
 }
 
@@ -135,15 +193,14 @@ mod tests {
     use super::*;
     use prometheus::Registry;
 
-    /// A watch of a disk of 100,000 bytes whose free bytes the test sets.
-    fn watch(reserve: Option<u64>) -> (Arc<AtomicU64>, SpaceWatch) {
+    /// A watch of a disk of 100,000 bytes whose free bytes the test sets. The engine owes the size of the logs.
+    fn watch(disk_reserve_bytes: Option<u64>) -> (Arc<AtomicU64>, SpaceWatch) {
         let free = Arc::new(AtomicU64::new(50_000));
         let seen = free.clone();
-        let probe: DiskProbe =
+        let disk_probe: DiskProbe =
             Arc::new(move |_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: 100_000 }));
-        let watch =
-            SpaceWatch::new(Path::new("."), probe, reserve, EngineMetrics::register(&Registry::new()));
-        (free, watch)
+        let options = EngineOptions { disk_probe, disk_reserve_bytes, ..EngineOptions::new(".") };
+        (free, SpaceWatch::new(&options, Box::new(|bytes| bytes), EngineMetrics::register(&Registry::new())))
     }
 
     #[test]
@@ -152,19 +209,37 @@ mod tests {
         for (now, is_low) in [(8_000, false), (7_999, true), (8_500, true), (8_999, true), (9_000, false)] {
             free.store(now, Ordering::Relaxed);
             watch.look();
-            let expected = DiskSpace { free_bytes: now, reserve_bytes: 8_000, is_low };
-            assert_eq!(watch.state(), expected);
+            let state = watch.state();
+            assert_eq!((state.free_bytes, state.reserve_bytes, state.is_low), (now, 8_000, is_low));
             assert_eq!(watch.metrics.disk_low.get(), i64::from(is_low));
+            assert_eq!(watch.room(Limit::Growth), if is_low { 0 } else { now - 8_000 });
         }
     }
 
     #[test]
-    fn the_reserve_fits_the_disk_unless_it_is_set() {
-        assert_eq!(watch(None).1.state().reserve_bytes, 5_000);
-        let (free, never) = watch(Some(0));
-        free.store(0, Ordering::Relaxed);
-        never.look();
-        assert!(!never.is_low());
+    fn the_reserve_covers_what_is_owed_unless_it_is_set() {
+        for (configured, reserve) in [(None, 12_500 + 30_000), (Some(700), 700), (Some(0), 0)] {
+            let (free, watch) = watch(configured);
+            watch.set_logs(Logs { bytes: 20_000, unsaved_bytes: 5_000 });
+            free.store(0, Ordering::Relaxed);
+            watch.look();
+            let (state, stops) = (watch.state(), reserve > 0);
+            assert_eq!((state.reserve_bytes, state.is_low, state.is_exhausted), (reserve, stops, stops));
+            assert_eq!(watch.room(Limit::Snapshots) == 0, stops);
+        }
+        assert_eq!(watch(None).1.floors(1 << 40, 100 << 20)[0], 512 << 20);
+    }
+
+    #[test]
+    fn writes_count_until_two_measurements_have_followed() {
+        let (_, watch) = watch(None);
+        let rooms = || [Limit::Growth, Limit::Entries, Limit::Snapshots].map(|limit| watch.room(limit));
+        assert_eq!(rooms(), [37_500, 43_750, 50_000]);
+        watch.take(40_000);
+        watch.look();
+        assert_eq!(rooms(), [0, 3_750, 10_000]);
+        watch.look();
+        assert_eq!(rooms(), [37_500, 43_750, 50_000]);
     }
 
     #[test]

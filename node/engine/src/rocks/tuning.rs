@@ -25,6 +25,12 @@ const RATE_FAIRNESS: i32 = 10;
 /// Write-ahead files that are kept to be overwritten.
 pub(crate) const RECYCLED_FILES: usize = 4;
 
+/// A table of the state is as large as its memtable, but has at least this size.
+const TABLE_BYTES_MIN: usize = 1 << 20;
+/// The first level of the state has so many tables, and a compaction of a later one takes at most so many.
+const FIRST_LEVEL_TABLES: u64 = 8;
+const COMPACTION_TABLES_MAX: u64 = 12;
+
 /// Flushes at the same time. One that waits for another one can stop all writes.
 const FLUSHES_AT_ONCE: i32 = 4;
 
@@ -39,7 +45,7 @@ pub(crate) fn threads(options: &EngineOptions) -> Result<Env, EngineError> {
 
 /// Options of the database with the log.
 pub(crate) fn log_database(options: &EngineOptions, threads: &Env) -> Options {
-    let mut db = Options::default();
+    let mut db = without_preallocation();
     // The commit threads flush and sync by themselves, so that a batch can be built during a sync.
     db.set_manual_wal_flush(true);
     // Syncing an overwritten file needs no journal commit, which doubles the number of syncs per second. The
@@ -60,12 +66,18 @@ pub(crate) fn log_database(options: &EngineOptions, threads: &Env) -> Options {
 
 /// Options of the database with the state.
 pub(crate) fn state_database(options: &EngineOptions, threads: &Env) -> Options {
-    let mut db = Options::default();
+    let mut db = without_preallocation();
     // Small, so that a table file does not reach the disk in one burst that every sync of the log waits for.
     db.set_bytes_per_sync(256 << 10);
     db.set_auto_tuned_ratelimiter(STATE_BYTES_PER_SECOND_MAX, RATE_PERIOD_US, RATE_FAIRNESS);
     common(&mut db, options, threads);
     db
+}
+
+/// RocksDB would take the room for a whole file in advance, and for a compaction as much as its input has, however little of
+/// that is still needed. On a small disk, another write fails meanwhile.
+fn without_preallocation() -> Options {
+    Options::default().get_options_from_string("allow_fallocate=false").expect("RocksDB has this option")
 }
 
 fn common(db: &mut Options, options: &EngineOptions, threads: &Env) {
@@ -83,7 +95,7 @@ fn common(db: &mut Options, options: &EngineOptions, threads: &Env) {
     db.set_advise_random_on_open(!options.maps_tables);
     db.set_max_file_opening_threads(2);
     db.set_keep_log_file_num(4);
-    db.set_max_log_file_size(4 << 20);
+    db.set_max_log_file_size((options.write_buffer_bytes / 16).clamp(64 << 10, 4 << 20));
     db.set_stats_dump_period_sec(0);
     db.set_stats_persist_period_sec(0);
 }
@@ -103,6 +115,9 @@ pub(crate) fn family(family: Family, engine: &EngineOptions, cache: &Cache) -> O
         options.set_max_write_buffer_number(engine.write_buffers_max.max(least).into());
         options.set_level_zero_slowdown_writes_trigger(40);
         options.set_level_zero_stop_writes_trigger(64);
+    }
+    if matches!(family, Family::State1 | Family::State) {
+        levels(&mut options, log_buffer_bytes);
     }
     match family {
         Family::Log => log_options(&mut options, log_buffer_bytes),
@@ -126,8 +141,23 @@ fn log_options(options: &mut Options, buffer_bytes: usize) {
 fn state_options(options: &mut Options, bytes: usize) {
     options.set_write_buffer_size(2 * bytes);
     options.set_max_write_buffer_number(2);
-    // Small tables are written all the time. Merging each of them into all others would write the whole state again.
-    options.set_compaction_style(DBCompactionStyle::Universal);
-    options.set_universal_compaction_options(&UniversalCompactOptions::default());
     options.set_level_zero_file_num_compaction_trigger(6);
+}
+
+/// State is compacted in levels, a few tables at a time, so that the disk needs no room for a second copy of it. RocksDB
+/// merges small new tables with each other, until they are worth a merge into the first level.
+fn levels(options: &mut Options, log_buffer_bytes: usize) {
+    options.set_compaction_style(DBCompactionStyle::Level);
+    options.set_target_file_size_base(table_bytes(log_buffer_bytes));
+    options.set_max_bytes_for_level_base(FIRST_LEVEL_TABLES * table_bytes(log_buffer_bytes));
+    options.set_max_compaction_bytes(compaction_bytes_max(log_buffer_bytes));
+}
+
+fn table_bytes(log_buffer_bytes: usize) -> u64 {
+    TABLE_BYTES_MIN.max(log_buffer_bytes / STATE_PART) as u64
+}
+
+/// The limit for the input of a compaction of the state, except for one into the first level.
+pub(crate) fn compaction_bytes_max(log_buffer_bytes: usize) -> u64 {
+    COMPACTION_TABLES_MAX * table_bytes(log_buffer_bytes)
 }

@@ -114,8 +114,8 @@ impl Commit {
         }
     }
 
-    pub(crate) fn submit(&self, write: Write) {
-        let bytes = write.ops.iter().map(WriteOp::bytes).sum();
+    /// `bytes` is the size of its operations.
+    pub(crate) fn submit(&self, write: Write, bytes: usize) {
         let mut state = self.state.lock();
         if state.stopping || state.failed {
             drop(state);

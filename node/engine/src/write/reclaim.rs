@@ -1,12 +1,14 @@
-//! Gives the disk space of destroyed groups back. A deleted range only hides its records; their tables shrink when
-//! RocksDB compacts them, which may never happen by itself.
+//! Gives disk space back: that of destroyed groups, and while the disk is low, that of everything that was removed or purged.
+//! A deletion only hides records; their tables shrink when RocksDB compacts them, which may never happen by itself.
 //!
 //! Whole files are never deleted here: the group may exist again by now, and then they hold its new records.
 //!
-//! Recycled write-ahead files keep their size, too. They shrink as soon as the node is quiet; a busy one needs them.
+//! Recycled write-ahead files keep their size, too. They shrink as soon as the node is quiet or its disk is low.
 
 use crate::databases::Databases;
+use crate::health::space::SpaceWatch;
 use crate::rocks::Rocks;
+use crate::rocks::room::WORTHWHILE_BYTES;
 use crate::rocks::tuning::RECYCLED_FILES;
 use dtkv_host::thread::Thread;
 use dtkv_node_base::clock;
@@ -15,15 +17,18 @@ use dtkv_node_base::ids::GroupId;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// Less than this is left to RocksDB: a compaction also rewrites the neighbours in the same tables.
-const WORTHWHILE_BYTES: u64 = 1 << 20;
-/// A node is quiet if it logs less than that in this time.
+/// A node is quiet if it logs less than [`WORTHWHILE_BYTES`] in this time.
 const QUIET_TIME: Duration = Duration::from_secs(2);
+/// After it has compacted everything, the thread rests so many times as long, within these bounds.
+const REST: u32 = 2;
+const REST_MIN: Duration = Duration::from_millis(500);
+const REST_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) struct Reclaimer {
     rocks: Arc<Rocks>,
+    space: Arc<SpaceWatch>,
     state: Mutex<State>,
     wake: Condvar,
 }
@@ -31,18 +36,31 @@ pub(crate) struct Reclaimer {
 #[derive(Default)]
 struct State {
     destroyed: VecDeque<GroupId>,
+    is_disk_low: bool,
+    rests_until: Option<Instant>,
+    /// What had been logged when the write-ahead files last shrank.
+    logged_at_shrink: u64,
     stopping: bool,
 }
 
 impl Reclaimer {
-    pub(crate) fn new(rocks: Arc<Rocks>) -> Reclaimer {
-        Reclaimer { rocks, state: Mutex::default(), wake: Condvar::new() }
+    pub(crate) fn new(rocks: Arc<Rocks>, space: Arc<SpaceWatch>) -> Reclaimer {
+        Reclaimer { rocks, space, state: Mutex::default(), wake: Condvar::new() }
     }
 
     /// Notes that the records of a group were deleted.
     pub(crate) fn destroyed(&self, group: GroupId) {
         self.state.lock().destroyed.push_back(group);
         self.wake.notify_one();
+    }
+
+    /// To be called regularly while the disk is low.
+    pub(crate) fn disk_is_low(&self) {
+        let mut state = self.state.lock();
+        if state.rests_until.is_none_or(|until| clock::now() >= until) {
+            state.is_disk_low = true;
+            self.wake.notify_one();
+        }
     }
 
     /// Ends the thread, and the compaction that it waits for. The engine must have written everything.
@@ -53,15 +71,23 @@ impl Reclaimer {
     }
 
     fn run(&self) {
-        let mut logged_at_shrink = 0;
-        while self.compact_destroyed(None) {
-            if self.rocks.logged_bytes() - logged_at_shrink >= WORTHWHILE_BYTES && self.wait_until_quiet() {
-                logged_at_shrink = self.rocks.logged_bytes();
-                // The current file and each recycled one must be used once more. If the disk is broken, writes notice it.
-                if let Err(refusal) = (0..RECYCLED_FILES + 2).try_for_each(|_| self.rocks.switch_log_file()) {
-                    tracing::info!(%refusal, "cannot shrink the write-ahead files now");
-                }
+        while self.compact_next(None) {
+            if self.has_large_log_files() && self.wait_until_quiet() && self.has_large_log_files() {
+                self.shrink_log_files();
             }
+        }
+    }
+
+    fn has_large_log_files(&self) -> bool {
+        let logged_at_shrink = self.state.lock().logged_at_shrink;
+        self.rocks.logged_bytes() - logged_at_shrink >= WORTHWHILE_BYTES
+    }
+
+    fn shrink_log_files(&self) {
+        self.state.lock().logged_at_shrink = self.rocks.logged_bytes();
+        // The current file and each recycled one must be used once more. If the disk is broken, writes notice it.
+        if let Err(refusal) = (0..RECYCLED_FILES + 2).try_for_each(|_| self.rocks.switch_log_file()) {
+            tracing::info!(%refusal, "cannot shrink the write-ahead files now");
         }
     }
 
@@ -69,7 +95,7 @@ impl Reclaimer {
     fn wait_until_quiet(&self) -> bool {
         loop {
             let (logged, began) = (self.rocks.logged_bytes(), clock::now());
-            if !self.compact_destroyed(Some(QUIET_TIME)) {
+            if !self.compact_next(Some(QUIET_TIME)) {
                 return false;
             }
             if began.elapsed() >= QUIET_TIME && self.rocks.logged_bytes() - logged < WORTHWHILE_BYTES {
@@ -78,8 +104,8 @@ impl Reclaimer {
         }
     }
 
-    /// Waits for a destroyed group, at most for `timeout`, and compacts its ranges. False: the engine stops.
-    fn compact_destroyed(&self, timeout: Option<Duration>) -> bool {
+    /// Waits for a destroyed group or a low disk, at most for `timeout`, and compacts. False: the engine stops.
+    fn compact_next(&self, timeout: Option<Duration>) -> bool {
         if let Some(group) = self.next(timeout) {
             // The first compaction usually covers the neighbours as well, and they are not worth another one.
             let state = || group_state_range(group);
@@ -91,12 +117,46 @@ impl Reclaimer {
                 }
             }
         }
+        if self.state.lock().is_disk_low {
+            self.compact_all();
+        }
         !self.state.lock().stopping
+    }
+
+    fn compact_all(&self) {
+        let began = clock::now();
+        if self.has_large_log_files() && self.has_room_to_compact(Family::Log) {
+            self.shrink_log_files();
+        }
+        for family in [Family::Log, Family::State1, Family::State] {
+            if self.rocks.take_garbage(family) && !self.compact_in_pieces(family) {
+                self.rocks.keep_garbage(family);
+            }
+        }
+        let mut state = self.state.lock();
+        state.is_disk_low = false;
+        state.rests_until = Some(clock::now() + (began.elapsed() * REST).clamp(REST_MIN, REST_MAX));
+    }
+
+    /// False: it had to stop. A snapshot that is being sent keeps the old tables, so each piece can leave less room.
+    fn compact_in_pieces(&self, family: Family) -> bool {
+        for piece in self.rocks.pieces(family) {
+            if self.state.lock().stopping || !self.has_room_to_compact(family) {
+                return false;
+            }
+            self.rocks.compact(family, &piece);
+        }
+        true
+    }
+
+    fn has_room_to_compact(&self, family: Family) -> bool {
+        self.space.look();
+        self.space.state().free_bytes > self.rocks.room_to_compact(family, self.space.logs().bytes)
     }
 
     fn next(&self, timeout: Option<Duration>) -> Option<GroupId> {
         let mut state = self.state.lock();
-        let is_idle = |state: &mut State| state.destroyed.is_empty() && !state.stopping;
+        let is_idle = |state: &mut State| state.destroyed.is_empty() && !state.is_disk_low && !state.stopping;
         match timeout {
             Some(timeout) => _ = self.wake.wait_while_for(&mut state, is_idle, timeout),
             None => self.wake.wait_while(&mut state, is_idle),

@@ -1,10 +1,11 @@
-//! What the store needs of a replica to keep the node within its memory. See `storage/replica/memory`.
+//! What the store needs of a replica to keep the node within its memory and its disk. See `storage/replica/memory`.
 
 use crate::group::Group;
+use dtkv_contract::{cost, packed};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::memory::EntryRoom;
-use dtkv_node_base::peer_v1::AppendRequest;
+use dtkv_node_base::peer_v1::{AppendRequest, Entry, entry::Payload};
 use dtkv_node_machine::tree::Demand;
 use openraft::async_runtime::WatchReceiver;
 use prost::Message;
@@ -14,6 +15,8 @@ use std::io;
 const QUEUED_BYTES_MAX: usize = 1 << 20;
 /// Smaller requests need no room, so that the large entries of one group do not hold up all others.
 const COUNTED_BYTES_MIN: usize = 4 << 10;
+/// When a leader should try again if the disk has no room.
+const DISK_RETRY_AFTER_MS: u32 = 1_000;
 
 impl Group {
     /// What these operations need of the memory of each replica.
@@ -39,8 +42,12 @@ impl Group {
         self.unloaded_bytes().map(|own| self.0.options.memory.room_to_load().min(own / 16 * 15))
     }
 
-    /// Takes memory for entries on their way to the disk. Without any, they are refused, and the leader sends them again.
+    /// Takes memory for entries on their way to the disk. Without any, or without room on the disk for what they add, they
+    /// are refused, and the leader sends them again.
     pub(super) fn room_for(&self, append: &AppendRequest) -> Result<Option<EntryRoom>, Failure> {
+        if !self.0.log.engine().has_room_for_entries() && append.entries.iter().any(grows) {
+            return Err(self.lacks_disk_for("entries that grow the data"));
+        }
         let (memory, bytes) = (&self.0.options.memory, append.encoded_len());
         let is_busy = || {
             Failure::overloaded("this node is short of memory, and its disk is busy with earlier entries", 0)
@@ -51,6 +58,16 @@ impl Group {
         (bytes >= COUNTED_BYTES_MIN)
             .then(|| memory.room_for_entries(bytes as u64).ok_or_else(is_busy))
             .transpose()
+    }
+
+    /// The refusal of something for which the disk has no room.
+    pub(super) fn lacks_disk_for(&self, what: &str) -> Failure {
+        let (me, free) = (self.node_id(), self.0.log.engine().disk_space().free_bytes);
+        let message = format!(
+            "the disk of {me} has no room for {what}: {free} bytes are free. Remove keys, move groups to other nodes, or \
+             enlarge the disk"
+        );
+        Failure::overloaded(message, DISK_RETRY_AFTER_MS)
     }
 
     /// The voters, as far as this replica knows.
@@ -73,4 +90,9 @@ impl Group {
         // It also reads what this replica has only queued.
         self.0.log.settle().await.map(|()| true)
     }
+}
+
+fn grows(entry: &Entry) -> bool {
+    let Some(Payload::Commands(commands)) = &entry.payload else { return false };
+    packed::ops(&commands.ops).flatten().any(|op| cost::grows(&op))
 }

@@ -37,7 +37,7 @@ impl Inbound for StoreInbound {
             return store.answer_roll_call(from, roll, message.call, &reply);
         }
         if let Some(pb::message::Body::MemoryReport(report)) = message.body {
-            return store.0.member_memory.update(Some((from, report)));
+            return store.0.member_room.update(Some((from, report)));
         }
         if let Some(pb::message::Body::HistoryQuery(_)) = message.body {
             return store.answer_history(&message, &reply);
@@ -118,6 +118,8 @@ impl Inbound for StoreInbound {
             match group.is_damaged() {
                 true => store.check_disk_space().map_err(|failure| group.note_repair_failure(failure))?,
                 false if planted::has(Mistake::FullNodeRefusesSnapshot) => store.check_space()?,
+                // Likewise for the disk, which is checked for each chunk.
+                false if group.has_checkpoint() => {}
                 false => store.check_disk_space()?,
             }
             store.reach_format(header.format)?;

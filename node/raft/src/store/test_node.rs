@@ -31,6 +31,8 @@ pub struct NodeOptions {
     pub silence_max: Duration,
     /// When a disk counts as stalled.
     pub disk_stall: Option<Duration>,
+    /// Stands in for the size of the real disk.
+    pub disk_probe: Option<dtkv_node_engine::DiskProbe>,
     /// How soon a checkpoint is durable.
     pub settle_interval: Duration,
     /// Groups prefer to be led by nodes with a higher one.
@@ -159,6 +161,7 @@ async fn open_engine(directory: &Path, options: &NodeOptions) -> Result<Engine, 
     eventually("the data directory is unlocked", || async {
         let options = EngineOptions {
             disk_stall: options.disk_stall,
+            disk_probe: options.disk_probe.clone().unwrap_or_else(|| Arc::new(dtkv_node_engine::disk_size)),
             settle_interval: options.settle_interval,
             fail_stop: Arc::new(fail_unless_gone(directory)),
             ..EngineOptions::new(directory)

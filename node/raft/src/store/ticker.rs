@@ -79,7 +79,7 @@ async fn evict_leaders(store: Store) {
             let _ = tokio::time::timeout(EVICTION_TIMEOUT, group.hand_over(EVICTION_TIMEOUT)).await;
             return;
         }
-        if store.is_asked_to_evict() {
+        if store.prefers_to_follow() {
             let _ = tokio::time::timeout(EVICTION_TIMEOUT, group.hand_over_to_taker(EVICTION_TIMEOUT)).await;
         }
         if store.lacks_rules()

@@ -68,6 +68,18 @@ impl Files {
         if self.new_tables[at] < NEW_TABLES_MAX[at] { Ok(()) } else { self.compact(part, live_bytes) }
     }
 
+    pub fn reclaim(&mut self, part: Part, live_bytes: u64) -> io::Result<()> {
+        self.flush(part, live_bytes)?;
+        self.compact(part, live_bytes)
+    }
+
+    /// What the next flushes and compactions need at most.
+    pub fn owed_bytes(&self, log_bytes: u64) -> u64 {
+        let ([log, state], [log_tables, state_tables]) = (self.memtables, self.tables);
+        let log_compaction = (log + log_tables).min(log_bytes.saturating_add(self.buffer_bytes));
+        log + log_compaction + 2 * state + state_tables.min(self.piece_bytes())
+    }
+
     fn compact(&mut self, part: Part, live_bytes: u64) -> io::Result<()> {
         let at = part as usize;
         let kept = self.tables[at].min(live_bytes);

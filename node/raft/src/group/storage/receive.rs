@@ -189,6 +189,9 @@ impl SnapshotSink for SnapshotReceiver {
             let records = unpack_records(chunk).map_err(|error| Failure::invalid(error.to_string()))?;
             self.loaded_bytes += records.iter().map(|(key, record)| loaded_bytes(key, record)).sum::<u64>();
             self.check_copy_fits()?;
+            if !self.engine.has_room_for_snapshot() {
+                return Err(self.group.lacks_disk_for(&format!("a snapshot of {}", self.group.id())));
+            }
             let (family, id, epoch) = (self.database.family(), self.group.id(), self.epoch);
             let put = |(key, record): (Bytes, Bytes)| {
                 WriteOp::put(family, disk_format::state_key(id, epoch, &key), record)

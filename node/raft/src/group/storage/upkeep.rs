@@ -89,6 +89,16 @@ impl Group {
         recovered.load(Ordering::Relaxed)
     }
 
+    /// The size of the entries that no checkpoint contains yet.
+    pub(crate) fn unsaved_log_bytes(&self) -> u64 {
+        self.0.log.bytes_after(self.0.replica.checkpointed().map_or(0, |id| id.index()))
+    }
+
+    /// Whether a snapshot would replace a stored state.
+    pub(crate) fn has_checkpoint(&self) -> bool {
+        self.0.replica.checkpointed().is_some()
+    }
+
     /// Whether everything that was applied is in a durable checkpoint.
     #[cfg(test)]
     pub fn is_checkpointed(&self) -> bool {
@@ -103,7 +113,8 @@ impl Group {
             return;
         }
         let options = &self.0.options;
-        let interval = match unsaved < SMALL_CHECKPOINT_BYTES_MAX {
+        // A small entry may remove much, and only its checkpoint frees the disk.
+        let interval = match unsaved < SMALL_CHECKPOINT_BYTES_MAX && !self.0.log.engine().is_disk_low() {
             true => options.small_checkpoint_interval,
             false => options.checkpoint_interval,
         };
@@ -125,7 +136,10 @@ impl Group {
     /// that lags a little from its log.
     pub(crate) fn purge_behind_checkpoint(&self, now: Instant, log_tail_bytes: u64) {
         let settled = self.0.replica.settled_index();
-        let (needed, bytes_max) = (self.needed_by_followers(now), self.0.options.log_bytes_max);
+        let serves_followers = self.0.options.log_budget.serves_followers();
+        let needed = if serves_followers { self.needed_by_followers(now) } else { u64::MAX };
+        let keeps_tail = serves_followers && !self.0.log.engine().is_disk_low();
+        let bytes_max = if keeps_tail { self.0.options.log_bytes_max } else { 0 };
         let purgeable = |upto: u64, keep: u64| self.0.log.purgeable(upto.min(needed), keep.min(bytes_max));
         let upto = purgeable(settled.saturating_sub(ENTRIES_KEPT), log_tail_bytes)
             .max(purgeable(settled, log_tail_bytes.max(ENTRIES_KEPT_BYTES_MAX)));

@@ -249,6 +249,7 @@ impl Cluster {
         let Setup { group, disk_stall, settle_interval, silent_pings_max, .. } = self.setup.clone();
         let silence_max = Duration::from_millis(group.election_timeout_min_ms);
         let options = NodeOptions {
+            disk_probe: None,
             group,
             silence_max,
             disk_stall,

@@ -63,7 +63,7 @@ fn admit(cluster: &Cluster, key: &str) -> Result<(), Failure> {
 fn admit_besides(cluster: &Cluster, key: &str, in_flight: u64) -> Result<(), Failure> {
     let (store, mut ops) = (cluster.store(1), Vec::new());
     Op::new(Kind::Put, key.as_bytes(), b"v").pack(&mut ops);
-    store.check_memory(&store.group(GroupId(1))?, &ops, in_flight)
+    store.check_room(&store.group(GroupId(1))?, &ops, in_flight)
 }
 
 async fn wait_refused(cluster: &Cluster, cause: &str) {

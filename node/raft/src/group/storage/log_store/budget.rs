@@ -1,12 +1,13 @@
 //! What the logs of all groups of a node may take together, in memory and on disk.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The limits of the node, and what its groups use of them.
 #[derive(Debug)]
 pub struct LogBudget {
     memory: Shared,
     disk: Shared,
+    serves_followers: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -28,13 +29,32 @@ impl LogBudget {
     /// A budget of which nothing is used.
     pub fn new(memory_bytes_max: u64, disk_bytes_max: u64) -> LogBudget {
         let shared = |bytes_max| Shared { used: AtomicU64::new(0), bytes_max, withheld: AtomicU64::new(0) };
-        LogBudget { memory: shared(memory_bytes_max), disk: shared(disk_bytes_max) }
+        LogBudget {
+            memory: shared(memory_bytes_max),
+            disk: shared(disk_bytes_max),
+            serves_followers: AtomicBool::new(true),
+        }
     }
 
     /// Shrinks the memory to an eighth, and this many bytes, while the node is short of it.
     pub fn fit(&self, spare_bytes: u64) {
         let withheld = (self.memory.bytes_max / 8 * 7).saturating_sub(spare_bytes);
         self.memory.withheld.store(withheld, Ordering::Relaxed);
+    }
+
+    /// The size of all logs.
+    pub fn disk_bytes(&self) -> u64 {
+        self.disk.used.load(Ordering::Relaxed)
+    }
+
+    /// Whether leaders keep the entries that followers lack. If not, those get snapshots.
+    pub fn serves_followers(&self) -> bool {
+        self.serves_followers.load(Ordering::Relaxed)
+    }
+
+    /// See [`LogBudget::serves_followers`].
+    pub fn set_serves_followers(&self, serves: bool) {
+        self.serves_followers.store(serves, Ordering::Relaxed);
     }
 
     /// How many bytes a group that uses `own` may keep in memory.

@@ -3,7 +3,7 @@
 //! Leaders stop growth for a full member, but that is not enough: the group may have grown while the node was away, the
 //! limit may have been lowered, and leaders of earlier releases do not know of it. A replica that does not fit is
 //! *unloaded*: it has no machine, and behaves like a damaged one (`damage`), so it still stores the log, votes and counts
-//! for commits. Its stored state is sound. It serves again once that fits (`store/memory`), or when the group has shrunk
+//! for commits. Its stored state is sound. It serves again once that fits (`store/room/memory`), or when the group has shrunk
 //! and another replica has sent a copy (`group/integrity/repair`).
 
 use super::{Remedy, Replica, State};

@@ -1,21 +1,23 @@
-//! Keeps the data within the memory of this node, and of the other members of the groups that it leads.
+//! Keeps the data within the memory and the disk of this node, and of the other members of the groups that it leads.
 //!
-//! A node with little memory left reports it to all nodes that share a group with it: regularly, and at once when it
+//! A node with little of either left reports it to all nodes that share a group with it: regularly, and at once when it
 //! changes much. A report counts for a few seconds, so neither a lost message nor a dead member blocks writes for long.
 
+pub(super) mod memory;
+
 use crate::group::Group;
-use crate::store::{Inner, SPACE_RETRY_AFTER_MS, Store, records};
+use crate::store::{Inner, SPACE_RETRY_AFTER_MS, Store};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
-use dtkv_node_base::memory::{COPIES, release_pages};
+use dtkv_node_base::memory::COPIES;
 use dtkv_node_base::peer_v1::message::Body;
-use dtkv_node_base::peer_v1::{self as pb, MemoryReport};
+use dtkv_node_base::peer_v1::{self as pb, DiskReport, MemoryReport};
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_engine::{DISK_COPIES, Logs};
 use dtkv_node_machine::tree::Demand;
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
-use std::io;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -29,33 +31,31 @@ const REPORTED_CHANGE_PART: u64 = 8;
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 /// Writes in flight may exceed the room of a member by this much. They go into its reserve.
 const EXCESS_BYTES_MAX: u64 = 8 << 20;
+/// Likewise for its disk.
+const DISK_EXCESS_BYTES_MAX: u64 = 1 << 20;
+/// Checkpoints and compactions have freed what they can when a disk has been exhausted for so many checkpoint intervals.
+const EXHAUSTED_INTERVALS: u32 = 15;
 /// A request of at most this size that does not grow the data is admitted whatever else is in flight.
 const SMALL_REQUEST_BYTES_MAX: usize = 16 << 10;
 /// When to retry a write that was refused because of those in flight.
 const IN_FLIGHT_RETRY_AFTER_MS: u32 = 20;
 /// Each cache may take this fraction of the room, besides its minimum.
 const CACHE_PART: u64 = 4;
-/// How often free pages are returned and unloaded replicas are considered.
-const RECOVERY_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause after an attempt to load a replica doubles at most this many times.
-const DOUBLINGS_MAX: u32 = 7;
-/// How long a replica that fits lets the unloaded ones on nodes with lower ids load first. They may never fit.
-const TURN_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The recent reports of other nodes.
-pub(super) struct MemberMemory {
+pub(super) struct MemberRoom {
     reports: RwLock<FxHashMap<NodeId, (Instant, MemoryReport)>>,
-    /// The least room in any of them, so that most writes need no lookup.
+    /// The fewest bytes in flight that any of them may not have room for, so that most writes need no lookup.
     least_room: AtomicU64,
 }
 
-impl Default for MemberMemory {
-    fn default() -> MemberMemory {
-        MemberMemory { reports: RwLock::default(), least_room: AtomicU64::new(u64::MAX) }
+impl Default for MemberRoom {
+    fn default() -> MemberRoom {
+        MemberRoom { reports: RwLock::default(), least_room: AtomicU64::new(u64::MAX) }
     }
 }
 
-impl MemberMemory {
+impl MemberRoom {
     /// Adds a report, if there is one, and forgets those that are too old.
     pub(super) fn update(&self, new: Option<(NodeId, MemoryReport)>) {
         let mut reports = self.reports.write();
@@ -63,44 +63,68 @@ impl MemberMemory {
         reports.retain(|_, (at, _)| {
             at.elapsed() < REPORT_AGE_MAX || planted::has(Mistake::FullMemberRemembered)
         });
-        let room =
-            |report: &MemoryReport| if report.unloaded_groups.is_empty() { report.room_bytes } else { 0 };
+        let room = |report: &MemoryReport| match report.unloaded_groups.is_empty() {
+            true => room_in_flight(report.room_bytes, disk_room(report)),
+            false => 0,
+        };
         let least = reports.values().map(|(_, report)| room(report)).min();
         self.least_room.store(least.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
+
+    /// Whether a node has reported that its replica of a group is not in memory.
+    pub(super) fn is_unloaded(&self, node: NodeId, group: GroupId) -> bool {
+        self.reports.read().get(&node).is_some_and(|(_, report)| report.unloaded_groups.contains(&group.0))
+    }
+
+    fn stays_any_exhausted(&self) -> bool {
+        self.reports.read().values().any(|(_, report)| report.disk.is_some_and(|disk| disk.stays_exhausted))
+    }
+}
+
+/// How many bytes of writes fit into this much memory and disk space.
+fn room_in_flight(memory_bytes: u64, disk_bytes: u64) -> u64 {
+    (memory_bytes / COPIES).min(disk_bytes / DISK_COPIES)
+}
+
+fn disk_room(report: &MemoryReport) -> u64 {
+    report.disk.map_or(u64::MAX, |disk| disk.room_bytes)
 }
 
 impl Store {
-    /// Checks that every member of a group has memory for these writes, besides `in_flight` bytes that no report
+    /// Checks that every member of a group has memory and disk space for these writes, besides `in_flight` bytes that no report
     /// includes yet. Other nodes than the leader accept everything, because they only refer to it.
     ///
     /// # Errors
     /// OVERLOADED, with the node that is full.
-    pub fn check_memory(&self, group: &Group, ops: &[u8], in_flight: u64) -> Result<(), Failure> {
-        let (members, needed) = (&self.0.member_memory, COPIES * in_flight);
-        if self.memory().room().min(members.least_room.load(Ordering::Relaxed)) > needed || !group.is_leader()
-        {
+    pub fn check_room(&self, group: &Group, ops: &[u8], in_flight: u64) -> Result<(), Failure> {
+        let (members, own) =
+            (&self.0.member_room, room_in_flight(self.memory().room(), self.0.engine.disk_room()));
+        if own.min(members.least_room.load(Ordering::Relaxed)) > in_flight || !group.is_leader() {
             return Ok(());
         }
         let demand = group.demand_of(ops)?;
         // `in_flight` includes reads and other groups, which must not cost an application its locks.
         let is_small = demand == Demand::Reserve && ops.len() <= SMALL_REQUEST_BYTES_MAX;
-        let needed = if is_small { 0 } else { needed };
-        judge((self.node_id(), &self.memory_report(Vec::new())), group.id(), demand, needed)?;
+        let in_flight = if is_small { 0 } else { in_flight };
+        let judge = |(node, report): (NodeId, &MemoryReport)| {
+            judge_memory((node, report), group.id(), demand, COPIES * in_flight)?;
+            report.disk.map_or(Ok(()), |disk| judge_disk((node, disk), demand, DISK_COPIES * in_flight))
+        };
+        judge((self.node_id(), &self.report(Vec::new())))?;
         let nodes = group.member_nodes();
         let reports = members.reports.read();
         let counted = nodes.into_iter().filter(|_| !planted::has(Mistake::FullMemberIgnored));
         let mut reported = counted.filter_map(|node| Some((node, &reports.get(&node)?.1)));
-        reported.try_for_each(|member| judge(member, group.id(), demand, needed))
+        reported.try_for_each(judge)
     }
 
     /// Checks that this node has memory for more data.
     pub(super) fn check_own_memory(&self) -> Result<(), Failure> {
-        let report = self.memory_report(Vec::new());
+        let report = self.report(Vec::new());
         if report.room_bytes > 0 { Ok(()) } else { Err(full(self.node_id(), &report)) }
     }
 
-    fn memory_report(&self, unloaded_groups: Vec<u32>) -> MemoryReport {
+    fn report(&self, unloaded_groups: Vec<u32>) -> MemoryReport {
         let (memory, state) = (self.memory(), self.memory().state());
         MemoryReport {
             room_bytes: memory.room(),
@@ -108,51 +132,31 @@ impl Store {
             used_bytes: state.used_bytes,
             limit_bytes: state.limit_bytes,
             unloaded_groups,
+            disk: Some(self.disk_report()),
         }
     }
 
-    fn unloaded_groups(&self) -> Vec<Group> {
-        if !self.memory().has_ever_unloaded() {
-            return Vec::new();
+    fn disk_report(&self) -> DiskReport {
+        let disk = self.0.engine.disk_space();
+        DiskReport {
+            room_bytes: self.0.engine.disk_room(),
+            free_bytes: disk.free_bytes,
+            reserve_bytes: disk.reserve_bytes,
+            is_low: disk.is_low,
+            is_exhausted: disk.is_exhausted,
+            stays_exhausted: false,
         }
-        self.0.groups.read().values().filter(|group| group.unloaded_bytes().is_some()).cloned().collect()
     }
 
-    /// Whether a group that serves would lose its quorum while this replica is loaded, which does not vote meanwhile.
-    fn is_needed_by(&self, group: &Group, waits_for_turn: bool) -> bool {
-        let (me, id, leader, voters) = (self.node_id(), group.id(), group.leader(), group.voter_nodes());
-        let is_unloaded = |node: NodeId| {
-            let reports = self.0.member_memory.reports.read();
-            reports.get(&node).is_some_and(|(_, report)| report.unloaded_groups.contains(&id.0))
-        };
-        let stays = |node: NodeId| {
-            self.0.transport.is_connected(node) && !(waits_for_turn && node < me && is_unloaded(node))
-        };
-        leader.is_some_and(|leader| leader != me && !is_unloaded(leader)) && is_needed(me, &voters, stays)
-    }
-
-    /// Starts an unloaded replica again, which loads its stored state and applies its log.
-    async fn reload(&self, id: GroupId) -> io::Result<()> {
-        let _changing = self.0.changing.lock().await;
-        let (Ok(group), Some(descriptor)) = (self.group(id), records::descriptor(&self.0.engine, id)?) else {
-            return Ok(());
-        };
-        if self.0.is_stopping.load(Ordering::Relaxed) || !group.stop_if_unloaded().await? {
-            return Ok(());
-        }
-        tracing::info!(group = %id, "loading the replica, which now fits into memory");
-        self.replace_group(&descriptor).await.map(drop)
+    fn logs(&self) -> Logs {
+        let groups = self.0.groups.read();
+        let unsaved = groups.values().filter(|group| !group.is_parked()).map(Group::unsaved_log_bytes);
+        Logs { bytes: self.0.options.group.log_budget.disk_bytes(), unsaved_bytes: unsaved.sum() }
     }
 }
 
-/// Whether the other voters that stay are no majority. With fewer than three voters, waiting would not change that.
-fn is_needed(me: NodeId, voters: &[NodeId], stays: impl Fn(NodeId) -> bool) -> bool {
-    let others = voters.iter().filter(|node| **node != me && stays(**node)).count();
-    voters.len() >= 3 && voters.contains(&me) && others <= voters.len() / 2
-}
-
-/// Whether a member can take writes to a group, when the writes in flight may need this many bytes.
-fn judge(
+/// Whether the memory of a member can take writes to a group, when the writes in flight may need this many bytes.
+fn judge_memory(
     (node, report): (NodeId, &MemoryReport),
     group: GroupId,
     demand: Demand,
@@ -181,14 +185,44 @@ fn judge(
     }
 }
 
+/// Likewise for its disk.
+fn judge_disk((node, disk): (NodeId, DiskReport), demand: Demand, needed: u64) -> Result<(), Failure> {
+    let DiskReport { room_bytes, free_bytes, reserve_bytes, .. } = disk;
+    match demand {
+        Demand::Nothing => Ok(()),
+        _ if disk.is_exhausted || (disk.is_low && demand == Demand::Growth) => {
+            let served = served(!disk.is_exhausted);
+            let message = format!(
+                "the disk of {node} is nearly full: {free_bytes} bytes are free, node.disk_reserve_bytes is \
+                 {reserve_bytes}; {served} until there is more. Remove keys, move groups to other nodes, or enlarge the disk"
+            );
+            Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS))
+        }
+        _ if needed > room_bytes.saturating_add(DISK_EXCESS_BYTES_MAX)
+            || (room_bytes == 0 && demand == Demand::Growth) =>
+        {
+            let message = format!(
+                "the disk of {node} has room for {room_bytes} more bytes, and the writes in flight may need {needed}; \
+                 send less at a time"
+            );
+            Err(Failure::overloaded(message, IN_FLIGHT_RETRY_AFTER_MS))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn served(has_reserve: bool) -> &'static str {
+    match has_reserve {
+        true => "its groups accept no writes that grow the data",
+        false => "its groups serve only reads, renewals and removes",
+    }
+}
+
 const ADVICE: &str =
     "Remove keys, move groups to other nodes, or raise the limit of its container or node.memory_bytes";
 
 fn full(node: NodeId, report: &MemoryReport) -> Failure {
-    let served = match report.has_reserve {
-        true => "its groups accept no writes that grow the data",
-        false => "its groups serve only reads, renewals and removes",
-    };
+    let served = served(report.has_reserve);
     let message = format!(
         "the memory of {node} is nearly full: {} of {} bytes are used; {served} until there is more. {ADVICE}",
         report.used_bytes, report.limit_bytes
@@ -197,13 +231,14 @@ fn full(node: NodeId, report: &MemoryReport) -> Failure {
 }
 
 fn is_short(report: &MemoryReport) -> bool {
-    report.room_bytes <= REPORTED_ROOM_BYTES_MAX || !report.unloaded_groups.is_empty()
+    report.room_bytes.min(disk_room(report)) <= REPORTED_ROOM_BYTES_MAX || !report.unloaded_groups.is_empty()
 }
 
 /// Regularly, and when the memory changes, fits the caches to the room and reports it, until the store is dropped.
 pub(super) async fn report(store: Weak<Inner>) {
     let Some(memory) = store.upgrade().map(|inner| inner.options.memory.clone()) else { return };
     let (mut sent, mut sent_at) = (MemoryReport::default(), clock::now());
+    let mut unexhausted_at = clock::now();
     loop {
         let _ = tokio::time::timeout(REPORT_INTERVAL, memory.changed()).await;
         let Some(store) = store.upgrade().map(Store) else { return };
@@ -215,8 +250,17 @@ pub(super) async fn report(store: Weak<Inner>) {
         if !has_changed && sent_at.elapsed() < REPORT_INTERVAL {
             continue;
         }
-        store.0.member_memory.update(None);
-        let report = store.memory_report(store.unloaded_groups().iter().map(|group| group.id().0).collect());
+        store.0.member_room.update(None);
+        options.log_budget.set_serves_followers(!store.0.member_room.stays_any_exhausted());
+        store.0.engine.note_logs(store.logs());
+        let mut report = store.report(store.unloaded_groups().iter().map(|group| group.id().0).collect());
+        match report.disk.as_mut().filter(|disk| disk.is_exhausted) {
+            Some(disk) => {
+                disk.stays_exhausted =
+                    unexhausted_at.elapsed() >= options.checkpoint_interval * EXHAUSTED_INTERVALS
+            }
+            None => unexhausted_at = clock::now(),
+        }
         if is_short(&report) || is_short(&sent) {
             for node in store.0.peers.watched() {
                 let message =
@@ -229,58 +273,6 @@ pub(super) async fn report(store: Weak<Inner>) {
     }
 }
 
-/// Returns free pages to the system while memory is short, until the store is dropped.
-pub(super) async fn release(store: Weak<Inner>) {
-    let mut released = (0, clock::now());
-    while let Some((memory, interval)) =
-        store.upgrade().map(|inner| (inner.options.memory.clone(), inner.options.tick_interval))
-    {
-        memory.short().await;
-        // Large entries leave many pages behind, so a node that takes more and more does not wait.
-        let used = memory.state().used_bytes;
-        if memory.wants_pages_back() && (used > released.0 || released.1.elapsed() >= RECOVERY_INTERVAL) {
-            release_pages().await;
-            memory.look();
-            released = (memory.state().used_bytes, clock::now());
-        }
-        tokio::time::sleep(interval).await;
-    }
-}
-
-/// Loads the replicas that fit again, until the store is dropped.
-pub(super) async fn recover(store: Weak<Inner>) {
-    // The size of a state is an estimate, and its log may enlarge it, so an attempt can fail.
-    let mut attempts = FxHashMap::<GroupId, (u32, Instant)>::default();
-    let mut fits_since = FxHashMap::<GroupId, Instant>::default();
-    loop {
-        tokio::time::sleep(RECOVERY_INTERVAL).await;
-        let Some(store) = store.upgrade().map(Store) else { return };
-        let pause_max = RECOVERY_INTERVAL * (1 << DOUBLINGS_MAX);
-        attempts.retain(|_, (_, next)| next.elapsed() < pause_max);
-        let fits =
-            |group: &Group| group.unloaded_bytes().is_some_and(|bytes| bytes < store.memory().room_to_load());
-        fits_since.retain(|id, _| store.group(*id).is_ok_and(|group| fits(&group)));
-        for group in store.unloaded_groups() {
-            let (id, (count, next)) =
-                (group.id(), attempts.get(&group.id()).copied().unwrap_or((0, clock::now())));
-            if !fits(&group) || clock::now() < next {
-                continue;
-            }
-            let waited = fits_since.entry(id).or_insert_with(clock::now).elapsed();
-            if store.is_needed_by(&group, waited < TURN_WAIT_MAX) {
-                continue;
-            }
-            drop(group);
-            if let Err(error) = store.reload(id).await {
-                tracing::error!(group = %id, %error, "cannot open the replica; the others still serve");
-            }
-            store.memory().look();
-            attempts
-                .insert(id, (count + 1, clock::now() + RECOVERY_INTERVAL * (1 << count.min(DOUBLINGS_MAX))));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -288,9 +280,12 @@ mod tests {
     #[test]
     fn the_report_of_a_node_that_has_fallen_silent_is_forgotten() {
         let least_room = |age| {
-            let members = MemberMemory::default();
+            let members = MemberRoom::default();
             members.reports.write().insert(NodeId(3), (clock::now() - age, MemoryReport::default()));
-            members.update(Some((NodeId(2), MemoryReport { room_bytes: 7, ..MemoryReport::default() })));
+            members.update(Some((
+                NodeId(2),
+                MemoryReport { room_bytes: 7 * COPIES, ..MemoryReport::default() },
+            )));
             members.least_room.load(Ordering::Relaxed)
         };
         assert_eq!((least_room(Duration::ZERO), least_room(REPORT_AGE_MAX)), (0, 7));
@@ -299,14 +294,38 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_is_needed_while_the_others_are_no_majority() {
-        let needed = |me, voters: u64, away: &[u64]| {
-            let voters: Vec<NodeId> = (1..=voters).map(NodeId).collect();
-            is_needed(NodeId(me), &voters, |node| !away.contains(&node.0))
-        };
-        assert!(needed(3, 3, &[2]) && needed(3, 4, &[2]) && needed(3, 5, &[1, 2]));
-        assert!(!needed(3, 3, &[]) && !needed(3, 5, &[2]));
-        assert!(!needed(2, 2, &[]) && !needed(4, 3, &[1, 2]));
+    fn a_member_takes_less_as_its_disk_fills() {
+        let roomy = DiskReport { room_bytes: 100, ..DiskReport::default() };
+        let low = DiskReport { is_low: true, ..DiskReport::default() };
+        let cases = [
+            (roomy, DISK_EXCESS_BYTES_MAX + 100, Demand::Growth),
+            (roomy, DISK_EXCESS_BYTES_MAX + 101, Demand::Nothing),
+            (DiskReport::default(), 0, Demand::Reserve),
+            (low, 0, Demand::Reserve),
+            (DiskReport { is_exhausted: true, ..low }, 0, Demand::Nothing),
+        ];
+        for (disk, needed, most) in cases {
+            for demand in [Demand::Nothing, Demand::Reserve, Demand::Growth] {
+                let refusal = judge_disk((NodeId(3), disk), demand, needed).err();
+                assert_eq!(refusal.is_none(), demand <= most, "{disk:?} {needed} {demand:?}");
+                assert!(
+                    refusal.is_none_or(|it| it.message.contains("the disk of n3") && !it.outcome_unknown)
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_disk_of_a_member_counts_if_its_release_reports_it() {
+        for (disk, is_limit) in [(Some(DiskReport::default()), true), (None, false)] {
+            let (members, report) = (
+                MemberRoom::default(),
+                MemoryReport { room_bytes: 1 << 40, disk, ..MemoryReport::default() },
+            );
+            assert_eq!(is_short(&report), is_limit);
+            members.update(Some((NodeId(2), report)));
+            assert_eq!(members.least_room.load(Ordering::Relaxed) == 0, is_limit);
+        }
     }
 
     #[test]
@@ -322,7 +341,7 @@ mod tests {
         ];
         for (report, needed, most) in cases {
             for demand in [Demand::Nothing, Demand::Reserve, Demand::Growth] {
-                let judged = judge((NodeId(3), &report), GroupId(1), demand, needed);
+                let judged = judge_memory((NodeId(3), &report), GroupId(1), demand, needed);
                 assert_eq!(judged.is_ok(), demand <= most, "{report:?} {needed} {demand:?}");
                 assert!(
                     judged

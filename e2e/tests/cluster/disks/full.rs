@@ -1,0 +1,142 @@
+//! Nodes on real small file systems refuse growth instead of dying, start again, and can be emptied.
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use dtkv_client::RemoveOptions;
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::v1::{Failure, PutRequest};
+use dtkv_e2e::checker::wait::wait_until;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
+use futures::future::join_all;
+use prost::Message;
+use std::io::Write;
+use std::process::Command;
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+const VALUE_BYTES: usize = 128 << 10;
+const AT_ONCE: usize = 8;
+/// A disk counts as full when it has been low for this long. Until then, compactions may free more.
+const FULL_FOR: Duration = Duration::from_secs(3);
+const WITHIN: Duration = Duration::from_secs(600);
+
+/// A mounted file system. It is unmounted when it is dropped, after its node.
+struct Volume(TempDir);
+
+impl Volume {
+    /// One for each command, which mounts it at `disk`; None if this process may not mount any.
+    fn mount_all(commands: [&str; 3]) -> Option<Vec<Volume>> {
+        host::needs("root, to mount file systems");
+        let mount = |command: &str| {
+            let volume = Volume(tempfile::tempdir()?);
+            volume.run(&format!("mkdir disk && {command}")).map(|()| volume)
+        };
+        let mounted = commands.into_iter().map(mount).collect::<Result<_>>();
+        mounted.inspect_err(|error| drop(writeln!(std::io::stderr(), "skipped: mount: {error:#}"))).ok()
+    }
+
+    fn run(&self, command: &str) -> Result<()> {
+        let output = Command::new("sh").args(["-c", command]).current_dir(self.0.path()).output()?;
+        ensure!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    }
+}
+
+impl Drop for Volume {
+    fn drop(&mut self) {
+        let _ = self.run("umount --lazy disk");
+    }
+}
+
+/// Writes through n1, and returns the refusal, if any.
+async fn put(cluster: &Cluster, number: usize) -> Result<Option<Failure>> {
+    let (key, value) = (format!("data.{number}").into(), Bytes::from(vec![b'v'; VALUE_BYTES]));
+    let request = PutRequest { group_id: 1, key, value, create_parents: true, ..Default::default() };
+    let Err(status) = cluster.kv(1).await?.put(request).await else { return Ok(None) };
+    Failure::decode(status.details()).map(Some).with_context(|| format!("{status:?}"))
+}
+
+/// Writes until growth stays refused. Returns the bytes that were stored, and the refusal.
+async fn fill(cluster: &mut Cluster) -> Result<(usize, Failure)> {
+    let (mut sent, mut stored, mut stored_at) = (0, 0, Instant::now());
+    loop {
+        let results = join_all((sent..sent + AT_ONCE).map(|number| put(cluster, number))).await;
+        sent += AT_ONCE;
+        for node in cluster.node_ids() {
+            cluster.node_mut(node).check_alive()?;
+        }
+        let mut refusals: Vec<Failure> =
+            results.into_iter().filter_map(Result::transpose).collect::<Result<_>>()?;
+        if refusals.len() < AT_ONCE {
+            (stored, stored_at) = (stored + (AT_ONCE - refusals.len()) * VALUE_BYTES, Instant::now());
+        }
+        let Some(refusal) = refusals.pop() else { continue };
+        if stored_at.elapsed() >= FULL_FOR && refusal.message.contains("nearly full") {
+            return Ok((stored, refusal));
+        }
+        ensure!(stored_at.elapsed() < WITHIN, "{refusal:?}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// n1 leads at first. n2 has the least room, of which the data must get at least `usable_mib`.
+async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usize) -> Result<()> {
+    let Some(volumes) = Volume::mount_all(commands) else { return Ok(()) };
+    let options = ClusterOptions::new(3, 1).in_plaintext();
+    let mut cluster = Cluster::start(name, "its disks are small", options).await?;
+    cluster.kill_all()?;
+    for (node, volume) in (1..).zip(&volumes) {
+        volume.run(&format!("cp -a {:?} disk/data", cluster.node(node).data_path()))?;
+        cluster.node(node).set("node.data_dir", volume.0.path().join("disk/data"))?;
+    }
+    cluster.restart_all().await?;
+    let admin = cluster.client().admin();
+    wait_until("n1 leads", WITHIN, async || Ok(admin.transfer_leader(1, Some(1)).await)).await?;
+
+    let (stored, refusal) = fill(&mut cluster).await?;
+    println!("{} MiB were stored: {}", stored >> 20, refusal.message);
+    ensure!(refusal.reason() == Reason::Overloaded && !refusal.outcome_unknown, "{refusal:?}");
+    ensure!(refusal.message.contains("the disk of n2"), "{refusal:?}");
+    ensure!(stored >> 20 >= usable_mib, "only {stored} bytes were stored");
+
+    cluster.kill_all()?;
+    cluster.restart_all().await?;
+    let (group, recursive) =
+        (cluster.client().group(1), RemoveOptions { recursive: true, ..Default::default() });
+    wait_until("the removal", WITHIN, async || Ok(group.remove_with("data", recursive).await)).await?;
+    let has_room = async || {
+        let identity = cluster.admin(2).identity().await?;
+        let room_mib = identity.disk_free_bytes.saturating_sub(identity.disk_reserve_bytes) as usize >> 20;
+        Ok(if room_mib >= usable_mib { Ok(()) } else { Err(format!("n2 has room for {room_mib} MiB")) })
+    };
+    wait_until("the space is given back", WITHIN, has_room).await?;
+    group.put("new", vec![b'v'; VALUE_BYTES]).await?;
+    cluster.same_digest(1, &[1, 2, 3]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_with_a_small_disk_stops_growth_until_keys_are_removed() -> Result<()> {
+    let [large, small, medium] = [512, 48, 96].map(|mib| format!("mount -t tmpfs -o size={mib}M none disk"));
+    fill_restart_and_empty("small-disks", [&large, &small, &medium], 12).await
+}
+
+mod long {
+    use super::*;
+
+    fn ext4(gib: u32) -> String {
+        format!("truncate -s {gib}G image && mkfs.ext4 -q -m 0 image && mount -o loop image disk")
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn disks_of_one_and_ten_gibibytes_fill_and_are_emptied() -> Result<()> {
+        fill_restart_and_empty("disk-of-1-gib", [&ext4(10), &ext4(1), &ext4(10)], 500).await
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_disk_of_ten_gibibytes_that_other_files_share_fills_and_is_emptied() -> Result<()> {
+        let shared = format!("{} && fallocate -l 8G disk/other", ext4(10));
+        fill_restart_and_empty("disk-of-10-gib", [&ext4(10), &shared, &ext4(10)], 400).await
+    }
+}

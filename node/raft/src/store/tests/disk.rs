@@ -1,0 +1,79 @@
+//! Nodes whose disks fill. The harness proposes without asking for room, as leaders of earlier releases do.
+
+use super::harness::{Cluster, Options};
+use dtkv_checker::wait::eventually;
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_engine::DiskSize;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+const TOTAL_BYTES: u64 = 1 << 30;
+/// With this much free, the disk stops growth ...
+const LOW_BYTES: u64 = 40 << 20;
+/// ... and with this much, it takes a small snapshot, but no entries that grow the data.
+const EXHAUSTED_BYTES: u64 = 15 << 20;
+
+/// n1 leads group 1, which has the key "old". Returns the free bytes of this node's disk.
+async fn with_small_disk(node: u64) -> (Cluster, Arc<AtomicU64>) {
+    let free = Arc::new(AtomicU64::new(TOTAL_BYTES));
+    let seen = free.clone();
+    let probe = move |_: &_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: TOTAL_BYTES });
+    let cluster = Cluster::start(3, Options::keeps_a_tail().with_disk(node, Arc::new(probe))).await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    cluster.disable_balancing().await;
+    cluster.lead(1).await;
+    cluster.put(1, 1, "old", "v").await.unwrap();
+    (cluster, free)
+}
+
+/// Whether n1 would admit an operation.
+fn admit(cluster: &Cluster, kind: Kind, key: &str) -> Result<(), Failure> {
+    let (store, mut ops) = (cluster.store(1), Vec::new());
+    Op::new(kind, key.as_bytes(), if kind == Kind::Put { b"v" } else { b"" }).pack(&mut ops);
+    store.check_room(&store.group(GroupId(1))?, &ops, 0)
+}
+
+async fn wait_refused(cluster: &Cluster, key: &str) {
+    let names_n3 = |failure: Failure| failure.message.contains("the disk of n3 is nearly full");
+    eventually("a refusal", || async { admit(cluster, Kind::Put, key).is_err_and(names_n3) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_refuses_growth_while_the_disk_of_a_member_is_low() {
+    let (cluster, free) = with_small_disk(3).await;
+    free.store(LOW_BYTES, Ordering::Relaxed);
+    wait_refused(&cluster, "new").await;
+    assert_eq!(admit(&cluster, Kind::Put, "old"), Ok(()));
+    free.store(EXHAUSTED_BYTES, Ordering::Relaxed);
+    wait_refused(&cluster, "old").await;
+    assert_eq!(admit(&cluster, Kind::Remove, "old"), Ok(()));
+    free.store(TOTAL_BYTES, Ordering::Relaxed);
+    eventually("growth", || async { admit(&cluster, Kind::Put, "new") }).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exhausted_follower_takes_removes_and_gets_a_snapshot_instead_of_entries_that_grow() {
+    let (cluster, free) = with_small_disk(3).await;
+    let has_checkpoint = || cluster.store(3).group(GroupId(1)).unwrap().has_checkpoint();
+    eventually("n3 has a stored state", || async { has_checkpoint() }).await;
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    free.store(EXHAUSTED_BYTES, Ordering::Relaxed);
+    wait_refused(&cluster, "old").await;
+    cluster.write(1, 1, Op::new(Kind::Remove, b"old", b"")).await.unwrap();
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    cluster.put(1, 1, "new", "v").await.unwrap();
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    eventually("a snapshot", || async { cluster.snapshots_installed(3) > 0 }).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_an_exhausted_disk_hands_over() {
+    let (cluster, free) = with_small_disk(1).await;
+    free.store(EXHAUSTED_BYTES, Ordering::Relaxed);
+    eventually("another leader", || async { cluster.leader(1).await != 1 }).await;
+    cluster.stop().await;
+}
