@@ -59,10 +59,10 @@ mistakes! {
     JammedLanesIgnored,
     /// A leader stays although only its own links are too slow for new connections.
     SlowLeaderStays,
-    /// A leader that begins or wakes searches the committed part of a follower's log, one round trip for each step.
+    /// A new leader searches the committed part of a follower's log, one round trip for each step.
     CommittedLogSearched,
-    /// A follower is spared the last step of that search as well.
-    LastStepSpared,
+    /// A follower that has rested is offered the leadership without a heartbeat that confirms its log.
+    OfferWithoutHeartbeat,
     /// A leader that commits nothing stays for the sake of a snapshot that keeps breaking off.
     FailingSnapshotAwaited,
     /// Replicas that have missed their removal agree that the group has no leader, and keep their nodes not ready.
@@ -265,7 +265,7 @@ mistakes! {
     CatchUpNotPaced,
     /// A replica that starts reads 64 entries at once, however large they are.
     StartReadsWholeEntries,
-    /// A leader reads the entries for a follower, and keeps them while it waits to try that follower again.
+    /// A leader reads the entries for a follower from its disk whenever it tries to reach that follower.
     EntriesKeptDuringBackoff,
     /// A follower takes the entries of all groups at once, however little memory is left.
     EntriesNotCounted,

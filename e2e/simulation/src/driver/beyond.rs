@@ -37,7 +37,7 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
         }
         ProgressBeforeEnd => "it needs more ended watches than fit into a response",
         TtlEndsEarly => "it is off by a millisecond, which is less than a tick",
-        ResignsInVain | LaggardOffered | LastStepSpared | LaneNotProbed | QueuePlaceLost => {
+        ResignsInVain | LaggardOffered | OfferWithoutHeartbeat | LaneNotProbed | QueuePlaceLost => {
             "it costs time, but breaks no rule"
         }
         LargeEntryDropped | DroppedBeforeDispatch => "it makes a watch read again, which the rules allow",
@@ -72,7 +72,7 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         LostVotersOverlooked => "a leader that one follower cannot call, and that has lost the other",
         JammedLanesIgnored => "a leader that clients cannot reach, and to which large packets are lost",
         SlowLeaderStays => "a leader with slow links that clients cannot reach, beside a restarted follower",
-        CommittedLogSearched => "a leader that wakes while a follower has round trips of more than a second",
+        CommittedLogSearched => "a new leader whose follower lags, and has round trips of more than a second",
         FailingSnapshotAwaited => {
             "a leader whose large packets are lost, and whose only follower needs a snapshot"
         }

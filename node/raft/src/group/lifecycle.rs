@@ -132,11 +132,13 @@ impl Group {
             lease,
         );
         let (node_id, log_store, replica_to_start) = (parts.node_id, log.clone(), replica.clone());
-        let start = move |config: Arc<openraft::Config>| {
+        let config = Arc::new(raft_config(&parts.options)?);
+        let start = move || {
             let replica = replica_to_start.clone();
             let (machine, let_go) = StateMachine::new(replica.clone(), log_store.clone());
             replica.note_loading();
-            let raft = openraft::Raft::new(node_id, config, network.clone(), log_store.clone(), machine);
+            let raft =
+                openraft::Raft::new(node_id, config.clone(), network.clone(), log_store.clone(), machine);
             async move {
                 let raft = raft.await.map_err(|e| io::Error::other(format!("{id}: {e}")))?;
                 replica.note_loaded();
@@ -144,11 +146,7 @@ impl Group {
             }
             .boxed()
         };
-        let first = start(Arc::new(raft_config(&parts.options)?)).await?;
-        // Unlike after a restart of the node, a leader knows what it had committed, and continues.
-        let again =
-            Arc::new(openraft::Config { enable_leader_restore: Some(true), ..raft_config(&parts.options)? });
-        let raft = Arc::new(RaftHandle::new(first, Some(Box::new(move || start(again.clone())))));
+        let raft = Arc::new(RaftHandle::new(start().await?, Some(Box::new(start))));
         let now = clock::now();
         let inbound = GroupInbound::new(
             raft.clone(),
@@ -220,8 +218,7 @@ impl Group {
 
     /// Starts the tasks that follow what openraft reports. To be called whenever it has been started.
     pub(super) fn follow_raft(&self) {
-        *self.0.expiry.lock() = Some(Scheduler::start(self));
-        self.watch_raft();
+        *self.0.expiry.lock() = Some(Scheduler::start(self, self.watch_raft()));
     }
 
     /// Whether the replica has its first configuration from a seed, and has seen no election yet.
@@ -404,6 +401,7 @@ fn raft_config(options: &GroupOptions) -> io::Result<openraft::Config> {
         // `election` decides when to elect, and `vote_hold` when to vote. This is only the timeout for votes, and how
         // long a leader writes without having heard from its followers.
         enable_tick: false,
+        enable_elect: false,
         election_timeout_min: vote_timeout(options).as_millis() as u64,
         election_timeout_max: FOREVER_MS,
         // `heartbeat` decides when to send one. This is how long its answer counts, so it must outlast any round trip.
@@ -417,12 +415,23 @@ fn raft_config(options: &GroupOptions) -> io::Result<openraft::Config> {
         install_snapshot_timeout: 3_600_000,
         // These statistics are compiled out, but their memory is not.
         log_stage_capacity: Some(1),
-        // A restart loads the state of the last checkpoint. A leader that continued in its old term would not
-        // know how far it had committed, and would answer reads from that older state.
+        // A former leader would campaign at its start, without a pre-vote and even if its disk has gone back in time.
         enable_leader_restore: Some(false),
         // A follower whose disk went back in time needs entries again that it had acknowledged; see `rollback_guard`.
         allow_log_reversion: Some(true),
         ..openraft::Config::default()
     };
     config.validate().map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Such an election would skip the pre-vote, the vote hold and the rollback guard.
+    #[test]
+    fn openraft_begins_no_election_by_itself() {
+        let config = raft_config(&GroupOptions::default()).unwrap();
+        assert_eq!((config.enable_elect, config.enable_leader_restore), (false, Some(false)));
+    }
 }

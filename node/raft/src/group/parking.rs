@@ -3,19 +3,14 @@
 //! Every replica decides alone, and any use of it ends the rest. The loss of the leader is still noticed, because
 //! the nodes watch each other for all groups together.
 //!
-//! openraft rests as well. Writes are held back from the beginning of the rest until it works again.
+//! On a follower, openraft rests as well. Writes are held back from the beginning of the rest until it works again.
 
 use crate::group::Group;
 use crate::group::consensus::raft_handle::Rest;
-use dtkv_contract::v1::Consistency;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-
-/// How long writes wait for a leader that has rested.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether the replica is parked, and when it was last used.
 pub struct Parking {
@@ -132,13 +127,13 @@ impl Group {
             self.0.metrics.woken.inc();
             return;
         }
-        // With deadlines, the leader has to wake by itself.
+        // With deadlines, the scheduler has to keep running.
         if self.0.replica.until_deadline().is_none() {
             tokio::spawn(self.clone().rest());
         }
     }
 
-    /// Stops openraft until the next use. Writes wait until it works again.
+    /// Stops openraft until the next use, unless it leads. Writes wait until it works again.
     async fn rest(self) {
         self.0.proposals.pause();
         let is_used = || !self.is_parked();
@@ -158,14 +153,7 @@ impl Group {
     /// To be called when openraft has been started again.
     fn begin_again(&self) {
         self.follow_raft();
-        let group = self.clone();
-        tokio::spawn(async move {
-            if group.is_leader() {
-                // openraft takes no writes before a quorum has confirmed the leader.
-                let _ = group.0.reads.permit(Consistency::Linearizable, clock::now() + CONFIRM_TIMEOUT).await;
-            }
-            group.0.proposals.resume();
-        });
+        self.0.proposals.resume();
     }
 
     fn is_at_rest(&self) -> bool {

@@ -78,7 +78,7 @@ impl Group {
             leader_id: leader.map_or(0, |node| node.0),
             voters: ids(joint.next()),
             outgoing_voters: ids(joint.next()),
-            learners: config.learner_ids().map(|node| node.0).collect(),
+            learners: config.non_write_voter_ids().map(|node| node.0).collect(),
             config_index: metrics.membership_config.log_id().map_or(0, |id| id.index()),
             config_committed: metrics.committed_membership_config.log_id()
                 == metrics.membership_config.log_id(),

@@ -12,6 +12,7 @@ mod known_groups;
 mod leadership;
 mod memory;
 mod once;
+mod openraft;
 mod placement;
 mod recovery;
 mod removal;

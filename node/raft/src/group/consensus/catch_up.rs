@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Group {
-    /// On a leader: the last index that a member is known to have, or 0. After a wake, openraft has to find the end of
-    /// every log again, so what the member has accepted earlier in this term counts too.
+    /// On a leader: the last index that a member is known to have, or 0. openraft may still be looking for the end of
+    /// its log, so the commit index that the member has reported in this term counts too.
     pub(in crate::group) fn stored_by(&self, node: NodeId) -> u64 {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();

@@ -4,10 +4,14 @@ use crate::group::Group;
 use crate::group::consensus::types::TypeConfig;
 use dtkv_node_base::clock;
 use dtkv_node_base::planted::{self, Mistake};
+use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
+use openraft::metrics::RaftServerMetrics;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 
 /// Why a replica stopped without being asked to.
 #[derive(Clone, Debug)]
@@ -25,25 +29,41 @@ impl Group {
     }
 
     /// Follows the changes of the Raft core that has just been started, and waits for its end, on a task of its own.
-    pub(in crate::group) fn watch_raft(&self) {
-        let (group, woken, raft) = (Arc::downgrade(&self.0), clock::now(), self.raft());
+    /// Returns the term in which the replica leads, which is sent again whenever its vote, leader or members change.
+    pub(in crate::group) fn watch_raft(&self) -> watch::Receiver<Option<u64>> {
+        let (group, woken) = (Arc::downgrade(&self.0), clock::now());
+        let (raft, is_dismissed) = self.0.raft.get_with_dismissal();
         let (mut changes, last) = (raft.server_metrics(), raft.metrics());
         drop(raft);
+        let (led_term, led_terms) = watch::channel(None);
         tokio::spawn(async move {
+            let mut known = None;
             while changes.changed().await.is_ok() {
+                // The last contact changes with every append on a follower.
+                let roles =
+                    RaftServerMetrics { last_leader_contact: None, ..changes.borrow_watched().clone() };
+                if known.as_ref() == Some(&roles) || roles.state == ServerState::Shutdown {
+                    continue;
+                }
                 let Some(inner) = group.upgrade() else { return };
                 inner.raft.note_report();
                 Group(inner).note_roles();
+                led_term.send_replace(roles.state.is_leader().then_some(roles.vote.leader_id.term));
+                known = Some(roles);
             }
             if let Some(inner) = group.upgrade() {
-                Group(inner).note_end(woken, &last.borrow_watched().running_state);
+                let is_dismissed = is_dismissed.load(Ordering::SeqCst);
+                Group(inner).note_end(woken, is_dismissed, &last.borrow_watched().running_state);
             }
         });
+        led_terms
     }
 
-    fn note_end(&self, woken: Instant, state: &Result<(), Fatal<TypeConfig>>) {
+    fn note_end(&self, woken: Instant, is_dismissed: bool, state: &Result<(), Fatal<TypeConfig>>) {
         let cause = match state {
-            Err(Fatal::Stopped) => return,
+            Err(Fatal::Stopped) if is_dismissed => return,
+            // openraft reports the end of the task that applies entries like a regular shutdown.
+            Err(Fatal::Stopped) => "its state machine has failed".to_owned(),
             Err(error) => error.to_string(),
             // After a panic, openraft does not update its metrics; their channel just closes.
             Ok(()) => "its Raft core panicked".to_owned(),
@@ -53,6 +73,12 @@ impl Group {
             if planted::has(Mistake::RunCountedFromWake) { woken.elapsed() } else { self.0.contact.age() };
         let _ = self.0.fatal_error.set(FatalError { cause, ran });
         self.0.peers.note_role();
+    }
+
+    /// Makes the task that applies entries panic.
+    #[cfg(test)]
+    pub async fn panic_in_state_machine(&self) {
+        let _ = self.raft().external_state_machine_request(|_| panic!("a test wants it")).await;
     }
 
     /// Makes the Raft core panic.

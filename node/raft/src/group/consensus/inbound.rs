@@ -17,9 +17,8 @@ use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_net::transport::ReplySender;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
-use openraft::entry::RaftEntry;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest, VoteRequest,
 };
 use openraft::storage::RaftStateMachine;
 use parking_lot::Mutex;
@@ -288,14 +287,13 @@ where
     async fn append(&self, append: pb::AppendRequest) -> Result<pb::AppendReply, Refusal> {
         let lease = (append.lease_ms > 0).then(|| Duration::from_millis(append.lease_ms.into()));
         let rpc = append_from_pb(append)?;
-        let last = rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id);
         let leader = rpc.vote.leader_id.voted_for;
         // Read first: afterwards it may come from a later leader, whose entries this one does not have.
         let committed_index = self.raft.metrics().borrow_watched().local_committed.map_or(0, |id| id.index());
         let answer = self.vote_hold.keep(lease, self.raft.get().append_entries(rpc)).await?;
         let reply =
-            pb::AppendReply { gone_back: self.rollback_guard.has_gone_back(), ..append_reply(&answer, last) };
-        if matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            pb::AppendReply { gone_back: self.rollback_guard.has_gone_back(), ..append_reply(&answer) };
+        if matches!(answer, Err(AppendError::HigherVote(_))) {
             return Ok(reply);
         }
         self.leader_view.note_leader(leader);
@@ -308,7 +306,10 @@ where
         if let Some(progress) = progress {
             self.leader_view.note_progress(progress);
         }
-        Ok(Body::AppendReply(pb::AppendReply { clock_ms: Some(self.leader_view.clock_ms()), ..reply }))
+        // openraft answers as soon as the log is durable up to the heartbeat. Later entries may still wait for the disk.
+        let committed_index = reply.committed_index.min(reply.log_id.map_or(0, |id| id.index));
+        let clock_ms = Some(self.leader_view.clock_ms());
+        Ok(Body::AppendReply(pb::AppendReply { clock_ms, committed_index, ..reply }))
     }
 
     /// The leader of the group, unless it is the candidate.
@@ -344,16 +345,15 @@ where
     }
 
     async fn vote(self: Arc<Self>, request: pb::VoteRequest) -> Result<Body, Refusal> {
-        let mut rpc = vote_request(&request)?;
-        let answer = if rpc.leadership_transfer {
-            self.raft.get().vote(rpc).await?
+        let rpc = vote_request(&request)?;
+        let answer = if request.leader_transfer {
+            self.raft.vote_at_once(rpc).await?
         } else {
             if let Some(refused) = self.refuse_beside_leader(rpc.vote.leader_id.voted_for).await? {
                 return Ok(Body::VoteReply(refused));
             }
-            // The vote hold replaces openraft's own rule, which this flag switches off.
-            rpc.leadership_transfer = true;
-            self.vote_hold.vote(self.raft.get().vote(rpc)).await?
+            // A single attempt: a second one could overtake the hold that a new leader has begun.
+            self.vote_hold.vote(self.raft.vote(rpc)).await?
         };
         Ok(Body::VoteReply(vote_reply(&answer.vote, answer.last_log_id.as_ref(), answer.vote_granted)))
     }
@@ -378,9 +378,20 @@ where
         Ok(Body::VoteReply(pb::VoteReply { lacks_leader, candidate_removed, ..reply }))
     }
 
+    /// Whether this replica gets that much of the log soon, and is a voter then. openraft lets a learner take an offer too.
+    async fn is_voter_at(&self, log_id: Option<LogId>) -> bool {
+        let raft = self.raft.get();
+        let wait = raft.wait(Some(Duration::from_millis(raft.config().election_timeout_min)));
+        let metrics = wait.log_index_at_least(log_id.map(|id| id.index()), "an offer of leadership").await;
+        metrics.is_ok_and(|metrics| metrics.membership_config.voter_ids().any(|node| node == metrics.id))
+    }
+
     async fn transfer(self: Arc<Self>, request: pb::TransferRequest) -> Result<Body, Refusal> {
         let from_leader = vote_from_pb(request.from_leader.as_ref().ok_or_else(|| missing("vote"))?);
         let last_log_id = request.last_log_id.as_ref().map(log_id_from_pb);
+        if request.to_node_id == self.raft.node_id().0 && !self.is_voter_at(last_log_id).await {
+            return Ok(Body::TransferReply(pb::TransferReply::default()));
+        }
         let request = TransferLeaderRequest::new(from_leader, NodeId(request.to_node_id), last_log_id);
         let (accepted, vote) = match self.raft.get().handle_transfer_leader(request).await? {
             Ok(()) => (true, None),
@@ -410,13 +421,12 @@ fn entry(mut entry: pb::Entry) -> std::io::Result<Entry> {
     entry_from_pb(entry)
 }
 
-fn append_reply(answer: &AppendEntriesResponse<TypeConfig>, last: Option<LogId>) -> pb::AppendReply {
+fn append_reply(answer: &AppendResult<TypeConfig>) -> pb::AppendReply {
     use pb::append_reply::Kind;
     let (kind, log_id, vote) = match answer {
-        AppendEntriesResponse::Success => (Kind::Accepted, last, None),
-        AppendEntriesResponse::PartialSuccess(matching) => (Kind::Accepted, *matching, None),
-        AppendEntriesResponse::Conflict => (Kind::Conflict, None, None),
-        AppendEntriesResponse::HigherVote(vote) => (Kind::HigherVote, None, Some(vote_to_pb(vote))),
+        Ok(last) => (Kind::Accepted, *last, None),
+        Err(AppendError::Conflict { .. }) => (Kind::Conflict, None, None),
+        Err(AppendError::HigherVote(vote)) => (Kind::HigherVote, None, Some(vote_to_pb(vote))),
     };
     pb::AppendReply {
         kind: kind.into(),
@@ -430,7 +440,7 @@ fn vote_request(request: &pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Re
     Ok(VoteRequest {
         vote: vote_from_pb(request.vote.as_ref().ok_or_else(|| missing("vote"))?),
         last_log_id: request.last_log_id.as_ref().map(log_id_from_pb),
-        leadership_transfer: request.leader_transfer,
+        leadership_transfer_from: None,
     })
 }
 

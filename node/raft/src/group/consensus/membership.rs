@@ -1,7 +1,7 @@
 //! Membership changes.
 
 use crate::group::Group;
-use crate::group::consensus::types::{LogId, TypeConfig};
+use crate::group::consensus::types::{LogId, Membership, TypeConfig};
 use crate::group::requests::propose::failure_of;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -11,7 +11,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::{ClientWriteResponse, Precondition};
-use openraft::{ChangeMembers, EmptyNode};
+use openraft::{ChangeMembers, EmptyNode, EntryPayload};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 pub(super) const PROMOTION_LAG_ENTRIES_MAX: u64 = 1000;
 /// How long a change waits for its new voters to catch up.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(3);
+/// How often a change looks whether a new leader has committed its first entry.
+const FIRST_COMMIT_INTERVAL: Duration = Duration::from_millis(5);
 
 type Change = ChangeMembers<NodeId, EmptyNode>;
 type ChangeResult =
@@ -153,6 +155,7 @@ impl Group {
         }
         if current.voters != voters || !current.is_uniform {
             let demotes = current.voters.iter().any(|node| learners.contains(node));
+            at = self.begin_joint(&voters, at, deadline).await?;
             at = self.change(Change::ReplaceAllVoters(voters), demotes, at, deadline).await?;
         }
         let now = self.effective_config()?;
@@ -161,6 +164,23 @@ impl Group {
             at = self.change(Change::RemoveNodes(surplus), false, at, deadline).await?;
         }
         Ok(at.index())
+    }
+
+    /// Commits the joint configuration that leads to these voters, unless the group has it. openraft would skip it for a
+    /// single voter, and would keep the former voters of an unfinished change in it.
+    async fn begin_joint(
+        &self,
+        voters: &BTreeSet<NodeId>,
+        at: LogId,
+        deadline: Instant,
+    ) -> Result<LogId, Failure> {
+        let stored = self.0.raft.metrics().borrow_watched().membership_config.clone();
+        let sets = stored.get_joint_config();
+        let Some(last) = sets.last().filter(|_| !sets.contains(voters)) else { return Ok(at) };
+        let nodes = stored.nodes().map(|(node, _)| *node);
+        let joint = Membership::new_with_defaults(vec![last.clone(), voters.clone()], nodes);
+        let raft = self.raft();
+        self.commit(raft.append_membership(joint, EntryPayload::Blank, unchanged_since(at)), deadline).await
     }
 
     async fn change(
@@ -174,9 +194,18 @@ impl Group {
             // An earlier replica on such a node may have had the log.
             nodes.keys().for_each(|node| self.0.contact.forget_told(*node));
         }
-        let guard = [Precondition::LastMembershipLogId { last_membership_log_id: Some(at) }];
+        // Naming the voters also ends a joint configuration that an earlier leader has left.
+        let change = Change::Batch(vec![change, Change::AddVoterIds(BTreeSet::new())]);
         let raft = self.raft();
-        let change = raft.change_membership_if(change, retain, guard);
+        self.commit(raft.change_membership_if(change, retain, unchanged_since(at)), deadline).await
+    }
+
+    async fn commit(
+        &self,
+        change: impl Future<Output = ChangeResult>,
+        deadline: Instant,
+    ) -> Result<LogId, Failure> {
+        self.wait_for_first_commit(deadline).await?;
         let result = tokio::time::timeout_at(deadline.into(), change).await;
         match result {
             Ok(result) => {
@@ -190,6 +219,19 @@ impl Group {
                 Err(Failure::new(Reason::Timeout, message).unknown())
             }
         }
+    }
+
+    /// openraft refuses a change until the leader has committed an entry of its own term.
+    async fn wait_for_first_commit(&self, deadline: Instant) -> Result<(), Failure> {
+        while self.0.raft.is_leader() && self.0.replica.applied_term() != self.term() {
+            if clock::now() >= deadline {
+                let message =
+                    format!("the new leader of {} has not committed an entry yet; try again", self.id());
+                return Err(Failure::new(Reason::Timeout, message));
+            }
+            tokio::time::sleep(FIRST_COMMIT_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// openraft may report a new configuration a little later than it answers the change.
@@ -274,11 +316,15 @@ impl Group {
         Ok(Config {
             log_id,
             voters,
-            learners: stored.membership().learner_ids().collect(),
+            learners: stored.membership().non_write_voter_ids().collect(),
             members: stored.membership().nodes().map(|(node, _)| *node).collect(),
             is_uniform: stored.membership().get_joint_config().len() == 1,
         })
     }
+}
+
+fn unchanged_since(config: LogId) -> [Precondition<TypeConfig>; 1] {
+    [Precondition::LastMembershipLogId { last_membership_log_id: Some(config) }]
 }
 
 pub(super) struct Config {

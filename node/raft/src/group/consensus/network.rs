@@ -24,8 +24,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -145,7 +145,7 @@ impl NetworkClient {
         let request = pb::VoteRequest {
             vote: Some(vote_to_pb(&rpc.vote)),
             last_log_id: rpc.last_log_id.as_ref().map(log_id_to_pb),
-            leader_transfer: rpc.leadership_transfer,
+            leader_transfer: rpc.leadership_transfer_from.is_some(),
         };
         match self.ask(RPCTypes::Vote, body(request), option.soft_ttl()).await? {
             Body::VoteReply(reply) => Ok(VoteResponse {
@@ -161,7 +161,7 @@ impl NetworkClient {
         &self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
-    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let sent = Sent::of(&rpc, false);
         let _asking = self.network.quorum.asking(self.target);
         let shown = *self.shown.lock();
@@ -180,7 +180,7 @@ impl NetworkClient {
         &self,
         sent: &Sent,
         reply: &pb::AppendReply,
-    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let result = append_result(sent, reply)?;
         self.known_log.note(reply.committed_index);
         if result.is_ok() && !reply.gone_back {
@@ -197,15 +197,15 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        self.append_once(rpc, &option).await.map(AppendEntriesResponse::from)
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        self.append_once(rpc, &option).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {

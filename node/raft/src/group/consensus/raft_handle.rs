@@ -1,8 +1,8 @@
 //! Starts and stops a replica's openraft instance.
 //!
-//! openraft allocates its queues for the worst case, and over time they occupy more than a megabyte per replica that is
-//! never released. So the instance is stopped when the replica is parked (it "rests"), and started for the next use.
-//! Its last metrics stay readable.
+//! An instance has tasks, and queues that keep their largest size. So a follower's instance is stopped when the replica is
+//! parked (it "rests"), and started for the next use. Its last metrics stay readable. A leader's instance keeps running,
+//! because the next one could only lead again after an election.
 
 use crate::group::consensus::state_machine::LetGo;
 use crate::group::consensus::types::TypeConfig;
@@ -12,15 +12,20 @@ use dtkv_node_base::planted::{self, Mistake};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::RaftError;
 use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
+use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::storage::RaftStateMachine;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{JoinErrorOf, WatchReceiverOf};
 use openraft::{Raft, RaftMetrics};
 use parking_lot::RwLock;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 type Receiver<T> = WatchReceiverOf<TypeConfig, T>;
+type VoteResult = Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>>;
 
 /// An openraft instance, and a future that completes when it has dropped its state machine.
 pub type Started<SM> = (Raft<TypeConfig, SM>, LetGo);
@@ -44,6 +49,8 @@ where
 {
     raft: Raft<TypeConfig, SM>,
     let_go: LetGo,
+    /// Set before this instance is stopped on purpose.
+    is_dismissed: Arc<AtomicBool>,
     phase: Phase,
     /// What openraft reported before it rested, until the next one has reported.
     seen: Option<Seen>,
@@ -105,7 +112,7 @@ where
     /// Wraps a running instance. `start` restarts it; without `start`, it never rests.
     pub fn new((raft, let_go): Started<SM>, start: Option<Starter<SM>>) -> RaftHandle<SM> {
         let node_id = *raft.node_id();
-        let state = State { raft, let_go, phase: Phase::Awake, seen: None };
+        let state = State { raft, let_go, is_dismissed: Arc::default(), phase: Phase::Awake, seen: None };
         RaftHandle { node_id, start, state: RwLock::new(state) }
     }
 
@@ -117,6 +124,40 @@ where
     /// The instance. It refuses all requests while it rests, so touch the replica first.
     pub fn get(&self) -> Raft<TypeConfig, SM> {
         self.state.read().raft.clone()
+    }
+
+    /// The instance, and a flag that is set before it is stopped on purpose.
+    pub fn get_with_dismissal(&self) -> (Raft<TypeConfig, SM>, Arc<AtomicBool>) {
+        let state = self.state.read();
+        (state.raft.clone(), state.is_dismissed.clone())
+    }
+
+    /// Asks for this replica's vote; the first poll passes the request to openraft.
+    ///
+    /// openraft's lease never ends here, and yields only to a request that names the replica's current vote. So the
+    /// request is refused if the replica has a new leader that it has not reported yet.
+    ///
+    /// # Errors
+    /// When openraft has stopped.
+    pub async fn vote(&self, request: VoteRequest<TypeConfig>) -> VoteResult {
+        let leadership_transfer_from = Some(self.server_metrics().borrow_watched().vote);
+        self.get().vote(VoteRequest { leadership_transfer_from, ..request }).await
+    }
+
+    /// Like [`RaftHandle::vote`], whichever leader the replica has.
+    ///
+    /// # Errors
+    /// When openraft has stopped.
+    pub async fn vote_at_once(&self, mut request: VoteRequest<TypeConfig>) -> VoteResult {
+        let mut own = self.server_metrics().borrow_watched().vote;
+        loop {
+            request.leadership_transfer_from = Some(own);
+            let answer = self.get().vote(request.clone()).await?;
+            if answer.vote_granted || answer.vote == own {
+                return Ok(answer);
+            }
+            own = answer.vote;
+        }
     }
 
     /// All that openraft reports.
@@ -150,8 +191,8 @@ where
         self.metrics().borrow_watched().state.is_leader()
     }
 
-    /// Stops openraft until it is woken, unless `is_used` by now. `settle` waits until the disk has everything that it
-    /// wrote.
+    /// Stops openraft until it is woken, unless it leads or `is_used` by now. `settle` waits until the disk has
+    /// everything that it wrote.
     pub async fn rest(
         &self,
         is_used: impl Fn() -> bool,
@@ -176,13 +217,18 @@ where
         if state.phase != Phase::Awake || state.seen().is_some() || self.start.is_none() {
             return None;
         }
+        let vote = state.raft.server_metrics().borrow_watched().vote;
+        if vote.leader_id.voted_for == self.node_id {
+            return None;
+        }
         state.phase = Phase::Stopping { is_wanted: false };
         // From now on, every use of the replica sees the phase.
         if is_used() {
             state.phase = Phase::Awake;
             return None;
         }
-        let term = state.raft.server_metrics().borrow_watched().vote.leader_id.term;
+        state.is_dismissed.store(true, Ordering::SeqCst);
+        let term = vote.leader_id.term;
         let (all, data, server) =
             (state.raft.metrics(), state.raft.data_metrics(), state.raft.server_metrics());
         state.seen = Some(Seen { term, all: frozen(&all), data: frozen(&data), server: frozen(&server) });
@@ -213,6 +259,7 @@ where
         match tokio::task::unconstrained(start()).now_or_never() {
             Some(Ok((raft, let_go))) => {
                 (state.raft, state.let_go, state.phase) = (raft, let_go, Phase::Awake);
+                state.is_dismissed = Arc::default();
                 true
             }
             Some(Err(error)) => {
@@ -234,6 +281,7 @@ where
         let (raft, let_go) = {
             let mut state = self.state.write();
             state.phase = Phase::Ended;
+            state.is_dismissed.store(true, Ordering::SeqCst);
             (state.raft.clone(), state.let_go.clone())
         };
         let stopped = raft.shutdown().await;

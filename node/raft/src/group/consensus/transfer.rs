@@ -175,15 +175,14 @@ impl Group {
         }
         let began = clock::now();
         let until = give_up.min(began + Duration::from_millis(self.0.options.election_timeout_min_ms / 2));
-        // Not from openraft, which has reported nothing yet if it was just woken.
         let end = Some(self.0.log.last_index());
         loop {
             if !self.is_leader() {
                 return Err(Failure::not_leader(self.id(), self.leader()));
             }
-            let metrics = (!self.0.raft.is_resting()).then(|| self.raft().metrics());
+            let metrics = self.0.raft.metrics();
             let has_log = |node: &NodeId| {
-                let Some(metrics) = metrics.as_ref().map(WatchReceiver::borrow_watched) else { return false };
+                let metrics = metrics.borrow_watched();
                 let matched = metrics.replication.as_ref().and_then(|all| all.get(node).copied().flatten());
                 matched.map(|id| id.index()) >= end && !self.0.transport.is_sending_snapshot(*node, self.id())
             };
@@ -203,9 +202,13 @@ impl Group {
         deadline: Instant,
     ) -> Result<(NodeId, u64), Failure> {
         let term = self.term();
+        if !planted::has(Mistake::OfferWithoutHeartbeat) {
+            // A follower that has rested takes over only with a log that a request has confirmed since.
+            self.raft().trigger().heartbeat().await.map_err(|_| Failure::stopping(self.id()))?;
+        }
         self.raft().trigger().transfer_leader(target).await.map_err(|_| Failure::stopping(self.id()))?;
         // From now on, this replica does not lead any more, whatever becomes of the offer. If it has become the only
-        // voter meanwhile, openraft sends the offer to nobody, so the network does not note it.
+        // member meanwhile, openraft sends the offer to nobody, so the network does not note it.
         self.0.quorum.note_offer(term);
         self.0.peers.note_role();
         self.wait_for_successor(target, deadline).await
@@ -213,7 +216,6 @@ impl Group {
 
     /// Any other leader ends the wait: a voter that was asked earlier may just have been slow.
     async fn wait_for_successor(&self, target: NodeId, deadline: Instant) -> Result<(NodeId, u64), Failure> {
-        // What openraft reports from now on, also if it has just been woken.
         let mut metrics = self.raft().server_metrics();
         loop {
             let (leader, term) = {

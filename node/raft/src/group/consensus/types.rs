@@ -87,7 +87,9 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
-    type Payload = EntryPayload<Commands, NodeId, EmptyNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, EmptyNode>;
+    type Payload = EntryPayload<Commands, Membership>;
     type Entry = Entry;
     type AsyncRuntime = Runtime;
     type Responder<T>
@@ -104,7 +106,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
 /// One log entry.
 pub type Entry = openraft::Entry<
     <LeaderId as openraft::vote::RaftLeaderId>::Committed,
-    EntryPayload<Commands, NodeId, EmptyNode>,
+    EntryPayload<Commands, Membership>,
 >;
 
 /// Called with the outcome of a proposal, on the task that applied it. So requests need no task and no
@@ -146,7 +148,7 @@ pub fn membership_to_pb(membership: &Membership) -> pb::Membership {
     let set = |nodes: &BTreeSet<NodeId>| pb::NodeSet { nodes: nodes.iter().map(|n| n.0).collect() };
     pb::Membership {
         configs: membership.get_joint_config().iter().map(set).collect(),
-        learners: membership.learner_ids().map(|n| n.0).collect(),
+        learners: membership.non_write_voter_ids().map(|n| n.0).collect(),
     }
 }
 

@@ -303,10 +303,10 @@ impl Group {
         let request = VoteRequest {
             vote: vote_from_pb(&pb::Vote { term: self.term() + terms, node_id: 0, committed: false }),
             last_log_id: Some(log_id_from_pb(&pb::LogId { term: u64::MAX, index: 0 })),
-            leadership_transfer: true,
+            leadership_transfer_from: None,
         };
         self.touch();
-        self.raft().vote(request).await.map(drop).map_err(io::Error::other)
+        self.0.raft.vote_at_once(request).await.map(drop).map_err(io::Error::other)
     }
 }
 

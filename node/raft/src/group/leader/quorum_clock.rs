@@ -1,15 +1,14 @@
 //! When a quorum last confirmed this leader: the send time of the requests that the quorum answered.
 //!
-//! openraft also reports such a time, but it can be too recent. openraft counts an answer to an append
-//! request for every later request that ends at the same log entry, which includes unanswered requests that
-//! only advance the commit index. A leader that was paused for long would take old answers for new ones, and
-//! return values that others have overwritten meanwhile.
+//! openraft also reports such a time, but it can be too recent: it includes the answers that the leader gives itself
+//! (`known_log`), and those of replicas that have gone back in time. A leader that relied on it could return values that
+//! others have overwritten meanwhile.
 
 use crate::group::consensus::types::{Membership, TypeConfig};
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::planted::{self, Mistake};
-use openraft::{Instant as _, RaftMetrics};
+use openraft::RaftMetrics;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -125,6 +124,7 @@ impl QuorumClock {
     /// The replica on `node` accepted a request that this replica sent at `sent` as the leader of `term`, and that
     /// contained the commit index `told`.
     pub fn note(&self, node: NodeId, term: u64, sent: Instant, told: u64) {
+        let sent = if planted::has(Mistake::LaterRequestsConfirmed) { clock::now() } else { sent };
         let new = Accepted { term, sent, told };
         let mut accepted = self.accepted.lock();
         let last = accepted.entry(node).or_insert(new);
@@ -177,9 +177,6 @@ impl QuorumClock {
     pub fn confirmed_at(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<Instant> {
         if metrics.current_leader != Some(self.me) {
             return None;
-        }
-        if planted::has(Mistake::LaterRequestsConfirmed) {
-            return metrics.last_quorum_acked.and_then(|at| clock::now().checked_sub(at.elapsed()));
         }
         let accepted = self.accepted.lock();
         reached_by_quorum(metrics.membership_config.membership(), |node| {

@@ -277,7 +277,7 @@ impl Reads {
             };
             // The read log id carries the term of the leader that returned it.
             let term = read_log_id.log_id().committed_leader_id().term;
-            // openraft may count an older confirmation: see `quorum_clock`.
+            // openraft may count answers that confirm nothing: see `quorum_clock`.
             if self.led_at(term).is_some_and(|at| at >= began) {
                 self.confirmed_term.store(term, Ordering::Release);
                 return Ok(());

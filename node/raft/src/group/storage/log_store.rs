@@ -431,7 +431,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             };
             std::future::ready(piece.map(|entries| {
                 let next = entries.last()?.index() + 1;
-                Some((stream::iter(entries.into_iter().map(Ok)), next..left.end))
+                Some((stream::iter(entries.into_iter().map(outline::if_large).map(Ok)), next..left.end))
             }))
         });
         pieces.try_flatten()
@@ -442,7 +442,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         R: RangeBounds<u64> + Clone + Debug + Send,
     {
-        self.entries_stream(bounds(&range)).await.map_ok(outline::for_start).try_collect().await
+        self.entries_stream(bounds(&range)).await.try_collect().await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {

@@ -17,7 +17,6 @@
 //!
 //! The same entries start the TTLs that a restored or revived group has inherited, once their owners can renew them.
 
-use crate::group::consensus::types::TypeConfig;
 use crate::group::requests::propose::WriteFrame;
 use crate::group::requests::reply::FrameResult;
 use crate::group::ttl::outage::{CHECK_INTERVAL_MAX, Quorum};
@@ -32,12 +31,10 @@ use dtkv_node_base::planted::{self, Mistake, Spot};
 use dtkv_node_machine::tree::Due;
 use futures::TryFutureExt;
 use futures::channel::oneshot;
-use openraft::async_runtime::WatchReceiver;
-use openraft::type_config::alias::WatchReceiverOf;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// Maximum entries that are on their way at the same time.
 const ON_THEIR_WAY_MAX: usize = 2;
@@ -62,8 +59,8 @@ const LAST_TICK_TIMEOUT: Duration = Duration::from_millis(200);
 /// Nothing to do until something changes.
 const NEVER: Duration = Duration::from_secs(3600);
 
-/// Reports changes of leadership.
-type Roles = WatchReceiverOf<TypeConfig, openraft::metrics::RaftServerMetrics<TypeConfig>>;
+/// The term in which the replica leads; sent again whenever its vote, leader or members change.
+type Roles = watch::Receiver<Option<u64>>;
 
 /// The last term that a replica has led, and when it began if there were TTLs then.
 type Reign = (u64, Option<Instant>);
@@ -79,9 +76,8 @@ impl Drop for Scheduler {
 
 impl Scheduler {
     /// Starts the scheduler of a replica.
-    pub(in crate::group) fn start(group: &Group) -> Scheduler {
+    pub(in crate::group) fn start(group: &Group, roles: Roles) -> Scheduler {
         let earlier = group.0.replica.earlier_deadline();
-        let roles = group.raft().server_metrics();
         Scheduler(tokio::spawn(run(Arc::downgrade(&group.0), earlier, roles)))
     }
 }
@@ -90,12 +86,7 @@ async fn run(group: Weak<Inner>, earlier: Arc<Notify>, mut roles: Roles) {
     let mut reign = (0, None);
     loop {
         let Some(inner) = group.upgrade() else { return };
-        // Read from the same receiver that wakes this task. openraft updates its other metrics a little
-        // later; a scheduler that read those in between would sleep through the whole leadership.
-        let led_term = {
-            let role = roles.borrow_watched();
-            role.state.is_leader().then_some(role.vote.leader_id.term)
-        };
+        let led_term = *roles.borrow_and_update();
         let wait = Group(inner).take_turn(led_term, &mut reign).await;
         tokio::select! {
             () = tokio::time::sleep(wait) => {}

@@ -16,7 +16,7 @@ async fn followers_have_the_whole_log_after_a_wake() {
     let group = cluster.store(leader).group(GroupId(1)).unwrap();
     for _ in 0..3 {
         cluster.wait_parked(1, &[1, 2, 3]).await;
-        // openraft stops a moment after the group has parked.
+        // The followers stop openraft a moment after the group has parked.
         tokio::time::sleep(Duration::from_millis(100)).await;
         let status = group.status(true).await.unwrap();
         let stored: Vec<u64> = status.peers.iter().map(|peer| peer.match_index).collect();

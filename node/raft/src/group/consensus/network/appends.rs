@@ -15,7 +15,7 @@ use openraft::base::BoxStream;
 use openraft::entry::RaftEntry;
 use openraft::error::NetworkError;
 use openraft::network::RPCTypes;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -60,7 +60,7 @@ fn last_of(rpc: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
     rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id)
 }
 
-type AppendOutcome = Result<StreamAppendResult<TypeConfig>, RpcError>;
+type AppendOutcome = Result<AppendResult<TypeConfig>, RpcError>;
 
 /// Sends requests while there is room, and yields their answers in order. It waits for them however long the link or
 /// the follower's disk takes, because a second copy could only queue behind the first.
@@ -99,8 +99,7 @@ where
         mut input: S,
     ) -> Result<BoxStream<'c, AppendOutcome>, RpcError> {
         let network = &client.network;
-        // openraft waits out its backoff in the stream of requests and nowhere else. Without this read, it would try an
-        // unreachable peer a hundred thousand times a second.
+        // The peer may be unreachable, so nothing is read from the disk yet.
         let (first, outlined_by) = with_outlines(input.next()).await;
         if let Some(last) =
             first.as_ref().and_then(last_of).filter(|last| client.known_log.covers(last.index()))
@@ -307,11 +306,9 @@ pub(super) fn append_result(sent: &Sent, reply: &pb::AppendReply) -> AppendOutco
             Ok(Ok(accepted))
         }
         pb::append_reply::Kind::Conflict => match sent.prev {
-            Some(prev) => Ok(Err(StreamAppendError::Conflict(prev))),
+            Some(prev) => Ok(Err(AppendError::Conflict { log_id: prev, hint: None })),
             None => Err(protocol_error("an append request at the start of the log, with a conflict")),
         },
-        pb::append_reply::Kind::HigherVote => {
-            Ok(Err(StreamAppendError::HigherVote(vote_of(reply.vote.as_ref())?)))
-        }
+        pb::append_reply::Kind::HigherVote => Ok(Err(AppendError::HigherVote(vote_of(reply.vote.as_ref())?))),
     }
 }

@@ -1,7 +1,7 @@
 //! Spares a follower the search for the end of its log.
 //!
-//! A leader that is elected or wakes knows nothing of its followers. openraft then bisects its whole log with requests
-//! that carry old entries, and no write is committed before that ends: about 20 round trips for 10,000 entries. But the
+//! A new leader knows nothing of its followers. If one lacks the end of the log, openraft bisects the whole log with
+//! requests that carry old entries, and the follower gets no write until then: 20 round trips for 10,000 entries. But the
 //! first answer already says how much the follower has committed, and it would accept every request up to there. So those
 //! are answered here.
 //!
@@ -38,10 +38,8 @@ impl KnownLog {
         *self.committed.lock() = Some((index, clock::now()));
     }
 
-    /// Whether the follower can be spared a request that ends at this index. It needs the one that reaches the end: after
-    /// it has woken, openraft takes over a leadership only with a log that a request has confirmed.
+    /// Whether the follower can be spared a request that ends at this index.
     pub fn covers(&self, index: u64) -> bool {
-        let index = index.saturating_sub(planted::has(Mistake::LastStepSpared).into());
         self.committed.lock().is_some_and(|(committed, at)| index < committed && at.elapsed() < VALID_FOR)
             && !planted::has(Mistake::CommittedLogSearched)
     }

@@ -117,7 +117,7 @@ impl State {
         self.0.lock().ops.clone()
     }
 
-    fn snapshot(&self) -> Snapshot<CommittedLeader, NodeId, EmptyNode, SnapshotHandle> {
+    fn snapshot(&self) -> Snapshot<CommittedLeader, Membership, SnapshotHandle> {
         let parts = self.0.lock().clone();
         let record = |(i, ops): (usize, Bytes)| {
             Ok((Box::from((i as u32).to_be_bytes()), ops.to_vec().into_boxed_slice()))

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::mem;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
 use tokio::sync::Semaphore;
@@ -85,6 +86,10 @@ impl Mpsc for Queues {
         let state = State { messages: VecDeque::new(), waiting: None, is_closed: false };
         let queue = Arc::new(Queue { room: Semaphore::new(capacity), state: Mutex::new(state) });
         (Sender(Arc::new(Senders(queue.clone()))), Receiver(queue))
+    }
+
+    fn buffer_size_range() -> RangeInclusive<usize> {
+        1..=Semaphore::MAX_PERMITS
     }
 }
 

@@ -1,8 +1,8 @@
 //! Gives openraft entries without their operations where it would keep too many bytes in memory.
 //!
-//! When it starts, it reads 64 entries at a time, which may have 4 MiB each. And it reads the entries for a follower before
-//! it waits out its backoff, so a dead node would cost a batch for each group. An *outline* has the right log id, and the
-//! whole entry is read just before it is applied or sent.
+//! It reads a thousand entries or more before it applies the first, and they may have 4 MiB each. And it reads the entries
+//! for a follower with every attempt, so a dead node would cost a batch for each group. An *outline* has the right log id,
+//! and the whole entry is read just before it is applied or sent.
 
 use super::{LogStore, broken};
 use crate::group::consensus::types::{Commands, Entry};
@@ -14,7 +14,7 @@ use std::cell::RefCell;
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A replica that starts gets larger entries as outlines.
+/// openraft gets larger entries as outlines when it applies them.
 const OUTLINED_BYTES_MIN: usize = 16 << 10;
 
 tokio::task_local! {
@@ -33,8 +33,8 @@ pub async fn with_outlines<T>(read: impl Future<Output = T>) -> (T, Option<LogSt
     OUTLINED_BY.scope(RefCell::default(), async { (read.await, OUTLINED_BY.with(RefCell::take)) }).await
 }
 
-/// An entry for a replica that starts. Memberships stay whole.
-pub(super) fn for_start(mut entry: Entry) -> Entry {
+/// An entry that is to be applied. Memberships stay whole.
+pub(super) fn if_large(mut entry: Entry) -> Entry {
     if let EntryPayload::Normal(commands) = &mut entry.payload
         && commands.ops.len() >= OUTLINED_BYTES_MIN
         && commands.count > 0

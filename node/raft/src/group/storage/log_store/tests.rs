@@ -49,7 +49,8 @@ async fn settle(store: &LogStore) {
 }
 
 async fn all(store: &mut LogStore) -> Vec<Entry> {
-    store.entries_stream(..).await.try_collect().await.unwrap()
+    let entries: Vec<_> = store.entries_stream(..).await.try_collect().await.unwrap();
+    entries.into_iter().map(|entry| store.fill_in(entry).unwrap()).collect()
 }
 
 #[test]
@@ -150,6 +151,8 @@ async fn a_start_gets_large_entries_as_outlines_that_can_be_filled_in() {
     };
     let outlines = store.try_get_log_entries(0..64).await.unwrap();
     assert!(bytes(&outlines) < 10_000);
+    let read_ahead: Vec<_> = store.entries_stream(0..64).await.try_collect().await.unwrap();
+    assert_eq!(read_ahead, outlines, "openraft collects the whole stream before it applies an entry");
     let filled: Vec<_> = outlines.iter().map(|entry| store.fill_in(entry.clone()).unwrap()).collect();
     assert_eq!(filled, entries);
     let planted = Mistake::StartReadsWholeEntries.plant();

@@ -1,4 +1,4 @@
-//! A leader that is elected or wakes looks for the end of each follower's log.
+//! A new leader looks for the end of each follower's log, and a woken follower needs its own confirmed.
 
 use super::super::network::Fate;
 use super::{Cluster, Play, Setup, finds_with};
@@ -33,22 +33,29 @@ fn a_new_leader_that_searches_the_committed_log_of_a_follower_is_found() {
         play.plant();
         fill_log(cluster).await;
         let committed = cluster.group(3).expect("it runs").status_now().commit_index;
+        let term = cluster.group(1).expect("it runs").term();
         let steps = Arc::new(Mutex::new(BTreeSet::new()));
         cluster.network.catch({
             let steps = steps.clone();
             move |from, to, message| {
-                if let (2, 3, Some(Body::Append(append))) = (from, to, &message.body) {
+                let (3, Some(Body::Append(append))) = (to, &message.body) else { return Fate::Pass };
+                // n3 misses the last entry, or there would be nothing to search for.
+                if append.vote.is_some_and(|vote| vote.term == term) && !append.entries.is_empty() {
+                    return Fate::Lose;
+                }
+                if from == 2 {
                     let end = append.entries.last().and_then(|entry| entry.log_id).map(|id| id.index);
                     steps.lock().extend(end.filter(|end| *end < committed));
                 }
                 Fate::Pass
             }
         });
+        cluster.put_among(&[1], "key", b"missed").await;
         cluster.lead(2).await;
         cluster.put_somewhere("key", b"new").await;
         cluster.wait_equal(&[1, 2, 3]).await;
         let steps = steps.lock().clone();
-        // The first step gets the answer that spares the others. A busy machine may need another.
+        // The first answer spares these steps. A busy machine may need some.
         if steps.len() > 2 {
             play.violation(&format!("n2 has sent n3 old entries up to {steps:?}"));
         }
@@ -60,7 +67,7 @@ fn a_woken_follower_that_cannot_take_over_is_found() {
     // Those checks would keep the replicas awake.
     let mut setup = Setup { checks_ages: false, ..long_logs() };
     setup.group.park_after = Some(Duration::from_millis(300));
-    finds_with(&setup, Mistake::LastStepSpared, async |play: Play| {
+    finds_with(&setup, Mistake::OfferWithoutHeartbeat, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
         fill_log(cluster).await;
