@@ -2,6 +2,8 @@
 
 #[path = "service/cluster_id.rs"]
 mod cluster_id;
+#[path = "service/connections.rs"]
+mod connections;
 #[path = "service/cost.rs"]
 mod cost;
 #[path = "service/dev.rs"]

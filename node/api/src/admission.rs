@@ -1,6 +1,7 @@
 //! Early refusals, before a request costs anything: operations that break a rule, and requests that exceed
-//! the node's byte budget.
+//! the node's byte budget or the share of their connection.
 
+pub(crate) mod account;
 pub(crate) mod annotate;
 pub(crate) mod arriving;
 pub(crate) mod cost;

@@ -31,13 +31,16 @@ mod txn;
 mod write_key;
 mod write_options;
 
+use crate::admission::Access;
+use crate::admission::account::Account;
+use crate::admission::unsent::Unsent;
 use crate::service::Service;
+use axum::body::HttpBody;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, Response};
 use axum::response::IntoResponse;
 use body::Incoming;
 use dtkv_contract::cluster_id;
-use dtkv_node_net::accept::Origin;
 use exchange::Exchange;
 use reply::HttpResult;
 use std::sync::Arc;
@@ -54,11 +57,17 @@ const PROTECTION: [(&str, &str); 5] = [
 
 impl Service {
     /// Answers a request that is not gRPC.
-    pub(crate) async fn answer_http(self, request: Request<Body>, is_late: bool) -> Response<Body> {
+    pub(crate) async fn answer_http(
+        self,
+        mut request: Request<Body>,
+        account: Arc<Account>,
+        is_late: bool,
+    ) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
-        let origin = request.extensions().get::<Arc<Origin>>().cloned();
+        let is_get = request.method() == Method::GET;
+        request.extensions_mut().insert(account.origin.clone());
         let (head, body) = request.into_parts();
-        let mut body = Incoming::new(&head.headers, body);
+        let mut body = Incoming::new(&head.headers, body, account.clone());
         let is_health = head.uri.path() == health::PATH;
         let source = events::Source::of(&head);
         let wanted = head.headers.get(cluster_id::METADATA).cloned();
@@ -67,7 +76,7 @@ impl Service {
         } else if is_late && let Err(failure) = self.check_late() {
             Err(failure.into())
         } else {
-            let gone = hang_up::notice(&head, origin.as_deref());
+            let gone = hang_up::notice(&head, Some(&account.origin));
             tokio::select! {
                 biased;
                 reply = self.dispatch(head, &mut body) => reply,
@@ -75,6 +84,12 @@ impl Service {
             }
         };
         body.discard().await;
+        // A response may be made of many calls, and text is larger than their answers.
+        let reply = reply.and_then(|response| {
+            let bytes = if is_get { response.body().size_hint().lower() as usize } else { 0 };
+            account.check_answer(bytes, Access::Read)?;
+            Ok(response)
+        });
         let mut response = reply.or_else(|problem| events::keep_trying(source, problem)).into_response();
         for (name, value) in PROTECTION {
             response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
@@ -85,7 +100,7 @@ impl Service {
         if is_health {
             response
         } else {
-            self.name_cluster(self.count_unsent(response, origin, is_watch), wanted)
+            self.name_cluster(response.map(|body| Body::new(Unsent::new(body, account, is_watch))), wanted)
         }
     }
 

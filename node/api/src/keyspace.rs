@@ -19,6 +19,7 @@ pub(crate) use watch::METHOD as WATCH_METHOD;
 
 use crate::access::Pass;
 use crate::admission::Access;
+use crate::admission::account::Account;
 use crate::caller::Caller;
 use crate::calls::Needs;
 use crate::calls::rights::Guarded;
@@ -29,6 +30,7 @@ use dtkv_contract::metadata::{KEYSPACE, PARTITION};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use percent_encoding::percent_decode;
+use prost::Message;
 use std::convert::Infallible;
 use tonic::metadata::MetadataMap;
 
@@ -72,18 +74,24 @@ impl Service {
         address: Option<&Address>,
         caller: Caller,
         pass: &Pass,
+        account: &Account,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
-        let Some(address) = address else { return self.answer_measured::<C>(caller, pass, request).await };
+        let Some(address) = address else {
+            return self.answer_measured::<C>(caller, pass, account, request).await;
+        };
         let mut call = self.0.metrics.call(C::METHOD);
+        let access = Access::of(C::destination(request).1 != Needs::Write);
         // Boxed, so that calls for groups do not carry its state.
         let result = Box::pin(async {
             pass.check_keyspace(&address.name, |need| request.needs(need))?;
-            self.route(address, caller, pass, |router| C::route(router, request)).await
+            account.check_call()?;
+            let response = self.route(address, caller, pass, |router| C::route(router, request)).await?;
+            account.check_answer(response.encoded_len(), access).map(|()| response)
         })
         .await;
         call.ended(&result);
-        call.access = result.is_ok().then(|| Access::of(C::destination(request).1 != Needs::Write));
+        call.access = result.is_ok().then_some(access);
         result
     }
 }

@@ -46,6 +46,8 @@ pub struct ServiceMetrics {
     pub accept: AcceptMetrics,
     /// Bytes of requests and responses in flight; set at each scrape.
     pub inflight_bytes: IntGauge,
+    /// Bytes that client connections hold; set at each scrape.
+    pub connection_bytes: IntGauge,
 }
 
 #[derive(Clone)]
@@ -172,6 +174,10 @@ impl ServiceMetrics {
                     "Client connections that were closed because there were too many or their handshake took too long.",
                 ),
             },
+            connection_bytes: gauge(
+                "dtkv_service_connection_bytes",
+                "Bytes of requests that are still arriving, and of responses that clients have not read.",
+            ),
             inflight_bytes: gauge(
                 "dtkv_service_inflight_bytes",
                 "Bytes of requests and responses in flight.",
@@ -185,7 +191,7 @@ impl ServiceMetrics {
     }
 
     fn register_own(&self, registry: &Registry) {
-        let all: [Box<dyn Collector>; 13] = [
+        let all: [Box<dyn Collector>; 14] = [
             Box::new(self.follower_reads.clone()),
             Box::new(self.quota_refusals.clone()),
             Box::new(self.http_responses.clone()),
@@ -199,6 +205,7 @@ impl ServiceMetrics {
             Box::new(self.accept.open.clone()),
             Box::new(self.accept.refused.clone()),
             Box::new(self.inflight_bytes.clone()),
+            Box::new(self.connection_bytes.clone()),
         ];
         for collector in all {
             register(registry, collector);

@@ -92,7 +92,8 @@ impl Service {
         let served = match connection.is_http1 {
             true => self.serve_http1(connection, closing).boxed(),
             false => {
-                let gate = Gate { service: self, routes, origin: connection.connect_info(), is_late };
+                let account = self.0.ledger.open(connection.connect_info());
+                let gate = Gate { service: self, routes, account, is_late };
                 http2::serve(gate, connection, closing).boxed()
             }
         };
@@ -104,10 +105,12 @@ impl Service {
     }
 
     async fn serve_http1(self, connection: Connection, closing: impl Future) {
-        let (origin, is_late) = (connection.connect_info(), connection.is_late());
-        let answer = service_fn(|mut request: hyper::Request<Incoming>| {
-            request.extensions_mut().insert(origin.clone());
-            self.clone().answer_http(request.map(Body::new), is_late).map(Ok::<_, Infallible>).boxed()
+        let (account, is_late) = (self.0.ledger.open(connection.connect_info()), connection.is_late());
+        let answer = service_fn(|request: hyper::Request<Incoming>| {
+            self.clone()
+                .answer_http(request.map(Body::new), account.clone(), is_late)
+                .map(Ok::<_, Infallible>)
+                .boxed()
         });
         let served = http1::Builder::new()
             .timer(TokioTimer::new())

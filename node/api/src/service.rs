@@ -2,8 +2,7 @@
 
 use crate::access::{AccessControl, Realm};
 use crate::admission::Budget;
-use crate::admission::arriving::Arrivals;
-use crate::admission::unsent::Unsent;
+use crate::admission::account::Ledger;
 use crate::caller::audience::Audience;
 use crate::calls::forward::Directory;
 use crate::errors;
@@ -12,21 +11,18 @@ use crate::keyspace::quota::Quotas;
 use crate::metrics::ServiceMetrics;
 use crate::monitoring::{load, overview};
 use crate::watch::packed::WatchLimits;
-use axum::http::Response;
 use dtkv_contract::{limits, v1};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::telemetry::MemoryShare;
 use dtkv_node_engine::Engine;
 use dtkv_node_machine::watch::WatchMetrics;
-use dtkv_node_net::accept::Origin;
 use dtkv_node_net::transport::Transport;
 use dtkv_node_raft::store::Store;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-use tonic::body::Body;
 
 /// Limits of the service.
 #[derive(Clone, Debug)]
@@ -73,8 +69,7 @@ pub(crate) struct Inner {
     pub overview: overview::Cache,
     pub options: ServiceOptions,
     pub budget: Arc<Budget>,
-    pub arrivals: Arc<Arrivals>,
-    pub unsent: Arc<Unsent>,
+    pub ledger: Arc<Ledger>,
     pub backups: Semaphore,
     /// Imports and exports over HTTP take turns.
     pub transfers: Arc<Semaphore>,
@@ -104,9 +99,8 @@ impl Service {
         metrics: ServiceMetrics,
     ) -> Service {
         let budget = Budget::new(options.inflight_bytes_max);
-        let arrivals =
-            Arrivals::new(options.inflight_bytes_max, options.request_bytes_max, store.memory().clone());
-        let unsent = Unsent::new(options.inflight_bytes_max / 2);
+        let ledger =
+            Ledger::new(options.inflight_bytes_max, options.request_bytes_max, store.memory().clone());
         let (stopping, stop) = (CancellationToken::new(), CancellationToken::new());
         let memory = MemoryShare::take();
         let directory = Directory::default();
@@ -124,8 +118,7 @@ impl Service {
             transfers: Arc::new(Semaphore::new(1)),
             options,
             budget,
-            arrivals,
-            unsent,
+            ledger,
             metrics,
             memory,
             stopping,
@@ -151,17 +144,6 @@ impl Service {
 
     pub(crate) fn failure(&self, failure: Failure) -> v1::Failure {
         errors::to_v1(failure, |node| self.0.store.address(node).map(|address| self.as_reached(address)))
-    }
-
-    /// Counts a response against the memory for responses until its connection has sent it.
-    pub(crate) fn count_unsent(
-        &self,
-        response: Response<Body>,
-        origin: Option<Arc<Origin>>,
-        is_watch: bool,
-    ) -> Response<Body> {
-        let Some(origin) = origin else { return response };
-        response.map(|body| Body::new(self.0.unsent.count(body, origin, is_watch)))
     }
 
     pub(crate) fn deadline(&self, timeout: Option<Duration>) -> Instant {

@@ -1,14 +1,13 @@
-//! Limits the memory of gRPC requests that have not arrived whole yet.
+//! Collects the messages of a gRPC request, and counts them in the account of their connection while they arrive.
 //!
-//! tonic would collect a message of the largest size on every stream at once. Here, a large message needs room in a budget
-//! as soon as its length is known. Without room it is refused, and the rest of it is dropped as it arrives.
+//! tonic would collect a message of the largest size on every stream at once. Here, a large message needs room as soon as
+//! its length is known, and a small one when the node has to wait for the rest. Without room a message is refused, and the
+//! rest of it is dropped as it arrives.
 
-use crate::admission::{Budget, Hold, RETRY_AFTER_MS};
+use crate::admission::account::{Account, Charge, LARGE_BYTES_MIN};
 use bytes::{Buf, Bytes};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::memory::MemoryWatch;
-use dtkv_node_base::planted::{self, Mistake};
 use futures::Stream;
 use hyper::body::Body as _;
 use std::pin::Pin;
@@ -21,46 +20,26 @@ use tonic::body::Body;
 
 /// Before each message: a flag for compression, and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
-/// Smaller messages are never refused here, so that large ones cannot cost an application its locks.
-const COUNTED_BYTES_MIN: usize = 16 << 10;
 /// So much of a message is read before it is refused: the prefix and a first field, which is the id of a frame.
 const HEAD_BYTES: usize = PREFIX_BYTES + 11;
 /// A message keeps its room for this long.
 const TIME_MAX: Duration = Duration::from_secs(30);
+/// A client may send this fraction of `limits.inflight_bytes_max` ahead on each stream, within these bounds. A connection
+/// also keeps a buffer for its largest frame.
+const WINDOW_PART: usize = 64;
+const WINDOW_BYTES_MIN: usize = 256 << 10;
+const WINDOW_BYTES_MAX: usize = 4 << 20;
 
-/// The large messages that are arriving on this node.
-pub(crate) struct Arrivals {
-    budget: Arc<Budget>,
-    message_bytes_max: usize,
-    memory: Arc<MemoryWatch>,
+/// What HTTP/2 may collect for a stream that the node does not read.
+pub(crate) fn window_bytes(inflight_bytes_max: usize) -> usize {
+    (inflight_bytes_max / WINDOW_PART).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)
 }
 
-impl Arrivals {
-    pub fn new(bytes_max: usize, message_bytes_max: usize, memory: Arc<MemoryWatch>) -> Arc<Arrivals> {
-        Arc::new(Arrivals { budget: Budget::new(bytes_max), message_bytes_max, memory })
-    }
-
-    /// The messages in the body of a request.
-    pub fn of(self: &Arc<Self>, body: Body) -> Arriving {
-        let arrivals = self.clone();
-        Arriving { arrivals, body, chunk: Bytes::new(), begun: Vec::new(), claim: None, skipped: 0 }
-    }
-
-    /// One message of the largest size fits however full the node is, because it may be a removal.
-    fn claim(&self, bytes: usize) -> Result<Hold, Failure> {
-        let room = usize::try_from(self.memory.room() / 4).unwrap_or(usize::MAX);
-        let limit = room.min(self.budget.bytes_max).max(self.message_bytes_max);
-        let hold = self.budget.force(bytes);
-        let others = hold.of_others();
-        if others + bytes <= limit || planted::has(Mistake::ArrivalsNotCounted) {
-            return Ok(hold);
-        }
-        let message = format!(
-            "{others} bytes of requests are still arriving on this node and this one has {bytes}; the limit is {limit} \
-             now. Send less at a time"
-        );
-        Err(Failure::overloaded(message, RETRY_AFTER_MS))
-    }
+/// The room for a request that is arriving.
+struct Claim {
+    bytes: usize,
+    timer: Pin<Box<Sleep>>,
+    _charge: Charge,
 }
 
 /// A message with its prefix.
@@ -71,24 +50,59 @@ pub(crate) enum Arrival {
     Refused(Bytes, Failure),
 }
 
-/// See [`Arrivals::of`]. It keeps no buffer between messages, and its errors are those of tonic's decoder.
+/// The messages in the body of a request. It keeps no buffer between messages, and its errors are those of tonic's decoder.
 pub(crate) struct Arriving {
-    arrivals: Arc<Arrivals>,
+    pub account: Arc<Account>,
     body: Body,
     /// What has arrived and has not been looked at.
     chunk: Bytes,
     /// The beginning of a message that spans chunks.
     begun: Vec<u8>,
-    claim: Option<(Hold, Pin<Box<Sleep>>)>,
+    claim: Option<Claim>,
+    /// See [`Arriving::keep`].
+    kept: Option<usize>,
     /// The bytes of a refused message that are still to come.
     skipped: usize,
 }
 
 impl Arriving {
+    pub fn new(account: Arc<Account>, body: Body) -> Arriving {
+        Arriving {
+            account,
+            body,
+            chunk: Bytes::new(),
+            begun: Vec::new(),
+            claim: None,
+            kept: None,
+            skipped: 0,
+        }
+    }
+
+    /// For a call that begins only at the end of its body: counts the call and this many bytes until then.
+    pub fn keep(&mut self, bytes: usize) {
+        self.kept = Some(bytes);
+    }
+
+    /// Whether much of a refused message is still to come.
+    pub fn skips_much(&self) -> bool {
+        self.skipped >= LARGE_BYTES_MIN
+    }
+
+    /// Makes sure of room for what is kept, and for a message of this size.
+    fn claim(&mut self, bytes: usize) -> Result<(), Failure> {
+        let bytes = bytes + self.kept.unwrap_or(0);
+        if self.claim.as_ref().is_none_or(|claim| claim.bytes < bytes) {
+            self.claim = None;
+            let _charge = self.account.claim(bytes)?;
+            self.claim = Some(Claim { bytes, timer: Box::pin(tokio::time::sleep(TIME_MAX)), _charge });
+        }
+        Ok(())
+    }
+
     /// The length of the message that begins with these bytes, with its prefix.
     fn length(&self, bytes: &[u8]) -> Result<Option<usize>, Status> {
         match bytes.get(1..PREFIX_BYTES).map(|mut length| length.get_u32() as usize) {
-            Some(length) if length > self.arrivals.message_bytes_max => {
+            Some(length) if length > self.account.ledger.message_bytes_max => {
                 Err(Status::out_of_range("too large"))
             }
             length => Ok(length.map(|length| PREFIX_BYTES + length)),
@@ -109,17 +123,16 @@ impl Arriving {
             return Ok(None);
         }
         let length = self.length(&self.begun)?.unwrap_or(PREFIX_BYTES);
-        if length >= COUNTED_BYTES_MIN && self.claim.is_none() {
+        if length >= LARGE_BYTES_MIN {
             if !self.collect(HEAD_BYTES) {
                 return Ok(None);
             }
-            match self.arrivals.claim(length - PREFIX_BYTES) {
-                Ok(hold) => self.claim = Some((hold, Box::pin(tokio::time::sleep(TIME_MAX)))),
-                Err(failure) => return self.refuse(failure).map(Some),
+            if let Err(failure) = self.claim(length - PREFIX_BYTES) {
+                return self.refuse(failure).map(Some);
             }
         }
         Ok(self.collect(length).then(|| {
-            self.claim = None;
+            self.claim.take_if(|_| self.kept.is_none());
             Arrival::Whole(std::mem::take(&mut self.begun).into())
         }))
     }
@@ -136,13 +149,22 @@ impl Arriving {
 
     fn refuse(&mut self, failure: Failure) -> Result<Arrival, Status> {
         let begun = std::mem::take(&mut self.begun);
-        (self.skipped, self.claim) = (self.length(&begun)?.unwrap_or_default() - begun.len(), None);
-        Ok(Arrival::Refused(Bytes::copy_from_slice(&begun[..HEAD_BYTES]), failure))
+        self.skipped = self.length(&begun)?.map_or(0, |length| length - begun.len());
+        (self.claim, self.kept) = (None, None);
+        Ok(Arrival::Refused(Bytes::copy_from_slice(&begun[..HEAD_BYTES.min(begun.len())]), failure))
     }
 
-    fn poll_time(&mut self, context: &mut Context<'_>) -> Poll<Result<Arrival, Status>> {
-        let Some((_, timer)) = &mut self.claim else { return Poll::Pending };
-        ready!(timer.as_mut().poll(context));
+    /// Waiting takes room, except between the messages of a stream. Ready only with a refusal.
+    fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Result<Arrival, Status>> {
+        if self.begun.len() < HEAD_BYTES && self.kept.is_none() {
+            return Poll::Pending;
+        }
+        let bytes = self.length(&self.begun)?.map_or(0, |length| length - PREFIX_BYTES);
+        if let Err(failure) = self.claim(bytes) {
+            return Poll::Ready(self.refuse(failure));
+        }
+        let Some(claim) = &mut self.claim else { return Poll::Pending };
+        ready!(claim.timer.as_mut().poll(context));
         let message = format!("the request did not arrive within {} s; send it again", TIME_MAX.as_secs());
         Poll::Ready(self.refuse(Failure::new(Reason::Timeout, message)))
     }
@@ -160,9 +182,12 @@ impl Stream for Arriving {
             self.chunk = Bytes::new();
             match Pin::new(&mut self.body).poll_frame(context)? {
                 Poll::Ready(Some(frame)) => self.chunk = frame.into_data().unwrap_or_default(),
-                Poll::Ready(None) if self.begun.is_empty() => return Poll::Ready(None),
+                Poll::Ready(None) if self.begun.is_empty() => {
+                    self.claim = None;
+                    return Poll::Ready(None);
+                }
                 Poll::Ready(None) => return Poll::Ready(Some(Err(Status::internal("it is incomplete")))),
-                Poll::Pending => return self.poll_time(context).map(Some),
+                Poll::Pending => return self.poll_room(context).map(Some),
             }
         }
     }
@@ -171,15 +196,12 @@ impl Stream for Arriving {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admission::account::tests::{connect, full_node};
+    use dtkv_node_base::planted::Mistake;
     use futures::{FutureExt, StreamExt, TryStreamExt, stream};
     use proptest::prelude::*;
 
-    const LARGE: usize = 2 * COUNTED_BYTES_MIN;
-
-    /// A node without memory to spare, so that one large message fits.
-    fn full_node() -> Arc<Arrivals> {
-        Arrivals::new(100 * LARGE, LARGE, Arc::new(MemoryWatch::of_data_alone(1)))
-    }
+    const LARGE: usize = 2 * LARGE_BYTES_MIN;
 
     fn message(length: usize) -> Vec<u8> {
         let payload = (0..length).map(|at| at as u8);
@@ -190,15 +212,18 @@ mod tests {
         Body::new(axum::body::Body::from_stream(chunks.map(Ok::<_, Status>)))
     }
 
-    fn read(arrivals: &Arc<Arrivals>, bytes: &[u8], chunk: usize) -> Result<Vec<Arrival>, Status> {
+    fn read(account: &Arc<Account>, bytes: &[u8], chunk: usize) -> Result<Vec<Arrival>, Status> {
         let chunks: Vec<_> = bytes.chunks(chunk).map(<[u8]>::to_vec).collect();
-        arrivals.of(body(stream::iter(chunks))).try_collect().now_or_never().expect("all has arrived")
+        Arriving::new(account.clone(), body(stream::iter(chunks)))
+            .try_collect()
+            .now_or_never()
+            .expect("all has arrived")
     }
 
     /// A large message whose end never comes.
-    fn stall(arrivals: &Arc<Arrivals>) -> Arriving {
+    fn stall(account: &Arc<Account>) -> Arriving {
         let begun = stream::iter([message(LARGE)[..100].to_vec()]);
-        let mut stalled = arrivals.of(body(begun.chain(stream::pending())));
+        let mut stalled = Arriving::new(account.clone(), body(begun.chain(stream::pending())));
         assert!(stalled.next().now_or_never().is_none());
         stalled
     }
@@ -211,10 +236,10 @@ mod tests {
             is_taken: bool,
         ) {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-            let (_entered, arrivals) = (runtime.enter(), full_node());
-            let stalled = is_taken.then(|| stall(&arrivals));
+            let (_entered, account) = (runtime.enter(), connect(&full_node(LARGE)));
+            let stalled = is_taken.then(|| stall(&account));
             let sent: Vec<_> = lengths.into_iter().map(message).collect();
-            let found = read(&arrivals, &sent.concat(), chunk).unwrap();
+            let found = read(&account, &sent.concat(), chunk).unwrap();
             prop_assert_eq!(found.len(), sent.len());
             for (arrival, sent) in found.into_iter().zip(sent) {
                 let is_refused = is_taken && sent.len() > LARGE;
@@ -227,29 +252,50 @@ mod tests {
                 }
             }
             drop(stalled);
-            prop_assert_eq!(arrivals.budget.used(), 0);
+            prop_assert_eq!(account.ledger.held(), 0);
         }
     }
 
     #[tokio::test]
     async fn a_message_that_stalls_loses_its_room() {
-        let arrivals = full_node();
-        let mut stalled = stall(&arrivals);
-        let is_whole = || matches!(read(&arrivals, &message(LARGE), 100).unwrap()[..], [Arrival::Whole(_)]);
+        let account = connect(&full_node(LARGE));
+        let mut stalled = stall(&account);
+        let is_whole = || matches!(read(&account, &message(LARGE), 100).unwrap()[..], [Arrival::Whole(_)]);
         let planted = Mistake::ArrivalsNotCounted.plant();
         assert!(is_whole());
         drop(planted);
         assert!(!is_whole());
-        stalled.claim.as_mut().unwrap().1.as_mut().reset(tokio::time::Instant::now());
+        stalled.claim.as_mut().unwrap().timer.as_mut().reset(tokio::time::Instant::now());
         let Some(Ok(Arrival::Refused(_, failure))) = stalled.next().await else { panic!("no refusal") };
         assert!(failure.reason == Reason::Timeout && !failure.outcome_unknown);
         assert!(is_whole());
     }
 
     #[tokio::test]
+    async fn calls_that_stall_anywhere_before_their_end_are_refused_beyond_their_share() {
+        let whole = message(15_000);
+        for sent in [0, 3, 100, whole.len() - 1, whole.len()] {
+            let account = connect(&full_node(LARGE));
+            let stall = |_| {
+                let begun = stream::iter([whole[..sent].to_vec()]);
+                let mut call = Arriving::new(account.clone(), body(begun.chain(stream::pending())));
+                call.keep(0);
+                if sent == whole.len() {
+                    assert!(matches!(call.next().now_or_never(), Some(Some(Ok(Arrival::Whole(_))))));
+                    call.keep(15_000);
+                }
+                call.next().now_or_never().is_none().then_some(call)
+            };
+            let waiting: Vec<_> = (0..2_000).map_while(stall).collect();
+            let expected = if sent < HEAD_BYTES { 1_000..1_500 } else { 200..300 };
+            assert!(expected.contains(&waiting.len()), "{} calls wait after {sent} bytes", waiting.len());
+        }
+    }
+
+    #[tokio::test]
     async fn a_message_that_is_too_large_or_cut_ends_its_stream() {
         for chunk in [3, 2 * LARGE] {
-            let code = |bytes: &[u8]| read(&full_node(), bytes, chunk).unwrap_err().code();
+            let code = |bytes: &[u8]| read(&connect(&full_node(LARGE)), bytes, chunk).unwrap_err().code();
             assert_eq!(code(&message(LARGE + 1)), tonic::Code::OutOfRange);
             assert_eq!(code(&message(9)[..8]), tonic::Code::Internal);
         }

@@ -5,6 +5,7 @@ use super::forward::{Hop, Route, Target};
 use super::{Call, Needs};
 use crate::access::{Pass, Realm, Writes};
 use crate::admission::Access;
+use crate::admission::account::Account;
 use crate::caller::{Author, Caller, margin};
 use crate::service::Service;
 use bytes::Bytes;
@@ -22,14 +23,21 @@ impl Service {
         &self,
         caller: Caller,
         pass: &Pass,
+        account: &Account,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
         let mut call = self.0.metrics.call(C::METHOD);
-        let result = self.answer_allowed::<C>(caller, pass, request).await;
-        call.ended(&result);
         let (group, needs) = C::destination(request);
+        let access = Access::of(needs != Needs::Write);
+        let result = async {
+            account.check_call()?;
+            let response = self.answer_allowed::<C>(caller, pass, request).await?;
+            account.check_answer(response.encoded_len(), access).map(|()| response)
+        }
+        .await;
+        call.ended(&result);
         self.0.metrics.traffic.add(group.0, 1, result.as_ref().err());
-        call.access = result.is_ok().then(|| Access::of(needs != Needs::Write));
+        call.access = result.is_ok().then_some(access);
         result
     }
 

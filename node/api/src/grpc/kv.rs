@@ -12,6 +12,7 @@ use crate::keyspace::{Address, Routed};
 use crate::service::Service;
 use crate::watch::plain::{Plain, StateWatch};
 use axum::http::{HeaderMap, HeaderValue, Response};
+use bytes::Bytes;
 use dtkv_contract::metadata::KEYSPACE;
 use dtkv_contract::v1;
 use dtkv_node_base::failure::Failure;
@@ -73,8 +74,9 @@ impl KvCall {
         let KvCall { service, caller, pass, metadata, requests } = self;
         let status = |failure| service.status(caller, failure);
         let address = Address::of(&metadata, C::destination(&request).0).map_err(status)?;
+        let account = requests.account.clone();
         drop((metadata, requests));
-        let result = service.answer_at::<C>(address.as_ref(), caller, &pass, &request).await;
+        let result = service.answer_at::<C>(address.as_ref(), caller, &pass, &account, &request).await;
         Ok(unbuffered::single(&result.map_err(status)?))
     }
 
@@ -111,15 +113,17 @@ impl KvCall {
 
     async fn next_request<Q: Message + Default>(&mut self) -> Result<Option<Q>, Status> {
         let message = self.service.receive_message(self.caller, &mut self.requests).await?;
-        let request = message.map(|message| Q::decode(message.slice(PREFIX_BYTES..)));
-        request.transpose().map_err(|error| Status::internal(error.to_string()))
+        message.as_ref().map(decode).transpose()
     }
 
     /// The first request, once the client has sent all that it has.
     async fn only_request<Q: Message + Default>(&mut self) -> Result<Q, Status> {
-        let request = self.next_request().await?.ok_or_else(|| Status::internal("it has no message"))?;
+        self.requests.keep(0);
+        let message = self.service.receive_message(self.caller, &mut self.requests).await?;
+        let message = message.ok_or_else(|| Status::internal("it has no message"))?;
+        self.requests.keep(message.len() - PREFIX_BYTES);
         while self.service.receive_message(self.caller, &mut self.requests).await?.is_some() {}
-        Ok(request)
+        decode(&message)
     }
 
     fn all_requests<Q: Message + Default>(self) -> impl Stream<Item = Result<Q, Status>> {
@@ -128,6 +132,10 @@ impl KvCall {
             |mut call| async move { Ok(call.next_request().await?.map(|next| (next, call))) },
         )
     }
+}
+
+fn decode<Q: Message + Default>(message: &Bytes) -> Result<Q, Status> {
+    Q::decode(message.slice(PREFIX_BYTES..)).map_err(|error| Status::internal(error.to_string()))
 }
 
 fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {

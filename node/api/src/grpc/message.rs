@@ -29,8 +29,10 @@ impl Service {
         match messages.next().await {
             Some(Ok(Arrival::Whole(message))) => check(message, self.0.options.request_bytes_max).map(Some),
             Some(Ok(Arrival::Refused(_, failure))) => {
-                // h2 closes a connection on which much data arrives for streams that have been answered.
-                let _ = Box::pin(tokio::time::timeout(DISCARD_TIME_MAX, messages.next())).await;
+                // h2 would reset the stream once more for each frame that is on its way.
+                if messages.skips_much() {
+                    let _ = Box::pin(tokio::time::timeout(DISCARD_TIME_MAX, messages.next())).await;
+                }
                 Err(self.status(caller, failure))
             }
             Some(Err(status)) if status.code() != Code::Cancelled => Err(status),

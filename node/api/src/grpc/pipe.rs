@@ -1,14 +1,15 @@
 //! The fast path: a stream of frames in, a stream of replies out, in any order. One task reads each stream. A
 //! reply goes directly from the place where the answer becomes known into the stream's queue. This queue
 //! needs no limit of its own: until the connection takes a reply, the reply keeps its frame's place among the
-//! frames in flight, and its bytes in the node's budget.
+//! frames in flight, and its bytes in the account of the connection.
 //!
 //! A client that cannot reach a leader opens a stream on which frames are forwarded. There, each frame has a task.
 
 use super::message;
 use super::unbuffered::UNCOPIED_BYTES;
 use crate::access::Pass;
-use crate::admission::arriving::{Arrival, Arriving, PREFIX_BYTES};
+use crate::admission::account::{Account, Charge};
+use crate::admission::arriving::{Arrival, Arriving, PREFIX_BYTES, window_bytes};
 use crate::admission::{Access, Hold};
 use crate::caller::Caller;
 use crate::metrics::Gauged;
@@ -24,16 +25,35 @@ use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
+/// A stream that is only busy has a place again within this time.
+const PLACE_PATIENCE: Duration = Duration::from_secs(1);
+
 /// A reply on its way to the connection, and what it occupies until then.
 struct QueuedReply {
     reply: FrameReply,
-    hold: Option<Hold>,
+    charge: Charge,
     _place: OwnedSemaphorePermit,
+}
+
+/// Where the replies of a stream go.
+struct Replies {
+    queue: UnboundedSender<QueuedReply>,
+    account: Arc<Account>,
+}
+
+impl Replies {
+    fn send(&self, reply: FrameReply, place: OwnedSemaphorePermit) {
+        let text_bytes = reply.failure.as_ref().map_or(0, |failure| failure.message.len());
+        let charge = self.account.owe(reply.results.len() + text_bytes + REQUEST_OVERHEAD_BYTES);
+        // If the client is gone, the reply is dropped and releases what it occupies.
+        let _ = self.queue.send(QueuedReply { reply, charge, _place: place });
+    }
 }
 
 /// For each group, the task that forwards its last frame of writes.
@@ -46,7 +66,7 @@ pub struct FrameReplies {
     /// to all earlier frames.
     error: oneshot::Receiver<Status>,
     /// Of the last reply, if the encoder keeps its results until the connection has room. It polls again only after that.
-    uncopied: Option<Hold>,
+    uncopied: Option<Charge>,
     _open: Gauged,
 }
 
@@ -56,8 +76,8 @@ impl Stream for FrameReplies {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.uncopied = None;
         self.queue.poll_recv(context).map(|next| match next {
-            Some(QueuedReply { reply, hold, .. }) => {
-                self.uncopied = hold.filter(|_| UNCOPIED_BYTES.contains(&reply.results.len()));
+            Some(QueuedReply { reply, charge, .. }) => {
+                self.uncopied = UNCOPIED_BYTES.contains(&reply.results.len()).then_some(charge);
                 Some(Ok(reply))
             }
             None => self.error.try_recv().ok().map(Err),
@@ -71,8 +91,9 @@ impl Service {
     pub(crate) fn open_pipe(&self, caller: Caller, pass: Pass, frames: Arriving) -> FrameReplies {
         let (send, queue) = unbounded_channel();
         let (service, (report, error)) = (self.clone(), oneshot::channel());
+        let replies = Arc::new(Replies { queue: send, account: frames.account.clone() });
         tokio::spawn(async move {
-            if let Err(failure) = service.read_frames(caller, pass, frames, &send).await {
+            if let Err(failure) = service.read_frames(caller, pass, frames, &replies).await {
                 // The client may be gone.
                 let _ = report.send(service.status(caller, failure));
             }
@@ -85,21 +106,21 @@ impl Service {
         caller: Caller,
         mut pass: Pass,
         mut frames: Arriving,
-        replies: &UnboundedSender<QueuedReply>,
+        replies: &Arc<Replies>,
     ) -> Result<(), Failure> {
         let places = Arc::new(Semaphore::new(self.0.options.frames_per_stream_max as usize));
         let mut last_writes = LastWrites::new();
         loop {
             // Backpressure: stop reading while the client has too many frames in flight.
             let next = async {
-                let place = places.clone().acquire_owned().await.ok()?;
+                let place = self.await_place(&places, &replies.account).await?;
                 let is_cancelled = |status: &Status| status.code() == Code::Cancelled;
                 Some((place, frames.next().await.filter(|next| !next.as_ref().is_err_and(is_cancelled))?))
             };
             let next = tokio::select! {
                 biased;
                 next = next => next,
-                () = replies.closed() => None,
+                () = replies.queue.closed() => None,
                 () = self.0.stop.cancelled() => None,
             };
             let Some((place, arrival)) = next else { return Ok(()) };
@@ -107,9 +128,7 @@ impl Service {
                 Arrival::Whole(message) => message,
                 Arrival::Refused(head, failure) => {
                     let Some(id) = id_in(&head) else { return Err(failure) };
-                    let reply = self.failed_frame(id, failure);
-                    // The client may be gone.
-                    let _ = replies.send(QueuedReply { reply, hold: None, _place: place });
+                    replies.send(self.failed_frame(id, failure), place);
                     continue;
                 }
             };
@@ -134,16 +153,39 @@ impl Service {
         }
     }
 
+    /// While unread replies keep all places, HTTP/2 collects what the client sends. That counts like the replies.
+    async fn await_place(
+        &self,
+        places: &Arc<Semaphore>,
+        account: &Arc<Account>,
+    ) -> Option<OwnedSemaphorePermit> {
+        if places.available_permits() > 0 {
+            return places.clone().acquire_owned().await.ok();
+        }
+        let mut collected = None;
+        loop {
+            if let Ok(place) = tokio::time::timeout(PLACE_PATIENCE, places.clone().acquire_owned()).await {
+                return place.ok();
+            }
+            drop(collected);
+            collected =
+                account.is_behind().then(|| account.owe(window_bytes(self.0.options.inflight_bytes_max)));
+        }
+    }
+
     fn take_frame(
         &self,
         frame: Frame,
         pass: Result<&Pass, Failure>,
         place: OwnedSemaphorePermit,
-        replies: UnboundedSender<QueuedReply>,
+        replies: Arc<Replies>,
     ) {
         let (head, count, access) = (self.head_of(&frame), frame.count, Access::of(frame.read));
         let (service, started, group) = (self.clone(), clock::now(), frame.group_id);
-        let answer = move |answer: Result<FrameResult, Failure>, hold: Option<Hold>| {
+        let pass = pass.and_then(|pass| replies.account.check_call().map(|()| pass));
+        let answer = move |answer: Result<FrameResult, Failure>, _: Option<Hold>| {
+            let answer =
+                answer.and_then(|it| replies.account.check_answer(it.results.len(), access).map(|()| it));
             service.0.metrics.frame(group, access, count, started, answer.as_ref().err());
             let reply = match answer {
                 Ok(answer) => service.frame_reply(head, answer),
@@ -151,8 +193,7 @@ impl Service {
                     FrameReply { generation: head.generation, ..service.failed_frame(head.id, failure) }
                 }
             };
-            // If the client is gone, the reply is dropped and releases what it occupies.
-            let _ = replies.send(QueuedReply { reply, hold, _place: place });
+            replies.send(reply, place);
         };
         match pass.and_then(|pass| Ok((pass, self.read_frame(frame)?))) {
             Ok((pass, submission)) => self.submit(submission, pass, answer),
@@ -167,7 +208,7 @@ impl Service {
         frame: Frame,
         pass: Pass,
         place: OwnedSemaphorePermit,
-        replies: UnboundedSender<QueuedReply>,
+        replies: Arc<Replies>,
         last_writes: &mut LastWrites,
     ) {
         let (id, group, count, is_read) = (frame.id, frame.group_id, frame.count, frame.read);
@@ -176,20 +217,20 @@ impl Service {
         let mut previous = if is_read { None } else { last_writes.remove(&group) };
         let task = tokio::spawn(async move {
             let forward = async {
+                replies.account.check_call()?;
                 if let Some(previous) = &mut previous {
                     let _hold = service.0.budget.take(frame.ops.len() + REQUEST_OVERHEAD_BYTES)?;
                     let message = "earlier writes were still being forwarded at the deadline; try again";
                     let waited = tokio::time::timeout_at(deadline.into(), previous).await;
                     drop(waited.map_err(|_| Failure::new(Reason::GroupNotReady, message))?);
                 }
-                service.forward_frame(caller, &pass, frame, deadline).await
+                let reply = service.forward_frame(caller, &pass, frame, deadline).await?;
+                replies.account.check_answer(reply.results.len(), Access::of(is_read)).map(|()| reply)
             };
             let result = forward.await;
             service.0.metrics.frame(group, Access::of(is_read), count, started, result.as_ref().err());
             let reply = result.unwrap_or_else(|failure| service.failed_frame(id, failure));
-            let hold = service.0.budget.force(reply.results.len() + REQUEST_OVERHEAD_BYTES);
-            // The client may be gone.
-            let _ = replies.send(QueuedReply { reply, hold: Some(hold), _place: place });
+            replies.send(reply, place);
             // The next frame must not overtake the previous one, even if this one has failed early.
             if let Some(previous) = previous.filter(|task| !task.is_finished()) {
                 drop(previous.await);
@@ -217,24 +258,25 @@ fn id_in(head: &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admission::Budget;
+    use crate::admission::account::tests::{connect, full_node};
     use crate::grpc::unbuffered;
     use futures::FutureExt;
     use http_body_util::BodyExt;
     use prometheus::IntGauge;
 
     #[tokio::test]
-    async fn results_count_against_the_budget_until_the_connection_has_taken_them() {
-        let (budget, bytes) = (Budget::new(1 << 20), UNCOPIED_BYTES.start);
+    async fn results_are_counted_until_the_connection_has_taken_them() {
+        let (ledger, bytes) = (full_node(0), UNCOPIED_BYTES.start);
         let ((send, queue), (_report, error)) = (unbounded_channel(), oneshot::channel());
         let reply = FrameReply { results: vec![1; bytes].into(), ..FrameReply::default() };
-        let _place = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-        assert!(send.send(QueuedReply { reply, hold: Some(budget.force(bytes)), _place }).is_ok());
+        let place = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        let replies = Replies { queue: send, account: connect(&ledger) };
+        replies.send(reply, place);
         let _open = Gauged::new(&IntGauge::new("streams", "Open streams").unwrap());
         let mut body = unbuffered::replies(FrameReplies { queue, error, uncopied: None, _open }).into_body();
         let mut next_length = || Some(body.frame().now_or_never()??.ok()?.data_ref()?.len());
         assert!(next_length().is_some_and(|start| start < 100));
-        assert_eq!(budget.used(), bytes);
-        assert_eq!((next_length(), next_length(), budget.used()), (Some(bytes), None, 0));
+        assert_eq!(ledger.held(), bytes);
+        assert_eq!((next_length(), next_length(), ledger.held()), (Some(bytes), None, 0));
     }
 }

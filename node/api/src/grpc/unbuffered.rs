@@ -25,8 +25,8 @@ use tonic::{Response, Status};
 
 /// Messages that are ready together are sent together, until they have this size.
 const BATCH_BYTES: usize = 32 << 10;
-/// Results of this size are sent from where they are, without a copy. Larger ones are copied, so that `admission::unsent`
-/// sees them at once and can close a connection that does not read.
+/// Results of this size are sent from where they are, without a copy. Larger ones are copied, so that a reply is one part
+/// for `admission::unsent`.
 pub(super) const UNCOPIED_BYTES: Range<usize> = 16 << 10..64 << 10;
 /// The number of the field `FrameReply.results`.
 const RESULTS_FIELD: u32 = 3;

@@ -3,6 +3,7 @@
 use super::problem::ProblemDetails;
 use super::routes::Takes;
 use crate::admission::Hold;
+use crate::admission::account::Account;
 use crate::service::Service;
 use axum::body::{BodyDataStream, HttpBody};
 use axum::http::{HeaderMap, StatusCode};
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use dtkv_contract::limits::VALUE_BYTES_MAX;
 use dtkv_contract::v1::Code;
 use futures::TryStreamExt;
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::body::Body;
 
@@ -18,6 +20,7 @@ const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// A body that has not been read yet.
 pub struct Incoming {
+    pub(super) account: Arc<Account>,
     chunks: BodyDataStream,
     announced: usize,
     /// False at the end, and while the client waits for `100 Continue`.
@@ -25,10 +28,10 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    pub fn new(headers: &HeaderMap, body: Body) -> Incoming {
+    pub(super) fn new(headers: &HeaderMap, body: Body, account: Arc<Account>) -> Incoming {
         let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
         let chunks = axum::body::Body::new(body).into_data_stream();
-        Incoming { chunks, announced, is_arriving: !headers.contains_key("expect") }
+        Incoming { account, chunks, announced, is_arriving: !headers.contains_key("expect") }
     }
 
     /// Reads and drops the rest. If a refusal interrupts an upload, curl reports a broken stream instead of the reason.
@@ -37,13 +40,14 @@ impl Incoming {
         let _ = tokio::time::timeout(DISCARD_TIME_MAX, rest).await;
     }
 
-    /// The bytes count against the node's budget as they arrive, so announcing them reserves nothing.
+    /// The bytes count for the connection as they arrive, so announcing them reserves nothing. The whole body counts
+    /// against the node's budget.
     pub async fn read(
         &mut self,
         service: &Service,
         takes: Takes,
         headers: &HeaderMap,
-    ) -> Result<(Bytes, Vec<Hold>), ProblemDetails> {
+    ) -> Result<(Bytes, Hold), ProblemDetails> {
         if headers.contains_key("content-range")
             || headers.get("content-encoding").is_some_and(|name| name != "identity")
         {
@@ -61,18 +65,19 @@ impl Incoming {
         check_size(service, takes, self.announced)?;
         self.is_arriving = true;
         let collect = async {
-            let (mut bytes, mut holds) = (Vec::new(), Vec::new());
+            let (mut bytes, mut claim) = (Vec::new(), self.account.claim(0)?);
             let broken = |_| ProblemDetails::invalid("the body is incomplete; send it again");
             while let Some(chunk) = self.chunks.try_next().await.map_err(broken)? {
                 check_size(service, takes, bytes.len() + chunk.len())?;
-                let before = bytes.capacity();
+                drop(claim);
+                claim = self.account.claim(bytes.len() + chunk.len())?;
                 bytes.extend_from_slice(&chunk);
-                if bytes.capacity() > before {
-                    holds.push(service.0.budget.take(bytes.capacity() - before)?);
-                }
             }
             self.is_arriving = false;
-            Ok((bytes.into(), holds))
+            drop(claim);
+            let budget = &service.0.budget;
+            let hold = if bytes.is_empty() { budget.force(0) } else { budget.take(bytes.capacity())? };
+            Ok((bytes.into(), hold))
         };
         tokio::time::timeout(TIME_MAX, collect).await.unwrap_or_else(|_| {
             let detail = format!("the body did not arrive within {} s; send it again", TIME_MAX.as_secs());

@@ -11,6 +11,7 @@ use super::query::{self, Query};
 use super::routes::{Named, Route};
 use crate::access::{Need, Pass};
 use crate::admission::Hold;
+use crate::admission::account::Account;
 use crate::caller::Caller;
 use crate::errors;
 use crate::keyspace::{Address, Routed};
@@ -40,7 +41,8 @@ pub struct Exchange {
     pub key: Bytes,
     pub query: Query,
     pub body: Bytes,
-    _holds: Vec<Hold>,
+    account: Arc<Account>,
+    _hold: Hold,
 }
 
 impl Exchange {
@@ -80,8 +82,9 @@ impl Exchange {
             Some(name) => pass.introduced(&head.headers).named(&name),
             None => pass.introduced(&head.headers),
         };
-        let (body, _holds) = body.read(&service, route.takes, &head.headers).await?;
-        Ok(Exchange { service, pass, head, group_id, keyspace, key, query, body, _holds })
+        let account = body.account.clone();
+        let (body, _hold) = body.read(&service, route.takes, &head.headers).await?;
+        Ok(Exchange { service, pass, head, group_id, keyspace, key, query, body, account, _hold })
     }
 
     /// All lines of a header, as one list.
@@ -138,7 +141,7 @@ impl Exchange {
         let mut pass = self.pass.for_call(C::METHOD);
         // The rules may have changed while the request waited for a lock or for its body.
         pass.renew()?;
-        self.service.answer_at::<C>(self.keyspace.as_ref(), caller, &pass, request).await
+        self.service.answer_at::<C>(self.keyspace.as_ref(), caller, &pass, &self.account, request).await
     }
 
     pub async fn watch<W: Plain>(&self, request: W) -> Result<Responses<W::Response>, Failure> {

@@ -89,6 +89,7 @@ async fn status_json(State(port): Shared) -> impl IntoResponse {
 async fn metrics(State(port): Shared) -> impl IntoResponse {
     let service = &port.service.0;
     service.metrics.inflight_bytes.set(service.budget.used() as i64);
+    service.metrics.connection_bytes.set(service.ledger.held() as i64);
     let (identity, groups) = (service.store.identity(), statuses(&service.store));
     let text = port
         .groups

@@ -3,6 +3,9 @@
 //! go to `http`.
 
 use crate::access::{Need, Pass};
+use crate::admission::account::Account;
+use crate::admission::arriving::Arriving;
+use crate::admission::unsent::Unsent;
 use crate::caller::Caller;
 use crate::calls;
 use crate::calls::rights::{self, Row};
@@ -16,7 +19,6 @@ use dtkv_contract::cluster_id;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_net::accept::Origin;
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, stream};
 use http_body_util::StreamBody;
@@ -36,7 +38,7 @@ pub(super) struct Gate {
     pub service: Service,
     /// All services but Kv.
     pub routes: Routes,
-    pub origin: Arc<Origin>,
+    pub account: Arc<Account>,
     /// The connection is beyond the limit.
     pub is_late: bool,
 }
@@ -48,8 +50,10 @@ impl Gate {
     pub fn answer(&self, request: Request<Incoming>) -> (bool, impl Future<Output = Response<Body>> + use<>) {
         let (mut request, service) = (request.map(Body::new), self.service.clone());
         if !is_grpc(&request) {
-            request.extensions_mut().insert(self.origin.clone());
-            return (false, service.answer_http(request, self.is_late).boxed().left_future());
+            return (
+                false,
+                service.answer_http(request, self.account.clone(), self.is_late).boxed().left_future(),
+            );
         }
         let (caller, invalid) = Caller::read(request.headers());
         let wanted = request.headers().get(cluster_id::METADATA).cloned();
@@ -70,14 +74,16 @@ impl Gate {
         }
         let call = admitted.map_err(|failure| service.status(caller, failure));
         let call = call.and_then(|pass| self.begin(name, row, caller, pass, request));
-        let (call, origin) = (call.unwrap_or_else(|status| ready(Err(status)).boxed()), self.origin.clone());
+        let (call, account) =
+            (call.unwrap_or_else(|status| ready(Err(status)).boxed()), self.account.clone());
         let response = until(caller.cutoff, call).map(move |answer| {
             let response = answer.map(|answer| answer.unwrap_or_else(Status::into_http)).ok_or_else(late);
             let response = response
                 .and_then(|response| if is_ours { service.check_response(response) } else { Ok(response) });
             let response = response.unwrap_or_else(|failure| service.status(caller, failure).into_http());
-            service
-                .name_cluster(service.count_unsent(response, Some(origin), name.starts_with("Watch")), wanted)
+            let response =
+                response.map(|body| Body::new(Unsent::new(body, account, name.starts_with("Watch"))));
+            service.name_cluster(response, wanted)
         });
         (calls::is_light(name), response.right_future())
     }
@@ -89,7 +95,8 @@ impl Gate {
             Row::AnyRule => Need::AnyRule,
             Row::Operate => Need::Operate,
         };
-        let pass = self.service.0.access.pass(call, self.origin.clone(), headers.remove(AUTHORIZATION))?;
+        let pass =
+            self.service.0.access.pass(call, self.account.origin.clone(), headers.remove(AUTHORIZATION))?;
         pass.require(0, need)?;
         Ok(Some(pass.introduced(headers)))
     }
@@ -105,7 +112,7 @@ impl Gate {
     ) -> Result<Answer, Status> {
         let (service, (mut head, mut body)) = (self.service.clone(), request.into_parts());
         if let Some(pass) = pass {
-            let (requests, path) = (service.0.arrivals.of(body), head.uri.path());
+            let (requests, path) = (Arriving::new(self.account.clone(), body), head.uri.path());
             if path.starts_with("/dtkv.v1.Kv/") {
                 if self.is_late {
                     service.check_late().map_err(|failure| service.status(caller, failure))?;

@@ -61,8 +61,15 @@ impl Connection {
         self.permit.late.is_some()
     }
 
-    /// A caller that does not read must not keep a connection open that the node has closed.
-    fn unless_cut(&self, context: &Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    /// Counts a write. A caller that does not read must not keep a connection open that the node has closed.
+    fn after_write(
+        &self,
+        context: &Context<'_>,
+        written: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(bytes)) = written {
+            self.member.origin.note_sent(bytes);
+        }
         if written.is_pending() && self.member.origin.is_cut(context) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
@@ -130,7 +137,7 @@ impl AsyncWrite for Connection {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.unless_cut(context, written)
+        self.after_write(context, written)
     }
 
     fn poll_write_vectored(
@@ -139,7 +146,7 @@ impl AsyncWrite for Connection {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-        self.unless_cut(context, written)
+        self.after_write(context, written)
     }
 
     fn is_write_vectored(&self) -> bool {

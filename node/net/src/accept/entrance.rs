@@ -102,6 +102,11 @@ impl Entrance {
         if socket.set_nodelay(true).is_err() || !matches!(socket.peek(&mut first).await, Ok(1)) {
             return Err("closed");
         }
+        // Otherwise the system queues megabytes, and a client that reads slowly seems to take nothing for seconds.
+        #[cfg(target_os = "linux")]
+        if port == PortKind::Client {
+            let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(256 << 10);
+        }
         if first == [TLS_HANDSHAKE] {
             let (mut stream, certificate) = self.accept_tls(socket, port, from).await?;
             let (replay, awaited, is_http1) = if stream.get_ref().1.alpn_protocol() == Some(b"h2") {

@@ -31,6 +31,7 @@ pub struct Origin {
     pub(super) id: u64,
     /// The identity whose limit of connections it counts against.
     pub(super) counted: Mutex<Option<String>>,
+    sent_bytes: AtomicU64,
     is_unwanted: AtomicBool,
     is_cut: AtomicBool,
     reader: AtomicWaker,
@@ -63,13 +64,35 @@ impl Origin {
     ) -> Origin {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        let (presence, counted, is_unwanted, is_cut, reader) = Default::default();
-        Origin { address, is_tls, certificate, presence, port, id, counted, is_unwanted, is_cut, reader }
+        let (presence, counted, sent_bytes, is_unwanted, is_cut, reader) = Default::default();
+        Origin {
+            address,
+            is_tls,
+            certificate,
+            presence,
+            port,
+            id,
+            counted,
+            sent_bytes,
+            is_unwanted,
+            is_cut,
+            reader,
+        }
     }
 
     /// Not all of 127.0.0.0/8: service meshes pass on the calls of others from such addresses.
     pub fn is_local(&self) -> bool {
         self.address == Ipv4Addr::LOCALHOST || self.address == Ipv6Addr::LOCALHOST
+    }
+
+    /// The bytes that the connection has taken so far.
+    pub fn sent_bytes(&self) -> u64 {
+        self.sent_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Notes that the connection has taken more bytes.
+    pub fn note_sent(&self, bytes: usize) {
+        self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// Marks the connection to be closed at the next check, which leaves time to send a response.

@@ -1,0 +1,343 @@
+//! Counts what each client connection holds: requests that are still arriving, and responses that it has not taken.
+//!
+//! In each direction, a connection may hold as much as the node still has free. So one alone gets half of the limit, busy
+//! ones get equal shares, and some is left for the next. Beyond its share, its calls are refused and its watches wait. It is
+//! closed only if memory is short and it has stopped reading.
+
+use crate::admission::{Access, RETRY_AFTER_MS};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_net::accept::Origin;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+/// Smaller messages get twice the share, so that large ones cannot cost an application its locks.
+pub(crate) const LARGE_BYTES_MIN: usize = 16 << 10;
+/// Every connection may hold this much in each direction, however full the node is.
+const SHARE_BYTES_MIN: usize = 64 << 10;
+/// The totals of the node follow each account in these steps, so that small calls touch nothing that is shared.
+const STEP_BYTES: usize = 16 << 10;
+/// What a call takes besides its message, while it waits for the rest of it.
+const CALL_BYTES: usize = 4 << 10;
+/// A refusal would take as much memory as an answer of this size.
+const REFUSAL_BYTES: usize = 1 << 10;
+/// However little memory there is, the largest answer fits into the share of one connection.
+const UNSENT_BYTES_MIN: usize = 32 << 20;
+/// The room for small requests beyond that for large ones.
+const SMALL_ARRIVING_BYTES: usize = 8 << 20;
+/// A connection that has taken no byte at so many checks in a row has stopped reading. A pause of the node is one check.
+const STALLED_CHECKS: u32 = 5;
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy)]
+enum Direction {
+    Arriving,
+    Unsent,
+}
+
+/// What all connections of this node hold.
+pub(crate) struct Ledger {
+    /// By direction. Signed, because a release can overtake the step that it undoes.
+    totals: [AtomicIsize; 2],
+    inflight_bytes_max: usize,
+    pub message_bytes_max: usize,
+    memory: Arc<MemoryWatch>,
+    /// When a watch last took a large event although nothing was free.
+    overdrawn_at: Mutex<Option<Instant>>,
+}
+
+impl Ledger {
+    pub fn new(inflight_bytes_max: usize, message_bytes_max: usize, memory: Arc<MemoryWatch>) -> Arc<Ledger> {
+        let (totals, overdrawn_at) = Default::default();
+        Arc::new(Ledger { totals, inflight_bytes_max, message_bytes_max, memory, overdrawn_at })
+    }
+
+    /// The account of a new connection.
+    pub fn open(self: &Arc<Self>, origin: Arc<Origin>) -> Arc<Account> {
+        let (held, is_watched) = Default::default();
+        Arc::new(Account { ledger: self.clone(), origin, held, is_watched, runtime: Handle::current() })
+    }
+
+    /// The bytes in both directions.
+    pub fn held(&self) -> usize {
+        self.total(Direction::Arriving) + self.total(Direction::Unsent)
+    }
+
+    fn total(&self, direction: Direction) -> usize {
+        self.totals[direction as usize].load(Relaxed).try_into().unwrap_or(0)
+    }
+
+    /// One message of the largest size fits however full the node is, because it may be a removal.
+    fn large_arriving_max(&self) -> usize {
+        let room = usize::try_from(self.memory.room() / 4).unwrap_or(usize::MAX);
+        room.min(self.inflight_bytes_max).max(self.message_bytes_max)
+    }
+
+    fn limit(&self, direction: Direction) -> usize {
+        match direction {
+            Direction::Arriving => self.large_arriving_max() + SMALL_ARRIVING_BYTES,
+            Direction::Unsent => self.inflight_bytes_max.max(UNSENT_BYTES_MIN),
+        }
+    }
+
+    fn free(&self, direction: Direction) -> usize {
+        self.limit(direction).saturating_sub(self.total(direction))
+    }
+
+    /// Connections that read may keep everything for long. Small events must still pass, but the size of an event is known
+    /// only once it is taken. So one large event a second may exceed the limit, by up to half.
+    fn may_overdraw(&self) -> bool {
+        self.total(Direction::Unsent) < self.limit(Direction::Unsent) / 2 * 3
+            && self.overdrawn_at.lock().is_none_or(|at| at.elapsed() >= CHECK_INTERVAL)
+    }
+}
+
+/// What one connection holds.
+pub(crate) struct Account {
+    pub ledger: Arc<Ledger>,
+    pub origin: Arc<Origin>,
+    /// By direction.
+    held: [AtomicUsize; 2],
+    /// Whether a task checks that the connection reads.
+    is_watched: AtomicBool,
+    /// Groups answer on other threads too.
+    runtime: Handle,
+}
+
+impl Account {
+    /// Takes room for a request of this size, while the rest of it arrives.
+    pub fn claim(self: &Arc<Self>, bytes: usize) -> Result<Charge, Failure> {
+        let has_share = bytes >= LARGE_BYTES_MIN || self.has_share(Direction::Arriving, bytes);
+        let charge = self.charge(Direction::Arriving, bytes + CALL_BYTES);
+        // Measured afterwards, so that two large requests cannot both take the last room.
+        let others = || self.ledger.total(Direction::Arriving).saturating_sub(charge.bytes);
+        let fits = || bytes < LARGE_BYTES_MIN || others() + bytes <= self.ledger.large_arriving_max();
+        if (has_share && fits()) || planted::has(Mistake::ArrivalsNotCounted) {
+            return Ok(charge);
+        }
+        let message = format!(
+            "{} bytes of requests are still arriving on this node and this one has {bytes}; the limit is {} now, and \
+             each connection gets a share. Send less at a time",
+            others(),
+            self.ledger.large_arriving_max()
+        );
+        Err(Failure::overloaded(message, RETRY_AFTER_MS))
+    }
+
+    /// Counts bytes that are held until the client reads. They exist already, so this never fails.
+    pub fn owe(self: &Arc<Self>, bytes: usize) -> Charge {
+        let bytes = if planted::has(Mistake::UnsentNotCounted) { 0 } else { bytes };
+        let charge = self.charge(Direction::Unsent, bytes);
+        if self.is_behind() && !self.is_watched.load(SeqCst) && !self.is_watched.swap(true, SeqCst) {
+            self.runtime.spawn(self.clone().close_if_stalled());
+        }
+        charge
+    }
+
+    /// Checks that the connection may begin another call.
+    pub fn check_call(&self) -> Result<(), Failure> {
+        match self.has_share(Direction::Unsent, 0) {
+            true => Ok(()),
+            false => Err(self.refusal()),
+        }
+    }
+
+    /// Checks that the connection may keep an answer, whose size was not known when its call began.
+    ///
+    /// # Errors
+    /// For a read: `OVERLOADED`, beyond the share. A write has happened, so it loses its answer only if that is large and
+    /// the node is beyond its limit.
+    pub fn check_answer(&self, bytes: usize, access: Access) -> Result<(), Failure> {
+        if bytes <= REFUSAL_BYTES || self.has_share(Direction::Unsent, bytes) {
+            return Ok(());
+        }
+        match access {
+            Access::Read => Err(self.refusal()),
+            Access::Write if bytes < LARGE_BYTES_MIN || self.ledger.free(Direction::Unsent) > 0 => Ok(()),
+            Access::Write => {
+                let state = self.state();
+                let message =
+                    format!("{state}, so it dropped an answer of {bytes} bytes; read before you write again");
+                Err(Failure::internal(message).unknown())
+            }
+        }
+    }
+
+    /// Whether a watch may take its next events, however large they are.
+    pub fn has_room_for_events(&self) -> bool {
+        let held = self.held(Direction::Unsent);
+        held < self.ledger.free(Direction::Unsent) || (held < SHARE_BYTES_MIN && self.ledger.may_overdraw())
+    }
+
+    /// To be called once the events that a watch has taken are counted.
+    pub fn note_events(&self, bytes: usize) {
+        if bytes >= LARGE_BYTES_MIN && self.ledger.free(Direction::Unsent) == 0 {
+            *self.ledger.overdrawn_at.lock() = Some(Instant::now());
+        }
+    }
+
+    fn held(&self, direction: Direction) -> usize {
+        self.held[direction as usize].load(SeqCst)
+    }
+
+    fn has_share(&self, direction: Direction, bytes: usize) -> bool {
+        let wanted = self.held(direction) + bytes;
+        let shares = if bytes < LARGE_BYTES_MIN { 2 } else { 1 };
+        wanted <= SHARE_BYTES_MIN || wanted <= shares * self.ledger.free(direction)
+    }
+
+    fn charge(self: &Arc<Self>, direction: Direction, bytes: usize) -> Charge {
+        let before = self.held[direction as usize].fetch_add(bytes, SeqCst);
+        self.report(direction, before, before + bytes);
+        Charge { account: self.clone(), direction, bytes }
+    }
+
+    fn report(&self, direction: Direction, before: usize, after: usize) {
+        let [before, after] = [before, after].map(|bytes| (bytes - bytes % STEP_BYTES).cast_signed());
+        if before != after {
+            self.ledger.totals[direction as usize].fetch_add(after - before, Relaxed);
+        }
+    }
+
+    fn state(&self) -> String {
+        format!(
+            "{} bytes of responses wait for this connection and {} for all of this node, whose limit is {} \
+             (limits.inflight_bytes_max)",
+            self.held(Direction::Unsent),
+            self.ledger.total(Direction::Unsent),
+            self.ledger.limit(Direction::Unsent)
+        )
+    }
+
+    fn refusal(&self) -> Failure {
+        let message = format!("{}; read them, or ask for less at a time", self.state());
+        Failure::overloaded(message, RETRY_AFTER_MS)
+    }
+
+    /// Whether more than a few small responses wait for the connection.
+    pub fn is_behind(&self) -> bool {
+        self.held(Direction::Unsent) >= STEP_BYTES
+    }
+
+    /// Runs while the connection is behind.
+    async fn close_if_stalled(self: Arc<Self>) {
+        let mut stalled_checks = 0;
+        loop {
+            let sent = self.origin.sent_bytes();
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if !self.is_behind() {
+                self.is_watched.store(false, SeqCst);
+                // A response may have come just before that.
+                if !self.is_behind() || self.is_watched.swap(true, SeqCst) {
+                    return;
+                }
+            }
+            stalled_checks = if self.origin.sent_bytes() == sent { stalled_checks + 1 } else { 0 };
+            let is_short = self.ledger.total(Direction::Unsent) > self.ledger.limit(Direction::Unsent) / 3;
+            if stalled_checks >= STALLED_CHECKS && is_short {
+                tracing::debug!(address = %self.origin.address, "closing a connection that does not read its responses");
+                return self.origin.close_now();
+            }
+        }
+    }
+}
+
+/// Bytes in an account, until this is dropped.
+pub(crate) struct Charge {
+    account: Arc<Account>,
+    direction: Direction,
+    bytes: usize,
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        let before = self.account.held[self.direction as usize].fetch_sub(self.bytes, SeqCst);
+        self.account.report(self.direction, before, before - self.bytes);
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use dtkv_contract::v1::failure::Reason;
+    use dtkv_node_net::tls::PortKind;
+
+    const MIB: usize = 1 << 20;
+
+    /// A node without memory to spare, so that one request of this size fits.
+    pub(crate) fn full_node(message_bytes_max: usize) -> Arc<Ledger> {
+        Ledger::new(8 * MIB, message_bytes_max, Arc::new(MemoryWatch::of_data_alone(1)))
+    }
+
+    pub(crate) fn connect(ledger: &Arc<Ledger>) -> Arc<Account> {
+        ledger.open(Arc::new(Origin::new(PortKind::Client, [127, 0, 0, 1].into(), false, None)))
+    }
+
+    fn read(account: &Arc<Account>, bytes: usize) -> Result<Charge, Failure> {
+        account.check_call()?;
+        account.check_answer(bytes, Access::Read)?;
+        Ok(account.owe(bytes))
+    }
+
+    /// The answers that a connection gets of 3,000 reads.
+    fn burst(account: &Arc<Account>, bytes: usize) -> Vec<Charge> {
+        (0..3_000).map_while(|_| read(account, bytes).ok()).collect()
+    }
+
+    #[tokio::test]
+    async fn a_burst_gets_its_share_and_leaves_room_for_small_calls_and_for_others() {
+        let ledger = full_node(MIB);
+        let (first, second) = (connect(&ledger), connect(&ledger));
+        let answers = burst(&first, MIB);
+        assert_eq!(answers.len(), 16);
+        let refusal = first.check_answer(MIB, Access::Read).unwrap_err();
+        assert!(refusal.reason == Reason::Overloaded && !refusal.outcome_unknown);
+        assert!(read(&first, 15_000).is_ok() && first.check_answer(MIB, Access::Write).is_ok());
+        assert_eq!(burst(&second, MIB).len(), 8);
+        drop(answers);
+        assert_eq!(ledger.held(), 0);
+        let _planted = Mistake::UnsentNotCounted.plant();
+        assert_eq!(burst(&first, MIB).len(), 3_000);
+    }
+
+    #[tokio::test]
+    async fn small_messages_of_many_connections_stay_within_the_limits() {
+        let ledger = full_node(MIB);
+        let freeze = |_| {
+            let account = connect(&ledger);
+            let requests: Vec<_> = (0..1_000).map_while(|_| account.claim(15_000).ok()).collect();
+            (requests, burst(&account, 15_000))
+        };
+        let frozen: Vec<_> = (0..30).map(freeze).collect();
+        let bytes: usize =
+            frozen.iter().map(|(requests, answers)| 15_000 * (requests.len() + answers.len())).sum();
+        assert!(bytes <= 41 * MIB + 30 * 2 * SHARE_BYTES_MIN, "{bytes}");
+        let other = connect(&ledger);
+        assert!(other.claim(15_000).is_ok() && read(&other, 15_000).is_ok());
+        assert!(other.claim(MIB).is_err() && read(&other, MIB).is_err());
+        assert!(other.check_answer(MIB, Access::Write).is_err_and(|failure| failure.outcome_unknown));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_connection_that_takes_nothing_is_closed_and_only_if_memory_is_short() {
+        let ledger = full_node(MIB);
+        let (frozen, slow, idle) = (connect(&ledger), connect(&ledger), connect(&ledger));
+        let _unread = frozen.owe(MIB);
+        tokio::time::sleep(60 * CHECK_INTERVAL).await;
+        assert!(!frozen.origin.is_closing());
+        let _answers = (slow.owe(100 * MIB), idle.owe(100));
+        for _ in 0..20 {
+            tokio::time::sleep((STALLED_CHECKS - 1) * CHECK_INTERVAL).await;
+            slow.origin.note_sent(1);
+        }
+        assert_eq!([&frozen, &slow, &idle].map(|it| it.origin.is_closing()), [true, false, false]);
+        tokio::time::sleep((STALLED_CHECKS + 2) * CHECK_INTERVAL).await;
+        assert!(slow.origin.is_closing());
+    }
+}
