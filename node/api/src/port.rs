@@ -4,6 +4,7 @@
 mod cork;
 mod gate;
 mod http2;
+mod intake;
 mod peers;
 
 use crate::grpc::reflection;

@@ -1,6 +1,7 @@
 //! Collects what a connection writes during one turn of its task, so that answers that are ready together leave in one
 //! write. h2 would make a system call for each answer of 256 bytes or more.
 
+use super::intake::Intake;
 use parking_lot::Mutex;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -17,6 +18,7 @@ pub(super) struct Corked<S>(Arc<Mutex<Inner<S>>>);
 struct Inner<S> {
     stream: S,
     collected: Vec<u8>,
+    intake: Intake,
 }
 
 impl<S> Clone for Corked<S> {
@@ -26,13 +28,14 @@ impl<S> Clone for Corked<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Corked<S> {
-    pub fn new(stream: S) -> Corked<S> {
-        Corked(Arc::new(Mutex::new(Inner { stream, collected: Vec::new() })))
+    pub fn new(stream: S, intake: Intake) -> Corked<S> {
+        Corked(Arc::new(Mutex::new(Inner { stream, collected: Vec::new(), intake })))
     }
 
     /// Writes and flushes what has been collected.
     pub fn poll_send(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let inner = &mut *self.0.lock();
+        inner.intake.end_turn(context);
         ready!(inner.poll_drain(context))?;
         Pin::new(&mut inner.stream).poll_flush(context)
     }
@@ -75,7 +78,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Corked<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0.lock().stream).poll_read(context, buffer)
+        let Inner { stream, intake, .. } = &mut *self.0.lock();
+        intake.poll_read(stream, context, buffer)
     }
 }
 
@@ -90,12 +94,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let (inner, bytes) = (&mut *self.0.lock(), slices.iter().map(|slice| slice.len()).sum());
-        if inner.collected.len() + bytes > COLLECTED_BYTES_MAX {
-            return inner.poll_write_behind(context, slices);
-        }
-        inner.collected.reserve(bytes);
-        slices.iter().for_each(|slice| inner.collected.extend_from_slice(slice));
-        Poll::Ready(Ok(bytes))
+        let written = if inner.collected.len() + bytes > COLLECTED_BYTES_MAX {
+            inner.poll_write_behind(context, slices)
+        } else {
+            inner.collected.reserve(bytes);
+            slices.iter().for_each(|slice| inner.collected.extend_from_slice(slice));
+            Poll::Ready(Ok(bytes))
+        };
+        inner.intake.note_write(&written);
+        written
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -123,7 +130,7 @@ mod tests {
     #[tokio::test]
     async fn small_writes_wait_for_the_end_of_the_turn() {
         let (near, mut far) = duplex(100);
-        let (mut corked, mut read) = (Corked::new(near), [0; 100]);
+        let (mut corked, mut read) = (Corked::new(near, Intake::new(1)), [0; 100]);
         for part in ["one", "two"] {
             corked.write_all(part.as_bytes()).await.unwrap();
             corked.flush().await.unwrap();
@@ -142,7 +149,7 @@ mod tests {
         ) {
             let (near, mut far) = duplex(room);
             let parts = Vec::from_iter(lengths.iter().map(|length| Vec::from_iter((0..*length).map(|at| (at % 251) as u8))));
-            let (mut corked, mut read) = (Corked::new(near), Vec::new());
+            let (mut corked, mut read) = (Corked::new(near, Intake::new(1)), Vec::new());
             let write = async {
                 for part in &parts {
                     corked.write_all(part).await?;

@@ -6,6 +6,8 @@
 
 use super::cork::Corked;
 use super::gate::Gate;
+use super::intake::Intake;
+use crate::admission::arriving::window_bytes;
 use dtkv_node_net::accept::Connection;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -21,13 +23,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::io::AsyncWrite;
 use tokio::task::unconstrained;
 
-/// A client may send this fraction of `limits.inflight_bytes_max` ahead on each stream, within these bounds. A connection
-/// also keeps a buffer for its largest frame.
-const WINDOW_PART: usize = 64;
-const WINDOW_BYTES_MIN: usize = 256 << 10;
-const WINDOW_BYTES_MAX: usize = 4 << 20;
 /// Not less on a small node: h2 derives from it how many small frames may wait, and closes the connection beyond that.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
@@ -61,13 +59,13 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Calls {
 
 /// Serves the connection until it ends. After `closing`, it takes no more calls, and ends with the last one.
 pub(super) async fn serve(gate: Gate, connection: Connection, closing: impl Future) {
-    let (calls, stream) = (Calls::default(), Corked::new(connection));
+    let options = &gate.service.0.options;
+    let (calls, stream) = (Calls::default(), cork(connection, options.streams_per_connection_max));
     let answer = service_fn(|request: hyper::Request<Incoming>| {
         let (is_light, response) = gate.answer(request);
         calls.0.lock().is_light = is_light;
         response.map(Ok::<_, Infallible>)
     });
-    let options = &gate.service.0.options;
     let served = builder(calls.clone(), options.inflight_bytes_max, options.streams_per_connection_max)
         .serve_connection(TokioIo::new(stream.clone()), answer);
     let (mut served, mut closing) = (pin!(served), pin!(closing.fuse()));
@@ -108,9 +106,17 @@ fn advance(running: &mut FuturesUnordered<BoxFuture<'static, ()>>, context: &mut
     while unconstrained(running.next()).poll_unpin(context) == Poll::Ready(Some(())) {}
 }
 
+fn resets_max(streams_max: u32) -> usize {
+    RESET_STREAMS_MIN.max(streams_max as usize)
+}
+
+/// A client that is behind with reading may still begin and cancel all its calls.
+fn cork<S: AsyncWrite + Unpin>(stream: S, streams_max: u32) -> Corked<S> {
+    Corked::new(stream, Intake::new(2 * resets_max(streams_max)))
+}
+
 fn builder(calls: Calls, inflight_bytes_max: usize, streams_max: u32) -> Builder<Calls> {
-    let window = (inflight_bytes_max / WINDOW_PART).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX) as u32;
-    let resets_max = RESET_STREAMS_MIN.max(streams_max as usize);
+    let window = window_bytes(inflight_bytes_max) as u32;
     let mut builder = Builder::new(calls);
     builder
         .timer(TokioTimer::new())
@@ -119,9 +125,9 @@ fn builder(calls: Calls, inflight_bytes_max: usize, streams_max: u32) -> Builder
         .max_frame_size(window / 16)
         .max_concurrent_streams(streams_max)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
-        .max_pending_accept_reset_streams(resets_max)
-        // Counts over the whole life of a connection, also data that arrives for a call that the node has ended.
-        .max_local_error_reset_streams(resets_max)
+        .max_pending_accept_reset_streams(resets_max(streams_max))
+        // `intake` bounds the memory of these resets.
+        .max_local_error_reset_streams(None)
         .keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
     builder
@@ -132,6 +138,7 @@ mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+    const DATA: u8 = 0;
     const HEADERS: u8 = 1;
     const RST_STREAM: u8 = 3;
     const SETTINGS: u8 = 4;
@@ -177,5 +184,42 @@ mod tests {
         assert!(survives(1_000, 1_000).await);
         assert!(!survives(1_000, 1_001).await);
         assert!(survives(10, 256).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_data_never_closes_a_connection_but_waits_until_its_resets_are_read() {
+        const LATE: u32 = 10_000;
+        let mut sent = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])].concat();
+        // For h2, all streams before this one have ended.
+        sent.extend(frame(HEADERS, END_HEADERS, 2 * LATE + 1, &REQUEST));
+        sent.extend((0..LATE).flat_map(|number| frame(DATA, 0, 2 * number + 1, b"late")));
+        let (client, server) = tokio::io::duplex(10_000);
+        let answer = service_fn(|_: hyper::Request<Incoming>| {
+            std::future::pending::<Result<hyper::Response<String>, Infallible>>()
+        });
+        let stream = cork(server, 10);
+        let mut served =
+            builder(Calls::default(), 0, 10).serve_connection(TokioIo::new(stream.clone()), answer);
+        tokio::spawn(poll_fn(move |context| {
+            let polled = served.poll_unpin(context);
+            let _ = stream.poll_send(context);
+            polled
+        }));
+        let (mut from_node, mut to_node) = tokio::io::split(client);
+        let mut sending = pin!(to_node.write_all(&sent));
+        let waited = tokio::time::timeout(Duration::from_secs(1), &mut sending).await;
+        assert!(waited.is_err(), "the node has read all, although the client reads nothing");
+        let resets = async {
+            let mut resets = 0;
+            while resets < LATE {
+                let mut head = [0; 9];
+                from_node.read_exact(&mut head).await?;
+                from_node.read_exact(&mut vec![0; head[2].into()]).await?;
+                assert_ne!(head[3], GOAWAY, "after {resets} resets");
+                resets += u32::from(head[3] == RST_STREAM);
+            }
+            Ok(())
+        };
+        tokio::try_join!(sending, resets).expect("the connection stays open");
     }
 }
