@@ -154,7 +154,7 @@ impl SpaceWatch {
             DiskSpace { free_bytes: free, total_bytes: total, reserve_bytes: reserve, is_low, is_exhausted };
         let free_for = [if is_low { 0 } else { free }, free, free];
         for ((limit, floor), free) in self.limits.iter().zip(floors).zip(free_for) {
-            let room = if floor == 0 { u64::MAX } else { free.saturating_sub(floor) };
+            let room = if self.configured_reserve == Some(0) { u64::MAX } else { free.saturating_sub(floor) };
             limit.store(seen.saturating_add(room), Ordering::Relaxed);
         }
         self.metrics.disk_free_bytes.set(as_gauge(free));
