@@ -4,7 +4,7 @@ use super::{created, owns};
 use crate::api::Namespaced;
 use crate::cluster::{apply, keyspaces};
 use crate::failure::Failure;
-use dtkv_crds::{DtKvAccess, DtKvCluster, TlsStage, condition, names};
+use dtkv_crds::{AccessMode, DtKvAccess, DtKvCluster, TlsStage, condition, names};
 use jiff::{SignedDuration, Timestamp};
 use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
@@ -26,6 +26,12 @@ impl Purpose {
     /// Name of the object and of its Secret.
     pub fn access(self, cluster: &DtKvCluster) -> String {
         format!("{}-dtkv-{}", cluster.name_any(), if self == Purpose::Backup { "backup" } else { "restore" })
+    }
+
+    /// Whether the pod gets the operator's certificate instead. Nodes ignore all rules while access is off, and with
+    /// TLS they then let no client operate the cluster.
+    pub fn acts_as_operator(self, cluster: &DtKvCluster) -> bool {
+        self == Purpose::Restore && cluster.access_mode() == AccessMode::Off
     }
 
     fn spec(self, cluster: &DtKvCluster) -> Value {

@@ -5,6 +5,7 @@ use super::outcome::ATTEMPTS;
 use crate::cluster::build::Blueprint;
 use crate::cluster::build::pod::{container_security, pod_security};
 use dtkv_crds::{BackupLocation, BackupSource, DtKvBackup, DtKvCluster, names};
+use dtkv_credentials::{CA, CERTIFICATE, KEY as PRIVATE_KEY};
 use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -89,7 +90,7 @@ impl Pods<'_> {
         let mut metadata = location.pod_metadata.clone().unwrap_or_default();
         metadata.labels.extend(names::backup_labels(&cluster.name_any()));
         let secrets = [
-            has_tls(cluster).then(|| secret("dtkv", CREDENTIALS, &purpose.access(cluster))),
+            has_tls(cluster).then(|| credentials(cluster, purpose)),
             location.key_secret_name.as_ref().map(|name| secret("key", KEY, name)),
         ];
         let (volumes, mounts): (Vec<Value>, Vec<Value>) = secrets.into_iter().flatten().unzip();
@@ -172,6 +173,21 @@ fn flag(name: &str, is_set: bool) -> Option<String> {
     is_set.then(|| format!("--{name}"))
 }
 
+/// The volume with the pod's certificate, and its mount.
+fn credentials(cluster: &DtKvCluster, purpose: Purpose) -> (Value, Value) {
+    let (own, mount) = secret("dtkv", CREDENTIALS, &purpose.access(cluster));
+    if !purpose.acts_as_operator(cluster) {
+        return (own, mount);
+    }
+    // The operator's Secret has no CAs.
+    let (name, file) = (cluster.name_any(), |key: &str| json!({"key": key, "path": key}));
+    let sources = json!([
+        {"secret": {"name": names::operator_secret(&name), "items": [file(CERTIFICATE), file(PRIVATE_KEY)]}},
+        {"configMap": {"name": names::trust(&name), "items": [file(CA)]}},
+    ]);
+    (json!({"name": "dtkv", "projected": {"sources": sources}}), mount)
+}
+
 /// A volume and its mount.
 fn secret(volume: &str, path: &str, name: &str) -> (Value, Value) {
     (
@@ -205,6 +221,26 @@ mod tests {
         assert_eq!(pod["spec"]["containers"][0]["args"], json!(expected));
         assert_eq!(pod["metadata"]["labels"], json!(names::backup_labels("orders")));
         assert_eq!(pod["spec"]["volumes"], json!([]));
+    }
+
+    #[test]
+    fn only_a_restore_that_no_rule_can_allow_gets_the_certificate_of_the_operator() {
+        use dtkv_crds::{Access, AccessMode, TlsStage};
+        let mut cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.24.0"));
+        cluster.status.get_or_insert_default().tls_stage = Some(TlsStage::Peers);
+        let volumes = |cluster: &DtKvCluster| {
+            let pods = Pods { cluster, node_image: "node", are_users_assigned: false };
+            [
+                pods.restore(&BackupSource::default()),
+                pods.backup("now-1", &DtKvBackup::new("now", Default::default())),
+            ]
+            .map(|pod| pod["spec"]["volumes"][0].clone())
+        };
+        let [restore, backup] = volumes(&cluster);
+        assert_eq!(restore["projected"]["sources"][0]["secret"]["name"], names::operator_secret("orders"));
+        assert_eq!(backup["secret"]["secretName"], "orders-dtkv-backup");
+        cluster.spec.access = Some(Access::new(AccessMode::Log));
+        assert_eq!(volumes(&cluster)[0]["secret"]["secretName"], "orders-dtkv-restore");
     }
 
     #[test]

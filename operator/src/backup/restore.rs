@@ -56,7 +56,9 @@ fn is_outdated(pod: &Pod, cluster: &DtKvCluster) -> bool {
 /// `Waiting` until its rights are in force.
 pub async fn start(api: &Namespaced, context: &Context, cluster: &DtKvCluster) -> Result<(), Failure> {
     let Some(bootstrap) = &cluster.spec.bootstrap else { return Ok(()) };
-    access::grant(api, cluster, Purpose::Restore).await?;
+    if !Purpose::Restore.acts_as_operator(cluster) {
+        access::grant(api, cluster, Purpose::Restore).await?;
+    }
     let are_users_assigned = context.pod_users.lock().are_assigned(false);
     let mut pod =
         Pods { cluster, node_image: &context.node_image, are_users_assigned }.restore(&bootstrap.backup);

@@ -175,7 +175,7 @@ async fn a_cluster_that_is_deleted_with_its_volumes_comes_back_from_its_backups(
 
 mod long {
     use super::*;
-    use dtkv_crds::{Retention, Tls, TlsMode};
+    use dtkv_crds::Retention;
 
     #[tokio::test]
     async fn one_manifest_starts_empty_and_later_restores() -> Result<()> {
@@ -188,7 +188,8 @@ mod long {
         let manual = Manual::open(namespace, Some(&bucket))?;
         manual.run(&manual.steps::<1>("Back up every night")?[0]).await?;
         let mut spec = managed.spec(1, 2);
-        (spec.groups.replicas, spec.tls) = (1, Some(Tls::new(TlsMode::Disabled)));
+        // With the defaults, nodes have TLS and ignore all rules, so no rule can allow the restore.
+        (spec.groups.replicas, spec.tls, spec.access) = (1, None, None);
         spec.storage.when_deleted = Retention::Delete;
         let source = &mut spec.bootstrap.get_or_insert_default().backup;
         source.from = namespace.get::<DtKvBackupSchedule>("nightly").await?.spec.to;
@@ -196,7 +197,6 @@ mod long {
 
         managed.create(spec.clone()).await?;
         let first = managed.wait_settled().await?.status.and_then(|status| status.cluster_id);
-        namespace.wait_gone::<DtKvAccess>("orders-dtkv-restore", LONG).await?;
         dtkv(&managed, "orders-1", "put k precious").await?;
         manual.run("kubectl dtkv backup create last --wait").await?;
         managed.delete().await?;

@@ -141,6 +141,7 @@ async fn the_rights_of_backup_pods_are_extended_after_an_upgrade() {
     let api = Namespaced::new(server.client(), "shop", Metrics::default());
     let mut cluster: DtKvCluster = server.get("orders").expect("the cluster");
     cluster.spec.bootstrap = Some(Default::default());
+    cluster.spec.access = Some(dtkv_crds::Access::new(dtkv_crds::AccessMode::Enforce));
     for (version, expected) in [("0.21.0", false), ("0.22.0", true)] {
         cluster.status.get_or_insert_default().version = Some(version.to_owned());
         crate::backup::restore::start(&api, &context, &cluster).await.expect_err("it waits for its rights");
