@@ -91,10 +91,9 @@ impl Inventory {
         let label = |name: &str| claim.labels().get(name).cloned();
         let cluster = label(names::LABEL_CLUSTER).unwrap_or_default();
         let used_by = self.user(claim, &cluster);
-        let is_retired = claim.annotations().contains_key(names::ANNOTATION_RETIRED);
         let state = match &used_by {
             Some(_) => State::InUse,
-            None if is_retired => State::Retired,
+            None if is_retired(claim) => State::Retired,
             None => State::ClusterDeleted,
         };
         let (spec, status) =
@@ -143,9 +142,16 @@ impl Inventory {
         }
         let is_there =
             self.clusters.iter().any(|found| found.namespace() == namespace && found.name_any() == cluster);
-        let is_retired = claim.annotations().contains_key(names::ANNOTATION_RETIRED);
-        (is_there && !is_retired).then(|| format!("cluster {cluster}"))
+        (is_there && !is_retired(claim)).then(|| format!("cluster {cluster}"))
     }
+}
+
+/// As the operator reads the annotation: every value but `false` counts.
+fn is_retired(claim: &PersistentVolumeClaim) -> bool {
+    claim
+        .annotations()
+        .get(names::ANNOTATION_RETIRED)
+        .is_some_and(|value| !value.eq_ignore_ascii_case("false"))
 }
 
 /// When the operator retired a claim, from the API server's record of who set which field.

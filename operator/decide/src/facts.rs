@@ -281,7 +281,8 @@ fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_named: bool) -> Nod
         _ => false,
     };
     // Other nodes know a node only after it has joined: this one has lost its data.
-    let forgetful = store.is_some_and(|store| store.cluster_id.is_none()) && is_known_to_others(cluster, id);
+    let forgetful = store.is_some_and(|store| store.cluster_id.is_none())
+        && (is_known_to_others(cluster, id) || is_expected_to_have_data(node));
     let lost = other_disk || forgetful || is_volume_lost(node);
     let joined = !lost
         && cluster.identity.cluster_id.is_some()
@@ -305,6 +306,12 @@ fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_named: bool) -> Nod
 
 fn is_known_to_others(cluster: &Cluster, id: NodeId) -> bool {
     cluster.nodes.values().filter_map(|node| node.store.answer()).any(|store| store.knows.contains(&id))
+}
+
+/// Whether only its claim says what a node had, and that does not rule out groups.
+fn is_expected_to_have_data(node: &Node) -> bool {
+    node.object.as_ref().is_some_and(|object| object.adopted && object.recorded.incarnation.is_none())
+        && node.volume.as_ref().is_some_and(|volume| volume.groups > 0 || volume.is_unnoted)
 }
 
 fn is_volume_lost(node: &Node) -> bool {

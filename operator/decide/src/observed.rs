@@ -241,6 +241,8 @@ pub struct Volume {
     pub copied_from: Option<String>,
     /// How many groups that cluster is known to have; 0 without such a note.
     pub groups: u32,
+    /// It has no such note, not even of 0: a person or an earlier operator has made it.
+    pub is_unnoted: bool,
     /// Its node was removed: it is kept for the user and never used again.
     pub retired: bool,
     /// The claim is lost, or its disk belongs to a machine that no longer exists.
@@ -338,8 +340,19 @@ pub struct Store {
     pub reaches: BTreeSet<NodeId>,
     /// Removed nodes that it never talks to again.
     pub tombstones: BTreeSet<NodeId>,
+    /// Its records of the numbered groups that were created or destroyed by hand, on any node.
+    pub records: BTreeMap<GroupId, GroupRecord>,
     /// Its certificates and access rules.
     pub loaded: Box<Loaded>,
+}
+
+/// A node's record of a group. Of two records, the greater one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct GroupRecord {
+    /// It increases with every change.
+    pub revision: u32,
+    /// The group was not destroyed.
+    pub exists: bool,
 }
 
 /// One group.

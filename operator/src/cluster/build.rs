@@ -177,7 +177,9 @@ impl<'a> Blueprint<'a> {
         let options = (names::ANNOTATION_SYNC_OPTIONS, names::sync_options("").unwrap_or_default());
         let default = self.cluster.status.as_ref().and_then(|status| status.tls_default);
         let tls = default.map(|mode| (names::ANNOTATION_TLS_DEFAULT, format!("{mode:?}")));
-        let annotations = [id, home, options].into_iter().chain(tls);
+        // A claim without this note may be one that a person has made for a disk with data.
+        let groups = (names::ANNOTATION_GROUPS, "0".to_owned());
+        let annotations = [id, home, groups, options].into_iter().chain(tls);
         let metadata = ObjectMeta {
             name: Some(names::volume(&self.name, node)),
             namespace: Some(self.namespace.clone()),

@@ -63,6 +63,14 @@ pub fn noted_groups(claim: &PersistentVolumeClaim) -> u32 {
     claim.annotations().get(names::ANNOTATION_GROUPS).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
+/// Whether a volume claim is retired. Every value but `false` counts, because earlier operators took any.
+pub fn is_retired(claim: &PersistentVolumeClaim) -> bool {
+    claim
+        .annotations()
+        .get(names::ANNOTATION_RETIRED)
+        .is_some_and(|value| !value.eq_ignore_ascii_case("false"))
+}
+
 /// The home of this cluster, as its volume claims record it.
 pub fn home(cluster: &DtKvCluster) -> String {
     names::home(&cluster.name_any(), &cluster.namespace().unwrap_or_default())

@@ -5,6 +5,7 @@
 use super::apply::controller;
 use super::build::pod::USER;
 use super::external::External;
+use super::identity::is_retired;
 use super::keyspaces::Keyspaces;
 use crate::api::{Kind, Namespaced};
 use crate::failure::Failure;
@@ -110,9 +111,7 @@ impl Objects {
     fn lack_nodes(&self) -> bool {
         let status = self.cluster.status.as_ref();
         let counted = status.and_then(|status| status.nodes).unwrap_or_default();
-        let is_in_use = |claim: &PersistentVolumeClaim| {
-            self.is_made_for_us(claim) && !claim.annotations().contains_key(names::ANNOTATION_RETIRED)
-        };
+        let is_in_use = |claim: &PersistentVolumeClaim| self.is_made_for_us(claim) && !is_retired(claim);
         let volumes = self.volumes.iter().filter(|(_, claim)| is_in_use(claim)).map(|(id, _)| id);
         self.nodes.len() < counted as usize
             || self.pods.keys().chain(volumes).any(|id| !self.nodes.contains_key(id))
@@ -168,7 +167,7 @@ impl Objects {
 
     /// Whether any volume claim is in use. Then a node without an owner, as restored by a tool, may have had data.
     pub fn has_volumes(&self) -> bool {
-        self.volumes.values().any(|claim| !claim.annotations().contains_key(names::ANNOTATION_RETIRED))
+        self.volumes.values().any(|claim| !is_retired(claim))
     }
 
     /// Whether IPv6 is the first IP family of the Kubernetes cluster.

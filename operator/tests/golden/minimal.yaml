@@ -151,6 +151,7 @@ metadata:
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     dtkv.dev/cluster-id: 5d1a4b0e-6f1c-4f0e-9a55-0d2b8c1f7e21
+    dtkv.dev/groups: "0"
     dtkv.dev/home: shop/orders
   labels:
     app.kubernetes.io/component: node

@@ -30,7 +30,8 @@ fn volumes() -> Fake {
     let mut claims: Vec<Value> =
         (1..=3).map(|id| claim(&format!("data-orders-{id}"), "orders", &none)).collect();
     claims.push(claim("data-orders-4", "orders", &retired));
-    claims.push(claim("data-users-1", "users", &none));
+    let kept = json!({ "metadata": { "annotations": { "dtkv.dev/retired": "false" } } });
+    claims.push(claim("data-users-1", "users", &kept));
     shop(&none).with(&path("persistentvolumeclaims"), &claims)
 }
 

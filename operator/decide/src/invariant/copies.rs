@@ -27,12 +27,19 @@ pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(),
             says(its == leading || its == 0 || leading == 0, "the replica is of another generation")
         }
         Step::DeleteVolume { node, .. } => {
-            let Some(Node { object: Some(object), volume: Some(volume), .. }) = cluster.nodes.get(node)
+            let Some(Node { object: Some(object), volume: Some(volume), store, .. }) =
+                cluster.nodes.get(node)
             else {
                 return Ok(());
             };
             let was_used = object.adopted || object.recorded.incarnation.is_some();
-            says(!(volume.lost && was_used), "a lost volume may come back with data")
+            says(!(volume.lost && was_used), "a lost volume may come back with data")?;
+            let own =
+                store.answer().filter(|it| object.recorded.incarnation.as_ref() == Some(&it.incarnation));
+            says(
+                !was_used || own.is_some_and(|it| it.replicas == 0),
+                "the node does not report that it is empty",
+            )
         }
         _ => Ok(()),
     }

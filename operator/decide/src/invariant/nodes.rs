@@ -98,7 +98,8 @@ pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Re
     let has_pod = node.pod.as_ref().is_some_and(|pod| !pod.terminating);
     let has_volume = node.volume.as_ref().is_some_and(|volume| !volume.retired && !volume.terminating);
     says(
-        !has_pod || matches!(step, Step::Tombstone { .. } | Step::DeletePod { .. }),
+        !has_pod
+            || matches!(step, Step::Tombstone { .. } | Step::DeletePod { .. } | Step::DeleteVolume { .. }),
         "its pod is still there",
     )?;
     if let Step::DeleteNode { .. } = step {

@@ -2,8 +2,8 @@
 
 use crate::memory::Memory;
 use crate::observed::{
-    Cluster, Config, Doubt, Group, GroupId, Identity, Leader, Node, NodeId, NodeObject, Origin, Peer, Pod,
-    Process, Reach, Replica, Seconds, Store, Volume,
+    Cluster, Config, Doubt, Group, GroupId, GroupRecord, Identity, Leader, Node, NodeId, NodeObject, Origin,
+    Peer, Pod, Process, Reach, Replica, Seconds, Store, Volume,
 };
 use crate::policy::{Policy, RebalancePolicy, RecoveryPolicy, UpgradePolicy, ZoneRule};
 use crate::rebalance::Rebalance;
@@ -28,6 +28,7 @@ pub struct Disk {
     pub states_set_aside: u32,
     pub is_restored: bool,
     pub knows_catalog: bool,
+    pub records: BTreeMap<GroupId, GroupRecord>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -313,6 +314,7 @@ impl World {
                 reaches: Default::default(),
                 knows: disk.knows.clone(),
                 tombstones: disk.tombstones.clone(),
+                records: disk.records.clone(),
                 loaded: Box::default(),
             }),
             None => Reach::Silent,

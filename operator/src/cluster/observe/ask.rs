@@ -8,8 +8,8 @@ use dtkv_client::v1::{ClientConnections, GroupStatus, IdentityResponse, Integrit
 use dtkv_operator_decide::footprint::Footprint;
 use dtkv_operator_decide::keyspace::Catalog;
 use dtkv_operator_decide::observed::{
-    CONTACT_MS, Clients, Config, Doubt, Group, GroupId, Leader, Loaded, LogEnd, NodeId, Origin, Peer, Reach,
-    Replica, Store,
+    CONTACT_MS, Clients, Config, Doubt, Group, GroupId, GroupRecord, Leader, Loaded, LogEnd, NodeId, Origin,
+    Peer, Reach, Replica, Store,
 };
 use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -165,6 +165,9 @@ fn store(answer: &NodeAnswer) -> Store {
     let ids = |nodes: Vec<(_, NodeId)>| nodes.into_iter().map(|(_, id)| id).collect::<BTreeSet<_>>();
     let listed = u32::try_from(answer.groups.len()).unwrap_or(u32::MAX);
     let unloaded: u64 = answer.groups.iter().map(|group| group.unloaded_bytes).sum();
+    let numbered = identity.known_groups.iter().filter(|it| it.group_id < CATALOG_GROUP);
+    let records =
+        numbered.map(|it| (it.group_id, GroupRecord { revision: it.revision, exists: !it.destroyed }));
     Store {
         cluster_id: Some(identity.cluster_id.clone()).filter(|id| !id.is_empty()),
         node_id: identity.node_id,
@@ -191,6 +194,7 @@ fn store(answer: &NodeAnswer) -> Store {
         reaches: ids(others.iter().copied().filter(|(status, _)| status.connected).collect()),
         knows: ids(others),
         tombstones: ids(dead),
+        records: records.collect(),
         loaded: Box::new(loaded(identity)),
     }
 }

@@ -52,7 +52,7 @@ async fn view(
         _ => Binding::Open,
     };
     let affinity = known.flatten();
-    let retired = claim.annotations().contains_key(names::ANNOTATION_RETIRED);
+    let retired = identity::is_retired(claim);
     // A volume in use exists, even if the labels of its machine have changed. The machine of a retired volume does not
     // matter.
     let sought = affinity.as_ref().filter(|_| !retired && !is_in_use);
@@ -66,6 +66,7 @@ async fn view(
         cluster_id: claim.annotations().get(names::ANNOTATION_CLUSTER_ID).cloned(),
         copied_from: identity::copied_from(claim, home),
         groups: identity::noted_groups(claim),
+        is_unnoted: !claim.annotations().contains_key(names::ANNOTATION_GROUPS),
         retired,
         lost: is_claim_lost || sought.is_some_and(|affinity| machines.is_lost(affinity, topology_key)),
         terminating: claim.metadata.deletion_timestamp.is_some(),

@@ -3,6 +3,7 @@
 
 use super::keeper::{Keeper, owner};
 use crate::api::Kind;
+use crate::cluster::identity::is_retired;
 use crate::failure::Failure;
 use dtkv_crds::names;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
@@ -28,7 +29,7 @@ async fn share<K: Kind>(keeper: &Keeper<'_>, name: &str) -> Result<(), Failure> 
     let others = has.iter().filter(|it| it.uid != cluster.uid && it.kind != "PersistentVolumeClaim");
     let mut wanted: Vec<_> = std::iter::once(&cluster).chain(others).cloned().collect();
     let claims = keeper.objects.volumes.values();
-    let in_use = claims.filter(|claim| !claim.annotations().contains_key(names::ANNOTATION_RETIRED));
+    let in_use = claims.filter(|claim| !is_retired(claim));
     wanted.extend(in_use.filter_map(|claim| claim.owner_ref(&())));
     if wanted.len() == has.len() && wanted.iter().all(|owner| has.contains(owner)) {
         return Ok(());

@@ -135,6 +135,24 @@ fn report_loss(draft: &mut Draft) -> OperationState {
         draft.raise(ProblemKind::VolumesDeleted, text.to_owned());
         return OperationState::blocked(Frozen, "all volumes are being deleted", "a person to back up now");
     }
+    let is_empty = |node: &Node| node.store.answer().is_some_and(|store| store.cluster_id.is_none());
+    let empty: Vec<NodeId> =
+        draft.cluster().nodes.iter().filter(|(_, node)| is_empty(node)).map(|(id, _)| *id).collect();
+    if !empty.is_empty() {
+        let text = format!(
+            "no disk has the id of this cluster, and those of {} are empty; mount the real disks and delete the pods, \
+             or delete the DtKvCluster and create the claims again with the spec.volumeName of the old volumes; to \
+             start empty or from a backup, {}",
+            nodes(empty),
+            found::HOW_TO_GIVE_UP
+        );
+        draft.raise(ProblemKind::AllVolumesLost, text);
+        return OperationState::blocked(
+            Frozen,
+            "the disks are empty",
+            "a person to bring the data back, or to give it up",
+        );
+    }
     let text = format!(
         "every node has lost its volume, and the operator creates no empty ones in their place; bring them back, or \
          give them up: {}",

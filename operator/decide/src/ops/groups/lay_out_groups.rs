@@ -1,8 +1,8 @@
 //! Decides which nodes get the replicas of new groups, and records it before any of them is created.
 
 use crate::decision::ProblemKind;
-use crate::draft::{Draft, nodes};
-use crate::observed::{LayoutNode, LayoutRecord, NodeId, Seconds};
+use crate::draft::{Draft, list, nodes};
+use crate::observed::{Cluster, GroupId, LayoutNode, LayoutRecord, NodeId, Seconds};
 use crate::ops::OperationState;
 use crate::ops::shared::groups::{self, is_layout_interrupted, last_reported, silent_nodes};
 use crate::ops::shared::{found, zones};
@@ -24,6 +24,18 @@ pub fn run(draft: &mut Draft) -> OperationState {
         return OperationState::Idle;
     }
     let kind = groups::kind(cluster);
+    let taken: Vec<GroupId> =
+        groups::unreported(cluster).into_iter().filter(|id| is_new(cluster, *id)).collect();
+    if cluster.identity.bootstrapped && !taken.is_empty() {
+        let why = format!(
+            "groups exist of which no node reports a replica ({}), so no empty ones are created; bring back their nodes, \
+             give them up with dtkv group destroy, or set spec.groups.count back to {}",
+            list(taken),
+            cluster.identity.groups
+        );
+        draft.raise(ProblemKind::CannotPlaceGroups, why.clone());
+        return OperationState::blocked(kind, "place the groups", why);
+    }
     let ready = ready(draft);
     if let Some(waiting_for) = missing(draft, &ready) {
         return OperationState::blocked(kind, "wait for nodes", waiting_for);
@@ -37,6 +49,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
 }
 
+fn is_new(cluster: &Cluster, id: GroupId) -> bool {
+    cluster.identity.groups < id && id <= cluster.policy.groups
+}
+
 fn ready(draft: &Draft) -> Vec<NodeId> {
     let ready = draft.facts.nodes.iter().filter(|(_, node)| node.serving && !node.offline);
     ready.map(|(id, _)| *id).collect()
@@ -48,6 +64,11 @@ fn missing(draft: &Draft, ready: &[NodeId]) -> Option<String> {
     let mut silent = silent_nodes(draft.facts);
     if !cluster.identity.bootstrapped {
         silent.extend(found::lost(draft.facts));
+    } else if let Some(waiting_for) = groups::lacking_majority(draft.facts) {
+        return Some(waiting_for);
+    } else if groups::records(cluster).into_keys().any(|id| is_new(cluster, id)) {
+        // A node that has missed the destroy of a group still has its replica.
+        silent = groups::absent(draft.facts);
     }
     if !silent.is_empty() {
         return Some(format!("an answer from {}, which may have groups", nodes(silent)));

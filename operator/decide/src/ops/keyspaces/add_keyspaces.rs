@@ -5,6 +5,7 @@ use crate::decision::OperationKind::Keyspaces;
 use crate::draft::{Draft, nodes};
 use crate::ops::OperationState;
 use crate::ops::shared::catalog::{CHANGES_AT_ONCE, change, is_complete, keeps, missing, unheard};
+use crate::ops::shared::groups::lacking_majority;
 use crate::placement::{Picture, place_shards};
 use dtkv_client::keyspace::{CLUSTER_SHARDS_MAX, KEYSPACES_MAX, NUMBER_MAX, check_name, check_shape};
 use dtkv_client::placement::first_index;
@@ -28,10 +29,15 @@ pub fn run(draft: &mut Draft) -> OperationState {
     // A revived catalog may have forgotten numbers.
     let last = cluster.shards().filter_map(|(id, _)| cluster.keyspace_number(id)).fold(last, u32::max);
     let (mut picture, mut added, mut tries) = (picture(draft), Vec::new(), 0);
+    let lacking = lacking_majority(draft.facts);
     for mut entry in entries {
         entry.number = last + 1 + added.len() as u32;
         if let Err(why) = check(draft, &entry, &added) {
             draft.keyspaces.insert(entry.name, why);
+            continue;
+        }
+        if let Some(answers) = lacking.as_ref().filter(|_| cluster.catalog.entry(&entry.name).is_none()) {
+            draft.keyspace_waits(&entry.name, answers);
             continue;
         }
         tries += 1;

@@ -1,11 +1,13 @@
-//! Removes empty nodes, one at a time: every other node gets a tombstone of it, and then its pod, its volume and its
-//! object are deleted, in this order. If its machine is out of contact, that is no obstacle: no node talks to the
-//! removed one again. A node that keeps a state set aside stays until the user has removed that state.
+//! Removes empty nodes, one at a time: every other node gets a tombstone of it, and then its pod and its object are
+//! deleted. If its machine is out of contact, that is no obstacle: no node talks to the removed one again. A node stays
+//! while it keeps a state set aside, or may have the last copy of a group. Its volume is deleted only while the node
+//! itself reports that it is empty, and so before its pod; otherwise it is retired.
 
 use crate::decision::{OperationKind, ProblemKind};
-use crate::draft::Draft;
-use crate::observed::{Node, NodeId};
+use crate::draft::{Draft, list};
+use crate::observed::{GroupId, Node, NodeId};
 use crate::ops::OperationState;
+use crate::ops::shared::groups;
 use crate::ops::shared::nodes::away;
 use crate::planted::{Mistake, has};
 use crate::step::{PodDeletion, Step};
@@ -14,7 +16,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     // A removal may have been cancelled in this very decision.
     let stays = |id: &NodeId| draft.steps.contains(&Step::SetOffline { node: *id, offline: false });
     let ready = |id: &NodeId| {
-        draft.facts.nodes[id].departing && !stays(id) && is_empty(draft, *id) && !keeps_states(draft, *id)
+        let is_needed = || keeps_states(draft, *id) || !last_copies(draft, *id).is_empty();
+        draft.facts.nodes[id].departing && !stays(id) && is_empty(draft, *id) && !is_needed()
     };
     let Some(node) = draft.facts.nodes.keys().copied().find(ready) else { return wait(draft) };
     let (kind, text) = (kind(draft, node), format!("remove node {node}"));
@@ -41,6 +44,15 @@ fn wait(draft: &Draft) -> OperationState {
         );
         return OperationState::NeedsUser(ProblemKind::ScaleInBlocked, text);
     }
+    let copies = last_copies(draft, node);
+    if !copies.is_empty() && is_empty(draft, node) {
+        let text = format!(
+            "node {node} is not removed, because it may have the last copy of groups that no other node reports ({}); \
+             bring it back, or give them up with dtkv group destroy, or delete its volume claim",
+            list(copies)
+        );
+        return OperationState::NeedsUser(ProblemKind::ScaleInBlocked, text);
+    }
     let longest = draft.cluster().policy.recovery.node_down;
     let waiting_for = format!("node {node} to answer, or to be down for {longest} s");
     OperationState::blocked(kind(draft, node), format!("remove node {node}"), waiting_for)
@@ -50,6 +62,13 @@ fn wait(draft: &Draft) -> OperationState {
 fn keeps_states(draft: &Draft, id: NodeId) -> bool {
     let store = draft.cluster().nodes[&id].store.answer();
     store.is_some_and(|store| store.states_set_aside > 0) && !draft.facts.has_tombstone(id)
+}
+
+/// The groups that were made by hand and may be on its volume alone. A person who deletes the claim gives them up.
+fn last_copies(draft: &Draft, id: NodeId) -> Vec<GroupId> {
+    let has_volume = draft.cluster().nodes[&id].volume.as_ref().is_some_and(|volume| !volume.terminating);
+    let may_have_them = has_volume && groups::absent(draft.facts).contains(&id);
+    if may_have_them { groups::unreported(draft.cluster()) } else { Vec::new() }
 }
 
 fn kind(draft: &Draft, node: NodeId) -> OperationKind {
@@ -93,26 +112,31 @@ fn unaware(draft: &Draft, dead: NodeId) -> Vec<NodeId> {
     counting.map(|(id, _)| *id).filter(is_unaware).collect()
 }
 
-/// Whether a node is removed because it was lost or down. It has never reported that it is empty, so its volume may have
-/// the last copy of a group that was made by hand, or of a state set aside.
-fn was_given_up(draft: &Draft, id: NodeId) -> bool {
-    let node = &draft.facts.nodes[&id];
-    let mut objects = draft.cluster().nodes.values().filter_map(|node| node.object.as_ref());
+/// Whether its volume may be deleted: the node has never joined, or says now that it has nothing, and was not replaced.
+/// A tombstone proves nothing, because a node that is down gets one too. If that node returns, it hides its
+/// replicas, but it has missed the order to drain.
+fn is_disposable(draft: &Draft, id: NodeId) -> bool {
+    let (cluster, node) = (draft.cluster(), &draft.facts.nodes[&id]);
+    let mut objects = cluster.nodes.values().filter_map(|node| node.object.as_ref());
     let has_successor = objects.any(|object| object.replaces == Some(id));
-    let was_down = away(draft, id) >= draft.cluster().policy.recovery.node_down;
-    !node.blank && (node.lost || was_down || has_successor)
+    let store = cluster.nodes[&id].store.answer().filter(|store| node.joined && store.draining);
+    let has_nothing = store.is_some_and(|store| store.replicas == 0 && store.states_set_aside == 0);
+    cluster.policy.delete_scaled_volumes && (node.blank || has_nothing && !has_successor)
 }
 
 fn dismantle(draft: &mut Draft, id: NodeId, node: &Node) {
+    let volume = node.volume.as_ref().filter(|volume| !volume.terminating);
+    // Kubernetes keeps the claim until the pod is gone.
+    if let Some(volume) = volume.filter(|_| is_disposable(draft, id)) {
+        draft.take(Step::DeleteVolume { node: id, uid: volume.uid.clone() });
+        return;
+    }
     if let Some(pod) = node.pod.as_ref().filter(|pod| !pod.terminating) {
         let uid = pod.uid.clone();
         draft.take(Step::DeletePod { node: id, uid, why: PodDeletion::Removal });
         return;
     }
-    match node.volume.as_ref().filter(|volume| !volume.terminating) {
-        Some(volume) if draft.cluster().policy.delete_scaled_volumes && !was_given_up(draft, id) => {
-            draft.take(Step::DeleteVolume { node: id, uid: volume.uid.clone() });
-        }
+    match volume {
         Some(volume) => {
             draft.take(Step::RetireVolume { node: id, uid: volume.uid.clone() });
         }

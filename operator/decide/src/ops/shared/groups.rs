@@ -1,10 +1,13 @@
-//! Which groups exist, if the cluster's status has no record of them.
+//! Which groups exist, if the cluster's status has no record of them: it was lost, or they were made by hand.
 
+use super::catalog::unheard;
 use super::found;
 use crate::decision::OperationKind;
+use crate::draft::nodes;
 use crate::facts::Facts;
-use crate::observed::{Cluster, Group, GroupId, NodeId, Replica, Restore, Store};
+use crate::observed::{Cluster, Group, GroupId, GroupRecord, NodeId, Replica, Restore, Store};
 use dtkv_client::keyspace::CATALOG_GROUP;
+use std::collections::BTreeMap;
 
 /// The kind of all operations that create groups.
 pub fn kind(cluster: &Cluster) -> OperationKind {
@@ -75,6 +78,45 @@ pub fn await_restore(cluster: &Cluster) -> bool {
     let is_new = !identity.bootstrapped && identity.groups == 0 && identity.layout.is_none();
     let has_backup = cluster.restore.as_ref().is_some_and(|restore| *restore != Restore::NoBackup);
     is_new && (has_backup || replicas.peek().is_some()) && replicas.all(Replica::is_seed)
+}
+
+/// The newest record of each group, from the nodes that answer.
+pub fn records(cluster: &Cluster) -> BTreeMap<GroupId, GroupRecord> {
+    let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
+    let mut all: Vec<_> = stores.flat_map(|store| store.records.clone()).collect();
+    all.sort_unstable();
+    all.into_iter().collect()
+}
+
+/// The groups that exist by the records of the nodes, although none that answers has a replica.
+pub fn unreported(cluster: &Cluster) -> Vec<GroupId> {
+    let is_reported = |id: &GroupId| {
+        cluster.groups.get(id).is_some_and(|group| group.replicas.values().any(|replica| !replica.is_blank()))
+    };
+    let existing = records(cluster).into_iter().filter(|(_, record)| record.exists);
+    existing.map(|(id, _)| id).filter(|id| !is_reported(id)).collect()
+}
+
+/// Nodes that may have groups and do not report them: they are silent, or lost and not removed yet.
+pub fn absent(facts: &Facts) -> Vec<NodeId> {
+    let lost = facts.nodes.iter().filter(|(id, node)| node.lost && !node.blank && !facts.has_tombstone(**id));
+    unheard(facts).into_iter().chain(lost.map(|(id, _)| *id)).collect()
+}
+
+/// The answers that a new group or keyspace has to wait for, because a minority may not know of all that exist. A node
+/// without replicas may have just been added, so it helps only to outvote a single one.
+pub fn lacking_majority(facts: &Facts) -> Option<String> {
+    let joined = facts.nodes.iter().filter(|(_, node)| node.joined);
+    let stores: Vec<&Store> = joined.filter_map(|(id, _)| facts.cluster.nodes[id].store.answer()).collect();
+    let witnesses = stores.iter().filter(|store| store.replicas > 0).count();
+    let absent = absent(facts);
+    let is_majority = match absent.len() {
+        0 => true,
+        1 => stores.len() > 1,
+        more => witnesses > more,
+    };
+    (!is_majority)
+        .then(|| format!("a majority of the nodes to answer; {} may know of other groups", nodes(absent)))
 }
 
 /// Whether each of these nodes has the addresses of all the others.

@@ -1,9 +1,11 @@
 use crate::decision::Truth;
-use crate::observed::{Identity, NodeId, Volume};
+use crate::observed::{GroupRecord, Identity, NodeId, Restore, Volume};
 use crate::planted::Mistake;
 use crate::policy::ReplaceRule;
 use crate::simulation::mistakes::assert_fails;
+use crate::simulation::world::Disk;
 use crate::simulation::*;
+use crate::step::Step;
 
 const FOREVER: u64 = u64::MAX;
 
@@ -137,7 +139,7 @@ fn the_volume_of_an_earlier_store_gets_no_pod() {
 #[test]
 fn a_replica_of_another_generation_is_no_leftover() {
     let (mut world, mut operator) = two_stores();
-    world.execute(&[crate::step::Step::AdoptNode { node: 1, zone: None }], operator.epoch, 1);
+    world.execute(&[Step::AdoptNode { node: 1, zone: None }], operator.epoch, 1);
     events(&mut world, &mut operator, 100);
     assert!(world.has_replica(1, 1) && !world.volumes[&1].retired);
     assert_eq!(state(&mut world, &mut operator, "Intact"), (Truth::False, "RivalReplicas"));
@@ -161,6 +163,175 @@ fn the_volume_of_a_node_that_never_reported_being_empty_is_kept() {
         world.happen(&event);
         settle(&mut world, &mut operator);
         assert!(!world.objects.contains_key(&1) && world.volumes[&1].retired, "{event:?}");
+    }
+}
+
+#[test]
+fn a_new_operator_keeps_the_volume_of_a_node_that_was_down() {
+    let (mut world, mut operator) = settled(policy(4, 2, 3));
+    (world.policy.nodes, world.policy.delete_scaled_volumes) = (3, true);
+    world.objects.get_mut(&4).unwrap().remove_first = true;
+    world.sick.insert(4, FOREVER);
+    world.pods.remove(&4);
+    let is_next = |step: &Step| matches!(step, Step::DeletePod { node: 4, .. });
+    let reached = (0..1_000).any(|_| {
+        world.tick(3);
+        operator.reconcile(&mut world, usize::MAX).steps.iter().any(is_next)
+    });
+    assert!(reached);
+    events(&mut world, &mut Operator::new(), 20);
+    assert!(!world.objects.contains_key(&4) && world.volumes[&4].retired);
+}
+
+#[test]
+fn the_volume_of_a_node_that_reports_being_empty_is_deleted_although_operators_die() {
+    let (mut world, _) = settled(policy(4, 2, 3));
+    (world.policy.nodes, world.policy.delete_scaled_volumes) = (3, true);
+    let mut operator = Operator::new();
+    for _ in 0..300 {
+        if operator.reconcile(&mut world, usize::MAX).steps.iter().any(|it| {
+            matches!(it, Step::Tombstone { .. } | Step::DeletePod { .. } | Step::DeleteVolume { .. })
+        }) {
+            operator = Operator::new();
+        }
+        world.tick(3);
+    }
+    assert_eq!((world.objects.len(), world.volumes.len()), (3, 3));
+}
+
+/// Gives all nodes the record of a group that was made or destroyed by hand.
+fn record(world: &mut World, group: u32, exists: bool) {
+    let record = GroupRecord { revision: u32::from(!exists), exists };
+    world.disks.values_mut().for_each(|disk| _ = disk.records.insert(group, record));
+}
+
+#[test]
+fn a_node_that_is_down_stays_until_a_person_gives_up_the_groups_that_no_other_has() {
+    let ways: [fn(&mut World); 2] =
+        [|world| record(world, 14, false), |world| world.volumes.get_mut(&4).unwrap().terminating = true];
+    for give_up in ways {
+        let (mut world, mut operator) = settled(policy(4, 2, 3));
+        record(&mut world, 14, true);
+        world.policy.nodes = 3;
+        world.objects.get_mut(&4).unwrap().remove_first = true;
+        world.sick.insert(4, FOREVER);
+        world.pods.remove(&4);
+        events(&mut world, &mut operator, 600);
+        assert!(world.disks.values().all(|disk| disk.tombstones.is_empty()));
+        assert!(message(&operator.decide(&mut world), "ScaleInBlocked").contains("(14)"));
+        give_up(&mut world);
+        settle(&mut world, &mut operator);
+        assert_wanted(&world, &mut operator);
+    }
+}
+
+#[test]
+fn no_empty_group_takes_the_place_of_one_that_was_made_by_hand() {
+    let (mut world, mut operator) = settled(policy(3, 1, 1));
+    let spare = (1..=3).find(|node| !world.has_replica(*node, 1)).unwrap();
+    world.unreachable.insert(spare, FOREVER);
+    record(&mut world, 3, true);
+    // One silent node prevents no other group.
+    world.policy.groups = 2;
+    events(&mut world, &mut operator, 30);
+    assert_eq!(world.identity.groups, 2);
+    world.policy.groups = 3;
+    assert!(events(&mut world, &mut operator, 30).contains(&"CannotPlaceGroups"));
+    record(&mut world, 3, false);
+    events(&mut world, &mut operator, 30);
+    assert!(!world.groups.contains_key(&3));
+    world.end_faults();
+    settle(&mut world, &mut operator);
+    assert_wanted(&world, &mut operator);
+}
+
+#[test]
+fn a_minority_creates_no_group_and_no_keyspace() {
+    let (mut world, mut operator) = settled(policy(5, 1, 1));
+    live_through(&mut world, &mut operator, &[Event::Keyspace(0, 0)]);
+    settle(&mut world, &mut operator);
+    let spare = (1..=5).filter(|node| world.disk(*node).unwrap().replicas.is_empty());
+    let others: Vec<NodeId> = spare.collect();
+    assert!(others.len() >= 2);
+    world.unreachable.extend(others.into_iter().map(|node| (node, FOREVER)));
+    // With two more, the silent nodes outnumber the others.
+    for node in 6..=7 {
+        world.volumes.insert(node, Volume { uid: format!("silent-{node}"), ..Volume::default() });
+    }
+    let groups = world.groups.len();
+    world.policy.groups = 2;
+    live_through(&mut world, &mut operator, &[Event::Keyspace(1, 1)]);
+    assert_eq!(world.keyspaces.wanted.len(), 2);
+    events(&mut world, &mut operator, 30);
+    assert_eq!(world.groups.len(), groups);
+    world.volumes.retain(|node, _| *node < 6);
+    world.end_faults();
+    settle(&mut world, &mut operator);
+    assert_wanted(&world, &mut operator);
+}
+
+/// Creates the cluster again while these nodes have empty disks, and returns the real ones.
+fn hide_disks(world: &mut World, operator: &mut Operator, nodes: &[NodeId]) -> Vec<(String, Disk)> {
+    live_through(world, operator, &[Event::Recreate]);
+    let hide = |node: &NodeId| {
+        let uid = world.volumes[node].uid.clone();
+        let empty = Disk { incarnation: format!("empty-{node}"), ..Disk::default() };
+        (uid.clone(), world.disks.insert(uid, empty).unwrap())
+    };
+    nodes.iter().map(hide).collect()
+}
+
+#[test]
+fn claims_with_an_id_and_empty_disks_give_no_empty_cluster() {
+    for (is_by_hand, has_backup) in [(true, false), (true, true), (false, false)] {
+        let (mut world, mut operator) = settled(policy(3, 2, 3));
+        let real = hide_disks(&mut world, &mut operator, &[1, 2, 3]);
+        for volume in world.volumes.values_mut().filter(|_| is_by_hand) {
+            (volume.groups, volume.is_unnoted) = (0, true);
+        }
+        events(&mut world, &mut operator, 30);
+        let mut cluster = world.observe(operator.epoch, &Default::default());
+        cluster.restore = has_backup.then_some(Restore::Idle);
+        let decision = crate::decide::decide(&cluster);
+        assert!(decision.steps.is_empty() && message(&decision, "Ready").contains("nodes 1, 2, 3 are empty"));
+        // As the message advises.
+        world.disks.extend(real);
+        world.pods.clear();
+        settle(&mut world, &mut operator);
+        assert_wanted(&world, &mut operator);
+    }
+}
+
+#[test]
+fn a_cluster_that_was_deleted_before_any_node_joined_starts_on_its_claims() {
+    let (mut world, mut operator) = (World::new(policy(3, 2, 3), 0, 7), Operator::new());
+    while world.volumes.len() < 3 {
+        operator.reconcile(&mut world, usize::MAX);
+    }
+    (world.identity, world.objects, world.pods) = Default::default();
+    settle(&mut world, &mut operator);
+    assert_wanted(&world, &mut operator);
+    assert!(world.objects.keys().eq(&[1, 2, 3]));
+}
+
+#[test]
+fn empty_disks_do_not_take_the_place_of_adopted_ones() {
+    for (hidden, do_return) in [(&[1, 2][..], true), (&[1], false)] {
+        let (mut world, mut operator) = settled(policy(3, 2, 3));
+        let real = hide_disks(&mut world, &mut operator, hidden);
+        world
+            .unreachable
+            .extend([(2, FOREVER), (3, FOREVER)].into_iter().filter(|it| !hidden.contains(&it.0)));
+        events(&mut world, &mut operator, 30);
+        assert_eq!(
+            (&world.objects[&1].recorded.incarnation, &world.disk(1).unwrap().cluster_id),
+            (&None, &None)
+        );
+        world.disks.extend(real.into_iter().filter(|_| do_return));
+        world.end_faults();
+        settle(&mut world, &mut operator);
+        assert_wanted(&world, &mut operator);
+        assert_eq!(world.objects.contains_key(&1), do_return);
     }
 }
 

@@ -130,6 +130,10 @@ async fn lost_claims_keep_a_new_object_from_starting_until_they_are_retired() {
     assert_eq!(condition_of(&server, condition::READY).1, "AllVolumesLost");
     assert_eq!((kept(&server).cluster_id, claims(&server).len()), (None, 3));
 
+    annotate_claims(&server, names::ANNOTATION_RETIRED, "false");
+    often(&context).await;
+    assert_eq!((kept(&server).cluster_id, claims(&server).len()), (None, 3));
+
     annotate_claims(&server, names::ANNOTATION_RETIRED, "true");
     edit(&server, |spec| spec.storage.when_deleted = Retention::Delete);
     often(&context).await;
