@@ -11,6 +11,7 @@ use futures::future::join_all;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use prost::Message;
+use std::time::Duration;
 use tokio::net::TcpStream;
 use tonic::codegen::http::{Request, Response};
 
@@ -31,8 +32,15 @@ async fn connect(node: &Running, window: u32) -> SendRequest<Bytes> {
     socket.set_nodelay(true).expect("it is open");
     let mut builder = h2::client::Builder::new();
     builder.initial_window_size(window).initial_connection_window_size(1 << 30);
-    let (calls, connection) = builder.handshake(socket).await.expect("HTTP/2");
+    let (calls, mut connection) = builder.handshake(socket).await.expect("HTTP/2");
+    let mut pings = connection.ping_pong().expect("nobody else has them");
     tokio::spawn(connection);
+    // Otherwise the node would close it if the test is slow.
+    tokio::spawn(async move {
+        while pings.ping(h2::Ping::opaque()).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    });
     calls
 }
 
