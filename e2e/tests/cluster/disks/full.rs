@@ -19,7 +19,7 @@ const VALUE_BYTES: usize = 128 << 10;
 const AT_ONCE: usize = 8;
 /// A disk counts as full when it has been low for this long. Until then, compactions may free more.
 const FULL_FOR: Duration = Duration::from_secs(3);
-const WITHIN: Duration = Duration::from_secs(600);
+const WITHIN: Duration = Duration::from_secs(120);
 
 /// A mounted file system. It is unmounted when it is dropped, after its node.
 struct Volume(TempDir);
@@ -57,8 +57,8 @@ async fn put(cluster: &Cluster, number: usize) -> Result<Option<Failure>> {
     Failure::decode(status.details()).map(Some).with_context(|| format!("{status:?}"))
 }
 
-/// Writes until growth stays refused. Returns the bytes that were stored, and the refusal.
-async fn fill(cluster: &mut Cluster) -> Result<(usize, Failure)> {
+/// Writes until `is_done` with the MiB that were stored, and with the refusal if the disk is full.
+async fn fill(cluster: &mut Cluster, is_done: impl Fn(usize, Option<&Failure>) -> bool) -> Result<()> {
     let (mut sent, mut stored, mut stored_at) = (0, 0, Instant::now());
     loop {
         let results = join_all((sent..sent + AT_ONCE).map(|number| put(cluster, number))).await;
@@ -66,18 +66,24 @@ async fn fill(cluster: &mut Cluster) -> Result<(usize, Failure)> {
         for node in cluster.node_ids() {
             cluster.node_mut(node).check_alive()?;
         }
-        let mut refusals: Vec<Failure> =
+        let refusals: Vec<Failure> =
             results.into_iter().filter_map(Result::transpose).collect::<Result<_>>()?;
         if refusals.len() < AT_ONCE {
             (stored, stored_at) = (stored + (AT_ONCE - refusals.len()) * VALUE_BYTES, Instant::now());
         }
-        let Some(refusal) = refusals.pop() else { continue };
-        if stored_at.elapsed() >= FULL_FOR && refusal.message.contains("nearly full") {
-            return Ok((stored, refusal));
+        if is_done(stored >> 20, refusals.last().filter(|_| stored_at.elapsed() >= FULL_FOR)) {
+            return Ok(());
         }
-        ensure!(stored_at.elapsed() < WITHIN, "{refusal:?}");
-        sleep(Duration::from_millis(50)).await;
+        ensure!(stored_at.elapsed() < WITHIN, "after {stored} bytes: {:?}", refusals.last());
+        if !refusals.is_empty() {
+            sleep(Duration::from_millis(50)).await;
+        }
     }
+}
+
+fn names_full_disk(refusal: &Failure) -> bool {
+    let is_definite = refusal.reason() == Reason::Overloaded && !refusal.outcome_unknown;
+    is_definite && refusal.message.contains("the disk of n2 is nearly full")
 }
 
 /// n1 leads at first. n2 has the least room, of which the data must get at least `usable_mib`.
@@ -94,24 +100,14 @@ async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usi
     let admin = cluster.client().admin();
     wait_until("n1 leads", WITHIN, async || Ok(admin.transfer_leader(1, Some(1)).await)).await?;
 
-    let (stored, refusal) = fill(&mut cluster).await?;
-    println!("{} MiB were stored: {}", stored >> 20, refusal.message);
-    ensure!(refusal.reason() == Reason::Overloaded && !refusal.outcome_unknown, "{refusal:?}");
-    ensure!(refusal.message.contains("the disk of n2"), "{refusal:?}");
-    ensure!(stored >> 20 >= usable_mib, "only {stored} bytes were stored");
+    fill(&mut cluster, |mib, refusal| mib >= usable_mib && refusal.is_some_and(names_full_disk)).await?;
 
     cluster.kill_all()?;
     cluster.restart_all().await?;
     let (group, recursive) =
         (cluster.client().group(1), RemoveOptions { recursive: true, ..Default::default() });
     wait_until("the removal", WITHIN, async || Ok(group.remove_with("data", recursive).await)).await?;
-    let has_room = async || {
-        let identity = cluster.admin(2).identity().await?;
-        let room_mib = identity.disk_free_bytes.saturating_sub(identity.disk_reserve_bytes) as usize >> 20;
-        Ok(if room_mib >= usable_mib { Ok(()) } else { Err(format!("n2 has room for {room_mib} MiB")) })
-    };
-    wait_until("the space is given back", WITHIN, has_room).await?;
-    group.put("new", vec![b'v'; VALUE_BYTES]).await?;
+    fill(&mut cluster, |mib, _| mib >= usable_mib).await?;
     cluster.same_digest(1, &[1, 2, 3]).await?;
     cluster.finish()
 }
@@ -119,7 +115,7 @@ async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usi
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_with_a_small_disk_stops_growth_until_keys_are_removed() -> Result<()> {
     let [large, small, medium] = [512, 48, 96].map(|mib| format!("mount -t tmpfs -o size={mib}M none disk"));
-    fill_restart_and_empty("small-disks", [&large, &small, &medium], 12).await
+    fill_restart_and_empty("small-disks", [&large, &small, &medium], 16).await
 }
 
 mod long {
