@@ -13,7 +13,6 @@ mod rules;
 mod tests;
 
 use crate::group::Group;
-use crate::group::consensus::types::TypeConfig;
 use crate::group::leader::peer_liveness::NoEntries;
 use crate::group::leader::quorum_clock::reached_by_quorum;
 use dtkv_contract::v1::failure::Reason;
@@ -23,7 +22,6 @@ use dtkv_node_base::planted::{self, Mistake};
 use futures::FutureExt;
 use memory::Memory;
 use observation::{Member, Observation, Snapshot};
-use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use rules::{Decision, Remedy};
@@ -72,7 +70,7 @@ impl Group {
         let member = |node| Member {
             node,
             is_voter: membership.get_joint_config().iter().any(|voters| voters.contains(&node)),
-            matched: matched(&metrics, node),
+            matched: self.stored_by(node),
             is_lost: peers.is_lost(node),
             is_mute: peers.is_mute(node),
             can_work: peers.can_work(node),
@@ -194,10 +192,4 @@ impl Group {
         let message = format!("{} has resigned as leader of {}: {why}", self.node_id(), self.id());
         self.0.proposals.give_up(&Failure::new(Reason::NotLeader, message));
     }
-}
-
-/// The index up to which the leader knows that a member has its log.
-fn matched(metrics: &RaftMetrics<TypeConfig>, node: NodeId) -> u64 {
-    let id = metrics.replication.as_ref().and_then(|all| *all.get(&node)?);
-    id.map_or(0, |id| id.index())
 }
