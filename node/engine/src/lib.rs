@@ -349,14 +349,15 @@ impl Engine {
         self.0.space.room(Limit::Entries) > 0
     }
 
-    /// Whether the disk can take more of a snapshot. That may replace a larger state, so it can use more of the reserve.
-    pub fn has_room_for_snapshot(&self) -> bool {
+    /// Whether the disk can take so many more bytes of a snapshot. That may replace a larger state, so it can use more of the
+    /// reserve.
+    pub fn has_room_for_snapshot(&self, bytes: usize) -> bool {
         // The estimate counts the latest chunks twice, which must not end a snapshot that fits.
         (0..3).any(|attempt| {
             if attempt > 0 {
                 self.look_at_space();
             }
-            self.0.space.room(Limit::Snapshots) > 0
+            self.0.space.room(Limit::Snapshots) > STATE_COPIES * bytes as u64
         })
     }
 
@@ -427,13 +428,26 @@ impl Engine {
         self.0.databases.damage(family)
     }
 
-    /// Deletes the databases that a start has kept because it could not read all of them. Blocks the thread.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn remove_damaged_tables(&self) -> io::Result<()> {
-        let originals = self.path().join(rocks::salvage::ORIGINALS);
-        if originals.exists() { std::fs::remove_dir_all(originals) } else { Ok(()) }
+    /// The most room that the next start needs to rewrite the damaged databases.
+    pub fn rewrite_bytes(&self) -> u64 {
+        self.0.databases.rewrite_bytes()
+    }
+
+    /// Whether this start could not read all of a family, and has kept it in [`Engine::damaged_tables`].
+    pub fn has_kept_original(&self, family: Family) -> bool {
+        self.0.databases.has_kept_original(family)
+    }
+
+    /// The folder with the databases that starts could not read completely; None if there is none.
+    pub fn damaged_tables(&self) -> Option<std::path::PathBuf> {
+        Some(self.path().join(rocks::salvage::ORIGINALS)).filter(|folder| folder.exists())
+    }
+
+    /// Measures how much of the disk is free beyond the reserve. Unlimited if the disk cannot be measured.
+    pub fn spare_disk_bytes(&self) -> u64 {
+        self.look_at_space();
+        let DiskSpace { free_bytes, total_bytes, reserve_bytes, .. } = self.disk_space();
+        if total_bytes == 0 { u64::MAX } else { free_bytes.saturating_sub(reserve_bytes) }
     }
 
     /// The data directory.
@@ -477,7 +491,9 @@ impl Inner {
         let mut threads = commit::spawn(&commit);
         threads.push(settle::spawn(&settler, &commit));
         let (owing, queue) = (databases.clone(), commit.clone());
-        let owed = move |log_bytes| owing.owed_bytes(log_bytes) + DISK_COPIES * queue.queue_bytes() as u64;
+        let owed = move |log_bytes| {
+            (owing.owed_bytes(log_bytes) + DISK_COPIES * queue.queue_bytes() as u64, owing.removal_bytes())
+        };
         Inner {
             format: AtomicU32::new(format),
             upgrading: parking_lot::Mutex::default(),

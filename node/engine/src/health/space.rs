@@ -70,8 +70,8 @@ pub struct Logs {
     pub unsaved_bytes: u64,
 }
 
-/// How many bytes the engine has yet to write, if the logs have this size.
-pub(crate) type Owed = Box<dyn Fn(u64) -> u64 + Send + Sync>;
+/// How many bytes the engine has yet to write, if the logs have this size, and how many the removal of keys would add.
+pub(crate) type Owed = Box<dyn Fn(u64) -> (u64, u64) + Send + Sync>;
 
 /// The steps in which a filling disk stops taking data.
 #[derive(Clone, Copy)]
@@ -141,12 +141,13 @@ impl SpaceWatch {
         // The writes since the previous measurement count once more: they may be neither in `logs` nor on the disk yet.
         let seen = std::mem::replace(&mut *taken_at_look, self.taken.load(Ordering::Relaxed));
         let logs = self.logs();
-        let owed = (self.owed)(logs.bytes) + STATE_COPIES * logs.unsaved_bytes;
+        let (owed, removal) = (self.owed)(logs.bytes);
+        let owed = owed + STATE_COPIES * logs.unsaved_bytes;
         let DiskSize { free, total } = match (self.probe)(&self.directory) {
             Ok(size) => size,
             Err(error) => return tracing::debug!(%error, "cannot read the free space of the data directory"),
         };
-        let floors @ [reserve, for_entries, _] = self.floors(total, owed);
+        let floors @ [reserve, for_entries, _] = self.floors(total, owed, removal);
         let was_low = self.state().is_low;
         let is_low = free < reserve.saturating_add(if was_low { reserve / RELIEF_PART } else { 0 });
         let is_exhausted = free < for_entries;
@@ -170,12 +171,14 @@ impl SpaceWatch {
     }
 
     /// For each [`Limit`], the free space below which it applies.
-    fn floors(&self, total: u64, owed: u64) -> [u64; 3] {
+    fn floors(&self, total: u64, owed: u64, removal: u64) -> [u64; 3] {
         let usual = RESERVE_BYTES_MAX.min(total / RESERVE_PART);
         let margin = MARGIN_BYTES.min(total / MARGIN_PART).max(usual / 4);
         match self.configured_reserve {
-            None => [usual.max(owed + margin), owed + margin / 2, owed],
-            Some(reserve) => [reserve, (owed + margin / 2).min(reserve / 2), owed.min(reserve / 4)],
+            None => [usual.max(owed + removal + margin), owed + margin / 2, owed + margin / 4],
+            Some(reserve) => {
+                [reserve, (owed + margin / 2).min(reserve / 2), (owed + margin / 4).min(reserve / 4)]
+            }
         }
     }
 
@@ -200,7 +203,14 @@ mod tests {
         let disk_probe: DiskProbe =
             Arc::new(move |_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: 100_000 }));
         let options = EngineOptions { disk_probe, disk_reserve_bytes, ..EngineOptions::new(".") };
-        (free, SpaceWatch::new(&options, Box::new(|bytes| bytes), EngineMetrics::register(&Registry::new())))
+        (
+            free,
+            SpaceWatch::new(
+                &options,
+                Box::new(|bytes| (bytes, 0)),
+                EngineMetrics::register(&Registry::new()),
+            ),
+        )
     }
 
     #[test]
@@ -227,19 +237,20 @@ mod tests {
             assert_eq!((state.reserve_bytes, state.is_low, state.is_exhausted), (reserve, stops, stops));
             assert_eq!(watch.room(Limit::Snapshots) == 0, stops);
         }
-        assert_eq!(watch(None).1.floors(1 << 40, 100 << 20)[0], 512 << 20);
+        assert_eq!(watch(None).1.floors(1 << 40, 100 << 20, 0)[0], 512 << 20);
+        assert_eq!(watch(None).1.floors(80_000, 1_000, 500), [11_500, 6_000, 1_000]);
     }
 
     #[test]
     fn writes_count_until_two_measurements_have_followed() {
         let (_, watch) = watch(None);
         let rooms = || [Limit::Growth, Limit::Entries, Limit::Snapshots].map(|limit| watch.room(limit));
-        assert_eq!(rooms(), [37_500, 43_750, 50_000]);
+        assert_eq!(rooms(), [37_500, 43_750, 46_875]);
         watch.take(40_000);
         watch.look();
-        assert_eq!(rooms(), [0, 3_750, 10_000]);
+        assert_eq!(rooms(), [0, 3_750, 6_875]);
         watch.look();
-        assert_eq!(rooms(), [37_500, 43_750, 50_000]);
+        assert_eq!(rooms(), [37_500, 43_750, 46_875]);
     }
 
     #[test]

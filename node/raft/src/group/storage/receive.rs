@@ -186,10 +186,11 @@ fn internal(error: io::Error) -> Failure {
 impl SnapshotSink for SnapshotReceiver {
     fn records(&mut self, chunk: Bytes) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
+            let bytes = chunk.len();
             let records = unpack_records(chunk).map_err(|error| Failure::invalid(error.to_string()))?;
             self.loaded_bytes += records.iter().map(|(key, record)| loaded_bytes(key, record)).sum::<u64>();
             self.check_copy_fits()?;
-            if !self.engine.has_room_for_snapshot() {
+            if !self.engine.has_room_for_snapshot(bytes) {
                 return Err(self.group.lacks_disk_for(&format!("a snapshot of {}", self.group.id())));
             }
             let (family, id, epoch) = (self.database.family(), self.group.id(), self.epoch);
