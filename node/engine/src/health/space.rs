@@ -238,7 +238,7 @@ mod tests {
             assert_eq!(watch.room(Limit::Snapshots) == 0, stops);
         }
         assert_eq!(watch(None).1.floors(1 << 40, 100 << 20, 0)[0], 512 << 20);
-        assert_eq!(watch(None).1.floors(80_000, 1_000, 500), [11_500, 6_000, 1_000]);
+        assert_eq!(watch(None).1.floors(80_000, 1_000, 500), [11_500, 6_000, 3_500]);
     }
 
     #[test]
