@@ -1,7 +1,7 @@
 //! Snapshots between nodes: each on its own connection, rate limited, and protected by a CRC-32C.
 
 use super::call::unreachable;
-use super::dial::{Dialled, describe, dial};
+use super::dial::{Dialled, describe};
 use super::hello::hello;
 use super::server::Caller;
 use super::wire::Meter;
@@ -340,14 +340,7 @@ pub(super) async fn send(
         let text = "this node is already sending as many snapshots as its memory allows; try again later";
         return Err(Failure::overloaded(text, 1000));
     };
-    let patience = shared.options.connect_patience();
-    let dialled = match shared.doorbell(to).filter(|_| peer.control.is_tunnelled()) {
-        Some(doorbell) => {
-            let tunnelled = tokio::time::timeout(2 * patience, shared.dial_through(&peer, &doorbell)).await;
-            tunnelled.unwrap_or_else(|_| Err("it has not opened a tunnel in time".to_owned().into()))
-        }
-        None => dial(&shared.options, to, &address, patience).await,
-    };
+    let dialled = shared.dial_or_tunnel(&peer, &address).await;
     let Dialled { mut client, meter, .. } = dialled.map_err(|why| unreachable(to, why.text))?;
     let marked = Marked::new(&shared, (to, group), meter);
     let chunks = Chunks::new(shared.clone(), records);

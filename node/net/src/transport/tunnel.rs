@@ -55,6 +55,21 @@ impl Tunnels {
 }
 
 impl Shared {
+    /// Opens a connection for a snapshot. A firewall may stop new connections while the lanes keep theirs.
+    pub(super) async fn dial_or_tunnel(&self, peer: &Peer, address: &str) -> Result<Dialled, Obstacle> {
+        let patience = self.options.connect_patience();
+        let direct = || dial(&self.options, peer.node, address, patience);
+        let Some(doorbell) = self.doorbell(peer.node) else { return direct().await };
+        if !peer.control.is_tunnelled() {
+            match direct().await {
+                Err(obstacle) if obstacle.is_of_network => {}
+                dialled => return dialled,
+            }
+        }
+        let tunnelled = tokio::time::timeout(2 * patience, self.dial_through(peer, &doorbell)).await;
+        tunnelled.unwrap_or_else(|_| Err("it cannot be dialled, and has opened no tunnel".to_owned().into()))
+    }
+
     /// None unless the peer opens tunnels, and is heard.
     pub(super) fn doorbell(&self, node: NodeId) -> Option<Doorbell> {
         let (peer, silence_max) =

@@ -59,3 +59,22 @@ async fn a_tunnel_that_was_not_requested_is_refused() {
     let refusal = a.transport.0.clone().open_tunnel(b.id()).await.unwrap_err();
     assert!(refusal.text.contains("not waiting for a tunnel"), "{refusal:?}");
 }
+
+#[tokio::test]
+async fn a_snapshot_takes_a_tunnel_while_the_lanes_keep_their_connections() {
+    let firewall = bind("127.0.0.1:0").await;
+    let (a, b) = one_way_pair(firewall.local_addr().unwrap().to_string()).await;
+    let target = b.address.clone();
+    let admitting = tokio::spawn(async move {
+        while let Ok((mut near, _)) = firewall.accept().await {
+            let mut far = tokio::net::TcpStream::connect(&target).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+        }
+    });
+    a.reach(b.id()).await;
+    eventually("direct lanes", || ready(a.transport.links()[0].connected)).await;
+    admitting.abort();
+    admitting.await.unwrap_err();
+    a.transport.send_snapshot(b.id(), header(1), iterate(records(50))).await.unwrap();
+    assert_eq!(b.recorder.received.lock().len(), 50);
+}
