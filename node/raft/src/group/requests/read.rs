@@ -170,9 +170,11 @@ impl Reads {
         !self.queue.lock().is_round_running
     }
 
-    /// How long this leader has been trying in vain to be confirmed.
+    /// How long this leader has been trying in vain to be confirmed. Answers count even if they came too late for their reads.
     pub fn unconfirmed_for(&self) -> Duration {
-        self.queue.lock().unconfirmed_since.map_or(Duration::ZERO, |since| since.elapsed())
+        let Some(since) = self.queue.lock().unconfirmed_since else { return Duration::ZERO };
+        let confirmed = self.quorum.confirmed_at(&self.raft.metrics().borrow_watched());
+        confirmed.map_or(since, |at| at.max(since)).elapsed()
     }
 
     /// Whether this replica leads, a quorum confirmed it recently enough, and no other node can be elected

@@ -168,7 +168,7 @@ async fn when_ready<T, F: Future<Output = Result<T, Failure>>>(
     .await
 }
 
-fn pack(op: Op<'_>) -> Bytes {
+pub fn pack(op: Op<'_>) -> Bytes {
     let mut ops = Vec::new();
     op.pack(&mut ops);
     ops.into()

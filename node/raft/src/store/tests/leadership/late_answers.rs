@@ -1,10 +1,13 @@
 //! A leader whose only follower answers late.
 
-use super::super::harness::{Cluster, Options};
+use super::super::harness::{Cluster, Options, pack};
+use crate::group::read::ReadFrame;
 use dtkv_checker::wait::eventually;
+use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Consistency;
+use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_net::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
@@ -128,5 +131,25 @@ async fn a_leader_is_not_ready_while_no_quorum_confirms_it() {
     .await;
     way.lock().delay = Some(Duration::ZERO);
     eventually("it is ready without another read", || async { cluster.store(leader).is_ready() }).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_that_give_up_before_the_answers_do_not_count_against_the_leader() {
+    const FAILING_FOR: Duration = Duration::from_secs(2);
+    let (cluster, leader, _way) = start(pb::Lane::Control, Some(Duration::from_millis(400))).await;
+    let group = cluster.store(leader).group(GroupId(1)).unwrap();
+    let impatient = tokio::spawn(async move {
+        loop {
+            let (ops, reply) = (pack(Op::new(Kind::Get, b"key", b"")), Box::new(drop));
+            let deadline = clock::now() + Duration::from_millis(150);
+            group.read(ReadFrame { ops, count: 1, consistency: Consistency::Linearizable, deadline, reply });
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
+    tokio::time::sleep(FAILING_FOR + Duration::from_millis(100)).await;
+    let waited = || Duration::from_millis(cluster.status(leader, 1).commit_wait_ms);
+    eventually("late answers count", || async { waited() < FAILING_FOR }).await;
+    impatient.abort();
     cluster.stop().await;
 }
