@@ -55,9 +55,14 @@ pub trait Databases: Send + Sync {
     /// Memory of the state that has not begun its way to the disk.
     fn unflushed_state_bytes(&self) -> io::Result<u64>;
 
-    /// The room on the disk that flushes and compactions may still need, also for the removal of every key. `log_bytes` is
-    /// the size of the entries that are not purged.
+    /// The room on the disk that flushes and compactions may still need. `log_bytes` is the size of the entries that are
+    /// not purged.
     fn owed_bytes(&self, log_bytes: u64) -> u64;
+
+    /// The room that the removal of many keys needs before it frees any.
+    fn removal_bytes(&self) -> u64 {
+        0
+    }
 
     /// Makes all state durable that has been written.
     fn flush_state(&self) -> io::Result<()>;
@@ -81,5 +86,15 @@ pub trait Databases: Send + Sync {
     /// The first damaged table that was found since the start in the database of a family.
     fn damage(&self, _family: Family) -> Option<&str> {
         None
+    }
+
+    /// The most room that the next start needs to rewrite the damaged databases.
+    fn rewrite_bytes(&self) -> u64 {
+        0
+    }
+
+    /// Whether this start has rewritten a family, and kept it as it was.
+    fn has_kept_original(&self, _family: Family) -> bool {
+        false
     }
 }

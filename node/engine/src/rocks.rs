@@ -45,6 +45,8 @@ pub(super) struct Rocks {
     logged_bytes: AtomicU64,
     accounts: room::Accounts,
     damage: damage::Damage,
+    /// The families whose originals this start has kept.
+    kept: Vec<Family>,
 }
 
 impl Rocks {
@@ -55,7 +57,8 @@ impl Rocks {
             DB::open_cf_descriptors(&database, path, families).map_err(|e| open_error(&options.path, e))
         };
         let (mut log, mut state) = (open(Family::Log)?, open(Family::State)?);
-        salvage::run(&mut log, &mut state, options, &cache).map_err(|e| EngineError::io(&options.path, e))?;
+        let kept = salvage::run(&mut log, &mut state, options, &cache)
+            .map_err(|e| EngineError::io(&options.path, e))?;
         Ok(Rocks {
             path: options.path.clone(),
             log,
@@ -66,6 +69,7 @@ impl Rocks {
             logged_bytes: AtomicU64::new(0),
             accounts: room::Accounts::new(),
             damage: damage::Damage::default(),
+            kept,
         })
     }
 
@@ -248,6 +252,10 @@ impl Databases for Rocks {
         self.owed(log_bytes)
     }
 
+    fn removal_bytes(&self) -> u64 {
+        self.room_to_remove()
+    }
+
     fn flush_state(&self) -> io::Result<()> {
         self.state.flush_cf(self.family(Family::State)).map_err(|e| self.failed(Family::State, e))
     }
@@ -286,6 +294,15 @@ impl Databases for Rocks {
 
     fn damage(&self, family: Family) -> Option<&str> {
         self.damage.of(family).get().map(String::as_str)
+    }
+
+    fn rewrite_bytes(&self) -> u64 {
+        let damaged = Family::ALL.into_iter().filter(|family| self.damage(*family).is_some());
+        damaged.map(|family| self.sizes(family)).map(|(memtables, tables)| memtables + tables).sum()
+    }
+
+    fn has_kept_original(&self, family: Family) -> bool {
+        self.kept.contains(&family)
     }
 }
 

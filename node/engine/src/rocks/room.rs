@@ -62,11 +62,16 @@ impl Rocks {
         // A compaction also copies the entries whose purge is still in a memtable.
         let log = memtables + (memtables + tables).min(log_bytes + self.log_buffer_bytes as u64);
         let state = [Family::State1, Family::State].map(|family| {
-            let Tables { compaction_bytes, key_bytes, .. } = self.tables(family);
             // New tables are written once by a flush, and once more by the compaction that takes them in.
-            compaction_bytes + 2 * (self.sizes(family).0 + key_bytes)
+            self.tables(family).compaction_bytes + 2 * self.sizes(family).0
         });
         log + state.iter().sum::<u64>()
+    }
+
+    /// A removal writes its key twice. Removals are compacted in pieces, so only those of one piece need room at a time.
+    pub(super) fn room_to_remove(&self) -> u64 {
+        let key_bytes = self.tables(Family::State1).key_bytes + self.tables(Family::State).key_bytes;
+        (2 * key_bytes).min(tuning::compaction_bytes_max(self.log_buffer_bytes))
     }
 
     /// The room that [`Rocks::compact`] needs for one of the [`Rocks::pieces`], while the logs have this size.
@@ -185,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn memtables_and_the_removal_of_all_keys_are_owed() {
+    fn memtables_are_owed_and_the_room_for_removals_has_a_limit() {
         let dir = tempfile::tempdir().unwrap();
         let (engine, _) = open(dir.path());
         engine.write_blocking(vec![WriteOp::put(Family::Log, *b"entry", vec![1; 400_000])]).unwrap();
@@ -195,6 +200,11 @@ mod tests {
         engine.rocks().flush_tables();
         let key_bytes = engine.rocks().key_bytes(Family::State);
         assert!((100_000..130_000).contains(&key_bytes), "{key_bytes}");
+        assert_eq!(engine.rocks().room_to_remove(), 2 * key_bytes);
+        let put = |key: u32| WriteOp::put(Family::State, key.to_be_bytes().repeat(250), vec![1]);
+        engine.write_state_blocking((0..10_000).map(put)).unwrap();
+        engine.rocks().flush_tables();
+        assert_eq!(engine.rocks().room_to_remove(), super::tuning::compaction_bytes_max(MIB as usize));
     }
 
     #[test]

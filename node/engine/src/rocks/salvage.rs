@@ -1,14 +1,15 @@
 //! Gets rid of damaged tables at a start, by copying what can be read into a new column family.
 //!
 //! The copy is a table file beside the database. From the moment it has its final name, it replaces the family, so a start
-//! after a crash continues there. The database itself stays, and with it the numbers of its writes.
+//! after a crash continues there. The database itself stays, and with it the numbers of its writes. They show whether an
+//! earlier release, which knows no copies, has written to it in between.
 //!
 //! Checksums are always verified: RocksDB does not check the lengths within a block.
 //!
 //! | unreadable | in the copy |
 //! |---|---|
 //! | a log entry or a progress record | an empty record, which makes its replica give up what depends on it |
-//! | records of a state | nothing, because the tally shows that they are missing |
+//! | records of a state | nothing of the block's range of keys, from any table; the tally shows that they are missing |
 //! | a vote, a descriptor or another small record | there is no copy, and the node does not start |
 
 use super::damage::{self, is_damage};
@@ -19,13 +20,16 @@ use dtkv_node_base::disk_format::{self, Family, GroupKind, KeyRange, MetaKey};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::storage_v1::LogMeta;
 use rocksdb::checkpoint::Checkpoint;
+use rocksdb::properties::LIVE_SST_FILES_SIZE;
 use rocksdb::{Cache, ColumnFamily, DB, IngestExternalFileOptions, IteratorMode, Options, SstFileWriter};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The folder that keeps a database as it was, if its copy lacks something.
+/// The folder that keeps a database as it was, if its copy lacks something. Only a person removes it.
 pub(crate) const ORIGINALS: &str = "damaged-tables";
+/// The file with the number of the last write that a copy contains. A database has one copy at a time.
+const SEQUENCE: &str = "copy.sequence";
 /// No block has this many entries. After so many unreadable ones, the end of the log is unknown.
 const UNREADABLE_ENTRIES_MAX: u64 = 2_048;
 /// The end of a damaged block is searched among keys that are this much longer than the last readable one.
@@ -34,14 +38,32 @@ const SEARCHED_BYTES: usize = 256;
 /// The replicas of the node, and the index of the first entry in each log.
 type Replicas = BTreeMap<GroupId, u64>;
 
-/// Rewrites the databases that are marked as damaged. Their compactions must be off.
-pub(super) fn run(log: &mut DB, state: &mut DB, options: &EngineOptions, cache: &Cache) -> io::Result<()> {
-    let rewrite = |database: &mut DB, family, replicas: &Replicas| {
-        let settings = tuning::family(family, options, cache);
-        if !copy_path(database.path(), family).exists() {
-            write_copy(database, family, &settings, replicas, &options.path)?;
+/// Rewrites the databases that are marked as damaged. Their compactions must be off. Returns the families whose originals
+/// it has kept.
+pub(super) fn run(
+    log: &mut DB,
+    state: &mut DB,
+    options: &EngineOptions,
+    cache: &Cache,
+) -> io::Result<Vec<Family>> {
+    let settings = |family| tuning::family(family, options, cache);
+    let (mut resumed, mut kept) = (Vec::new(), Vec::new());
+    // First, because the rewrite of another family may count as a write.
+    for family in Family::ALL {
+        let database = if family == Family::State { &mut *state } else { &mut *log };
+        if has_current_copy(database, family, &options.path)? {
+            install_copy(database, family, &settings(family))?;
+            resumed.push(family);
         }
-        install_copy(database, family, &settings)
+    }
+    let mut rewrite = |database: &mut DB, family, replicas: &Replicas| {
+        if resumed.contains(&family) {
+            return Ok(());
+        }
+        if !write_copy(database, family, &settings(family), replicas, &options.path)? {
+            kept.push(family);
+        }
+        install_copy(database, family, &settings(family))
     };
     if damage::is_marked(log.path()) {
         rewrite(log, Family::Meta, &Replicas::new())?;
@@ -54,7 +76,32 @@ pub(super) fn run(log: &mut DB, state: &mut DB, options: &EngineOptions, cache: 
         rewrite(state, Family::State, &replicas(log)?)?;
         finish(state.path())?;
     }
-    Ok(())
+    let originals = options.path.join(ORIGINALS);
+    if originals.exists() {
+        tracing::warn!(
+            folder = %originals.display(),
+            "this folder keeps damaged tables, which may have the last copy of some keys. The node never deletes it; \
+             remove it once every group has its data again"
+        );
+    }
+    Ok(kept)
+}
+
+/// Whether an interrupted rewrite has left a copy that can be installed. One that would undo later writes is moved away.
+fn has_current_copy(database: &DB, family: Family, data: &Path) -> io::Result<bool> {
+    let copy = copy_path(database.path(), family);
+    if !copy.exists() {
+        return Ok(false);
+    }
+    let sequence = fs::read_to_string(database.path().join(SEQUENCE))?;
+    if database.latest_sequence_number() <= sequence.parse().map_err(io::Error::other)? {
+        return Ok(true);
+    }
+    let outdated = next_original(data)?;
+    fs::rename(&copy, &outdated)?;
+    tracing::error!(file = %outdated.display(), "the database has changed since a rewrite began; its copy is not used");
+    sync_directory(&data.join(ORIGINALS))?;
+    sync_directory(database.path()).map(|()| false)
 }
 
 /// The complete copy of a family. While it exists, the database may lack that family.
@@ -88,13 +135,14 @@ fn replicas(log: &DB) -> io::Result<Replicas> {
     Ok(replicas)
 }
 
+/// Returns whether the copy is whole. If not, the originals are kept.
 fn write_copy(
     database: &DB,
     family: Family,
     settings: &Options,
     replicas: &Replicas,
     data: &Path,
-) -> io::Result<()> {
+) -> io::Result<bool> {
     let partial = database.path().join("copy.partial");
     let table = SstFileWriter::create(settings);
     table.open(&partial).map_err(io_error)?;
@@ -103,24 +151,49 @@ fn write_copy(
     let written = copy.all(family, replicas).and_then(|()| copy.finish());
     let (is_empty, is_whole) = (copy.is_empty, copy.is_whole);
     drop(copy);
-    written.map_err(io_error).inspect_err(|_| drop(fs::remove_file(&partial)))?;
+    written
+        .map_err(|error| copy_error(database, family, error))
+        .inspect_err(|_| drop(fs::remove_file(&partial)))?;
     if is_empty {
         // RocksDB has no empty tables.
         fs::File::create(&partial)?.sync_all()?;
     }
     if !is_whole {
-        keep_original(database, &data.join(ORIGINALS))?;
+        keep_original(database, data)?;
     }
+    let sequence = database.path().join(SEQUENCE);
+    fs::write(&sequence, database.latest_sequence_number().to_string())?;
+    fs::File::open(sequence)?.sync_all()?;
+    sync_directory(database.path())?;
     fs::rename(&partial, copy_path(database.path(), family))?;
-    sync_directory(database.path())
+    sync_directory(database.path()).map(|()| is_whole)
+}
+
+fn copy_error(database: &DB, family: Family, error: rocksdb::Error) -> io::Error {
+    let bytes = database.property_int_value_cf(handle(database, family), LIVE_SST_FILES_SIZE);
+    match bytes {
+        Ok(Some(bytes)) if error.kind() == rocksdb::ErrorKind::IOError => io::Error::other(format!(
+            "{error}; the rewrite of a damaged table needs up to {bytes} free bytes"
+        )),
+        _ => io_error(error),
+    }
 }
 
 /// What cannot be read may be the last copy of something. The tables are linked, not copied.
-fn keep_original(database: &DB, originals: &Path) -> io::Result<()> {
-    fs::create_dir_all(originals)?;
-    let folder = originals.join((fs::read_dir(originals)?.count() + 1).to_string());
+fn keep_original(database: &DB, data: &Path) -> io::Result<()> {
+    let folder = next_original(data)?;
     Checkpoint::new(database).and_then(|original| original.create_checkpoint(folder)).map_err(io_error)?;
-    sync_directory(originals)
+    sync_directory(&data.join(ORIGINALS))
+}
+
+/// An unused name among the originals.
+fn next_original(data: &Path) -> io::Result<PathBuf> {
+    let originals = data.join(ORIGINALS);
+    fs::create_dir_all(&originals)?;
+    sync_directory(data)?;
+    let numbers =
+        fs::read_dir(&originals)?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    Ok(originals.join((numbers.max().unwrap_or(0u64) + 1).to_string()))
 }
 
 fn install_copy(database: &mut DB, family: Family, settings: &Options) -> io::Result<()> {
@@ -137,7 +210,8 @@ fn install_copy(database: &mut DB, family: Family, settings: &Options) -> io::Re
         fs::remove_file(&copy)?;
     }
     // A copy that came back after a crash would undo later writes.
-    sync_directory(database.path())
+    sync_directory(database.path())?;
+    fs::remove_file(database.path().join(SEQUENCE))
 }
 
 /// Copies the records of a family, in the order of their keys.

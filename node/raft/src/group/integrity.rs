@@ -45,6 +45,8 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Integrity {
     engine: Engine,
     set_aside: Arc<SetAside>,
+    /// The damaged state that the start of the node has kept with its tables, so that it need not be set aside.
+    kept_epoch: Option<u64>,
     known: Mutex<Known>,
 }
 
@@ -126,7 +128,8 @@ impl Integrity {
             is_working: false,
             verdict,
         };
-        Ok(Integrity { engine, set_aside, known: Mutex::new(known) })
+        let kept_epoch = (replica.is_damaged() && replica.has_kept_tables()).then(|| replica.epoch());
+        Ok(Integrity { engine, set_aside, kept_epoch, known: Mutex::new(known) })
     }
 }
 

@@ -49,13 +49,7 @@ pub(super) async fn read_back(store: Weak<Inner>) {
     let Some(interval) = round_time(&store) else { return };
     loop {
         let Some(this) = store.upgrade().map(Store) else { return };
-        // Looked at first: a replica sets its state aside before it is sound again.
-        let (is_sound, engine) = (this.are_replicas_sound(), this.0.engine.clone());
-        let refresh = move |files: &SetAside| {
-            files.refresh()?;
-            if is_sound && files.count() == 0 { engine.remove_damaged_tables() } else { Ok(()) }
-        };
-        if let Err(failure) = this.with_set_aside(refresh).await {
+        if let Err(failure) = this.with_set_aside(SetAside::refresh).await {
             tracing::debug!(%failure, "cannot count the states that were set aside");
         }
         let due: Vec<GroupId> =
@@ -74,10 +68,6 @@ pub(super) async fn read_back(store: Weak<Inner>) {
 }
 
 impl Store {
-    fn are_replicas_sound(&self) -> bool {
-        self.0.failed.read().is_empty() && !self.0.groups.read().values().any(Group::is_damaged)
-    }
-
     /// To be called before a replica is opened.
     pub(super) async fn drop_unreadable_state(&self, id: GroupId) -> io::Result<()> {
         let (engine, files) = (self.0.engine.clone(), self.0.set_aside.clone());
@@ -97,9 +87,24 @@ impl Store {
         for group in self.groups() {
             group.read_back().await;
         }
-        while self.0.started.elapsed() < steady_after.min(DAMAGED_RUN_MIN)
-            || self.groups().iter().any(Group::is_repairing_from_memory)
-        {
+        let mut has_warned = false;
+        loop {
+            let is_saved = self.0.started.elapsed() >= steady_after.min(DAMAGED_RUN_MIN)
+                && !self.groups().iter().any(Group::is_repairing_from_memory);
+            if is_saved {
+                let (needed, spare) = (engine.rewrite_bytes(), engine.spare_disk_bytes());
+                if needed <= spare {
+                    break;
+                }
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::error!(
+                        needed,
+                        spare,
+                        "the disk has too few bytes beyond its reserve for a start to rewrite the damaged table, so the \
+                         node keeps running. Do not restart it: enlarge the disk, or move its groups away and replace it"
+                    );
+                }
+            }
             tokio::time::sleep(REPAIRED_INTERVAL).await;
         }
         let (from, to) = (disk_format::all_groups_meta_range().0, [u8::MAX]);

@@ -67,8 +67,6 @@ fn a_start_loses_only_the_damaged_blocks_and_keeps_the_originals() {
         assert!(engine.sequence() >= sequence);
         assert_eq!(path.join(ORIGINALS).read_dir().unwrap().count(), 2);
     }
-    open(path).unwrap().remove_damaged_tables().unwrap();
-    assert!(!path.join(ORIGINALS).exists());
 }
 
 #[test]
@@ -159,6 +157,22 @@ fn a_start_continues_a_rewrite_that_a_crash_has_interrupted() {
         );
         assert!(engine.get(Family::Meta, &MetaKey::Identity.encode()).unwrap().is_some());
     }
+}
+
+#[test]
+fn a_copy_does_not_undo_the_writes_that_came_after_it() {
+    let (directory, engine) = filled();
+    let (path, key) = (directory.path(), disk_format::progress_key(GROUPS[0]));
+    let (database, replicas) = (&engine.rocks().state, replicas(&engine.rocks().log).unwrap());
+    damage::mark(database.path()).unwrap();
+    write_copy(database, Family::State, &Options::default(), &replicas, path).unwrap();
+    engine
+        .write_state_blocking([WriteOp::put(Family::State, disk_format::progress_key(GROUPS[0]), "later")])
+        .unwrap();
+    engine.rocks().flush_tables();
+    drop(engine);
+    assert_eq!(open(path).unwrap().get(Family::State, &key).unwrap(), Some(b"later".to_vec()));
+    assert!(path.join(ORIGINALS).join("1").is_file());
 }
 
 #[test]

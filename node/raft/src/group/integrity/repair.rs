@@ -32,8 +32,14 @@ impl Group {
             return;
         };
         let begun = async {
+            if damage.remedy == Remedy::Memory {
+                let replica = self.0.replica.clone();
+                blocking(move || replica.check_room_to_store(replica.loaded_bytes())).await?;
+            }
             // First, so that no copy is sent in vain.
-            self.set_aside_if_doubted().await?;
+            if !damage.is_only_unreadable() {
+                self.set_aside_if_doubted().await?;
+            }
             match damage.remedy {
                 Remedy::Memory => self.repair_from(Replica::store_machine).await,
                 Remedy::Chosen(node) => self.request_copy([node], true).await,
@@ -67,7 +73,11 @@ impl Group {
 
     /// Shows in the status why the replica is still damaged.
     pub fn note_repair_failure(&self, failure: Failure) -> Failure {
-        let earlier = self.0.integrity.known.lock().repair_failure.replace(failure.message.clone());
+        let mut why = failure.message.clone();
+        if let Some(folder) = self.0.integrity.engine.damaged_tables() {
+            why += &format!(" ({} takes room; move it to another disk if that is short)", folder.display());
+        }
+        let earlier = self.0.integrity.known.lock().repair_failure.replace(why);
         if earlier.is_none() {
             tracing::warn!(group = %self.id(), %failure, "cannot replace the state of the replica yet");
         }
@@ -81,6 +91,7 @@ impl Group {
     pub async fn set_aside_if_doubted(&self) -> Result<(), Failure> {
         let (integrity, _, _) = self.integrity();
         if !matches!(integrity, Integrity::Damaged | Integrity::Disputed)
+            || self.0.integrity.kept_epoch == Some(self.0.replica.epoch())
             || planted::has(Mistake::NothingSetAside)
         {
             return Ok(());
@@ -200,7 +211,9 @@ impl Group {
             return Ok(());
         }
         let replica = self.0.replica.clone();
+        let storing = self.0.integrity.set_aside.storing.lock().await;
         let (meta, received) = blocking(move || store(&replica)).await?;
+        drop(storing);
         let replaced = self.replace_state(&meta, received).await;
         if self.0.replica.epoch() != received.epoch {
             let delete = received.database.delete_op(self.id(), received.epoch);

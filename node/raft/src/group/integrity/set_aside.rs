@@ -36,6 +36,8 @@ pub struct SetAside {
     /// As of the last look at the directory.
     count: AtomicU32,
     writing: Mutex<()>,
+    /// Held by the replica that stores its state again, so that no two count on the same room.
+    pub(super) storing: tokio::sync::Mutex<()>,
 }
 
 /// The first line of a file.
@@ -56,7 +58,7 @@ pub fn group_of(name: &str) -> Option<GroupId> {
 impl SetAside {
     /// The files in the data directory of this engine.
     pub fn new(engine: Engine) -> SetAside {
-        SetAside { engine, count: AtomicU32::new(0), writing: Mutex::default() }
+        SetAside { engine, count: AtomicU32::new(0), writing: Mutex::default(), storing: Default::default() }
     }
 
     /// The number of files at the last look. Does not block.

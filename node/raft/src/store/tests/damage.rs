@@ -6,6 +6,9 @@ use dtkv_checker::wait::eventually;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::disk_format::FORMAT_VERSION;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_engine::DiskSize;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// A block has about eight of the values.
@@ -21,7 +24,11 @@ fn replica(cluster: &Cluster, node: u64, group: u32) -> Group {
 
 /// The last node has every key of these groups in its log, and no checkpoint.
 async fn filled(nodes: &[u64], groups: &[u32]) -> Cluster {
-    let cluster = Cluster::start(nodes.len() as u64, Options::no_checkpoints().and_no_settling()).await;
+    filled_with(nodes, groups, Options::no_checkpoints().and_no_settling()).await
+}
+
+async fn filled_with(nodes: &[u64], groups: &[u32], options: Options) -> Cluster {
+    let cluster = Cluster::start(nodes.len() as u64, options).await;
     for group in groups {
         cluster.bootstrap(*group, nodes).await;
         let leader = cluster.leader(*group).await;
@@ -82,7 +89,7 @@ async fn a_single_node_saves_all_groups_of_a_damaged_block_from_memory() {
     assert_eq!(cluster.store(1).0.metrics.record_mismatches.get(), 1);
     let why = cluster.store(1).broken_replica(Duration::ZERO).await;
     assert!(why.contains("a table is damaged"), "{why}");
-    assert_eq!(cluster.store(1).identity().states_set_aside, 2);
+    assert_eq!(cluster.store(1).identity().states_set_aside, 0);
     cluster.restart(1).await;
     for group in [1, 2] {
         assert_has_all_keys(&cluster, 1, group).await;
@@ -93,11 +100,32 @@ async fn a_single_node_saves_all_groups_of_a_damaged_block_from_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repair_from_memory_waits_for_room_and_keeps_the_machine() {
+    let free = Arc::new(AtomicU64::new(1 << 30));
+    let seen = free.clone();
+    let probe = move |_: &_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: 1 << 30 });
+    let options = Options::no_checkpoints().and_no_settling().with_disk(1, Arc::new(probe));
+    let cluster = filled_with(&[1], &[1], options).await;
+    store_applied(&cluster, 1).await;
+    cluster.flip_bit(1, "state", "<g1:12>");
+    free.store(30 << 20, Ordering::Relaxed);
+    let group = replica(&cluster, 1, 1);
+    group.read_back().await;
+    eventually("a blocked repair", || async { group.integrity().1.contains("to store the state again") })
+        .await;
+    assert!(group.is_repairing_from_memory());
+    free.store(1 << 30, Ordering::Relaxed);
+    assert_has_all_keys(&cluster, 1, 1).await;
+    drop(group);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_state_that_is_damaged_at_a_start_is_copied_from_another_replica() {
     let mut cluster = filled(&[1, 2, 3], &[1]).await;
     store_applied(&cluster, 3).await;
-    // The first block also has the progress record.
-    for (count, bytes) in (1..).zip(["<g1:12>", "<g1:0>"]) {
+    // The first block also has the progress record. Otherwise the kept tables stand for the state that is set aside.
+    for (count, bytes) in (0..).zip(["<g1:12>", "<g1:0>"]) {
         cluster.kill(3).await;
         cluster.flip_bit(3, "state", bytes);
         cluster.revive(3).await;
@@ -105,6 +133,7 @@ async fn a_state_that_is_damaged_at_a_start_is_copied_from_another_replica() {
         assert_eq!(cluster.store(3).list_set_aside().await.unwrap().states.len(), count);
         cluster.wait_equal(1, &[1, 2, 3]).await;
         store_applied(&cluster, 3).await;
+        assert!(cluster.store(3).0.engine.damaged_tables().is_some());
     }
     cluster.stop().await;
 }

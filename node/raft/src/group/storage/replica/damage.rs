@@ -15,6 +15,12 @@ use dtkv_node_base::planted::{self, Mistake};
 use std::io;
 use std::sync::atomic::Ordering;
 
+/// Begins the description of a state in a damaged table.
+pub(super) const UNREADABLE: &str = "its records cannot be read";
+/// A state that is stored again is written by a flush, and copied by a compaction or by the start that drops a damaged
+/// table. The third copy is for the write-ahead files and the old state that is set aside.
+const REPAIR_COPIES: u64 = 3;
+
 /// Where a damaged replica gets a sound state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remedy {
@@ -37,6 +43,13 @@ pub struct Damage {
     pub remedy: Remedy,
     /// The position at which the machine stopped.
     position: Position,
+}
+
+impl Damage {
+    /// Whether a table has lost records that the machine still has. The stored state then has nothing worth keeping.
+    pub fn is_only_unreadable(&self) -> bool {
+        self.remedy == Remedy::Memory && self.detail.starts_with(UNREADABLE)
+    }
 }
 
 impl State {
@@ -120,11 +133,32 @@ impl Replica {
         Failure { retry_after_ms: Some(100), ..Failure::new(Reason::GroupNotReady, message) }
     }
 
+    /// Checks that a state of this size can be stored beside the old one. A write that does not fit would end the process.
+    ///
+    /// # Errors
+    /// When the disk has too little room.
+    pub fn check_room_to_store(&self, state_bytes: u64) -> io::Result<()> {
+        let (needed, spare) = (REPAIR_COPIES * state_bytes, self.engine.spare_disk_bytes());
+        if needed <= spare {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "the disk is too full to store the state again: that needs {needed} bytes beyond the reserve, and {spare} are \
+             free. Enlarge the disk or free some space without a restart, which would lose what is only in memory"
+        )))
+    }
+
+    /// Whether this start of the node has kept the tables with the stored state as they were.
+    pub fn has_kept_tables(&self) -> bool {
+        self.engine.has_kept_original(self.location().0.family())
+    }
+
     /// Writes the machine of a replica whose remedy is [`Remedy::Memory`] under a new epoch. Blocks the thread.
     ///
     /// # Errors
-    /// When the engine fails, or the machine is not the remedy any more.
+    /// When the engine fails, the disk has no room, or the machine is not the remedy any more.
     pub fn store_machine(&self) -> io::Result<(SnapshotMeta, Received)> {
+        self.check_room_to_store(self.loaded_bytes())?;
         let _disk = dtkv_host::thread::block_on(self.disk.lock());
         let mut state = self.state.write();
         let damage = state.damage.as_mut().filter(|damage| damage.remedy == Remedy::Memory);
@@ -145,10 +179,13 @@ impl Replica {
     /// Copies the records of the stored state to a new epoch, whatever their tally is. Blocks the thread.
     ///
     /// # Errors
-    /// When the engine fails.
+    /// When the engine fails, or the disk has no room.
     pub fn copy_stored_state(&self) -> io::Result<(SnapshotMeta, Received)> {
         let _disk = dtkv_host::thread::block_on(self.disk.lock());
         let (old_database, old_epoch) = self.location();
+        let stored = old_database.records(&self.engine, self.id, old_epoch);
+        let sizes = stored.map(|item| item.map(|(key, record)| (key.len() + record.len()) as u64));
+        self.check_room_to_store(sizes.sum::<io::Result<u64>>()?)?;
         let (epoch, database) = (self.allocate_epoch(), Database::of_new(&self.engine));
         let records = old_database.records(&self.engine, self.id, old_epoch);
         let tally = stored_state::store(&self.engine, (self.id, database, epoch), records)?;

@@ -1,6 +1,7 @@
 //! Compares the records on disk with what was written. RocksDB's checksums cover the bytes of a record, but they miss a
 //! record that was deleted, left over or written wrongly.
 
+use super::damage::UNREADABLE;
 use super::{Remedy, Replica};
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::storage::snapshot::Records;
@@ -150,7 +151,7 @@ impl Replica {
     fn note_unreadable(&self, viewed: Viewed, error: &io::Error) {
         if self.is_unreadable(error) && !self.is_closed() {
             self.metrics.record_mismatches.inc();
-            self.mark_damaged(viewed.epoch, Remedy::Memory, &format!("its records cannot be read: {error}"));
+            self.mark_damaged(viewed.epoch, Remedy::Memory, &format!("{UNREADABLE}: {error}"));
         }
     }
 
