@@ -1,6 +1,7 @@
 //! What the store needs of a replica to keep the node within its memory and its disk. See `storage/replica/memory`.
 
 use crate::group::Group;
+use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::{cost, packed};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
@@ -45,7 +46,7 @@ impl Group {
     /// Takes memory for entries on their way to the disk. Without any, or without room on the disk for what they add, they
     /// are refused, and the leader sends them again.
     pub(super) fn room_for(&self, append: &AppendRequest) -> Result<Option<EntryRoom>, Failure> {
-        if !self.0.log.engine().has_room_for_entries() && append.entries.iter().any(grows) {
+        if !self.has_disk_for(append) {
             return Err(self.lacks_disk_for("entries that grow the data"));
         }
         let (memory, bytes) = (&self.0.options.memory, append.encoded_len());
@@ -58,6 +59,18 @@ impl Group {
         (bytes >= COUNTED_BYTES_MIN)
             .then(|| memory.room_for_entries(bytes as u64).ok_or_else(is_busy))
             .transpose()
+    }
+
+    fn has_disk_for(&self, append: &AppendRequest) -> bool {
+        let engine = self.0.log.engine();
+        // The catalog is small, and destroying a keyspace to make room begins with a write to it.
+        if engine.has_room_for_entries() || self.id().0 == CATALOG_GROUP && self.is_of_keyspaces() {
+            return true;
+        }
+        let Some(first) = append.entries.iter().find(|entry| grows(entry)) else { return true };
+        // The quorum may need this replica, and no remove gets past such an entry. Leaders admit only few of them.
+        let is_uncommitted = first.log_id.map(|id| id.index) > append.leader_commit.map(|id| id.index);
+        is_uncommitted && engine.has_room_for_snapshot(append.encoded_len())
     }
 
     /// The refusal of something for which the disk has no room.

@@ -64,9 +64,27 @@ async fn an_exhausted_follower_takes_removes_and_gets_a_snapshot_instead_of_entr
     wait_refused(&cluster, "old").await;
     cluster.write(1, 1, Op::new(Kind::Remove, b"old", b"")).await.unwrap();
     cluster.wait_equal(1, &[1, 2, 3]).await;
-    cluster.put(1, 1, "new", "v").await.unwrap();
+    // Without any room, it refuses them even before they are committed.
+    free.store(0, Ordering::Relaxed);
+    cluster.store(3).0.engine.look_at_space();
+    for key in ["new", "newer", "newest"] {
+        cluster.put(1, 1, key, "v").await.unwrap();
+    }
+    free.store(EXHAUSTED_BYTES, Ordering::Relaxed);
     cluster.wait_equal(1, &[1, 2, 3]).await;
     eventually("a snapshot", || async { cluster.snapshots_installed(3) > 0 }).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exhausted_follower_takes_an_entry_that_cannot_be_committed_without_it() {
+    let (mut cluster, free) = with_small_disk(3).await;
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    free.store(EXHAUSTED_BYTES, Ordering::Relaxed);
+    wait_refused(&cluster, "old").await;
+    cluster.kill(2).await;
+    cluster.put(1, 1, "new", "v").await.unwrap();
+    cluster.write(1, 1, Op::new(Kind::Remove, b"old", b"")).await.unwrap();
     cluster.stop().await;
 }
 
