@@ -114,12 +114,14 @@ async fn answers_do_not_pile_up_when_their_value_is_written_just_before() {
     let busy = format!("busy{}", ".k".repeat(1500));
     let mut frames = vec![deep_put(0, &busy), frame(1, &[put(b"k", &vec![1; VALUE_BYTES_MAX])])];
     frames.extend((2..FRAMES).map(|id| frame(id, &[Op::new(Kind::Txn, b"", &txn)])));
-    let mut kv = node.kv().await;
+    let mut kv = node.pinging_kv().await;
     let mut stream = kv.pipe(tokio_stream::iter(frames)).await.expect("a stream").into_inner();
     // Nothing is read until every frame has its reply.
     eventually("a reply to every frame", || async { frames_with_reply(&node).await >= FRAMES }).await;
     let in_flight = node.metric("dtkv_service_inflight_bytes").await;
     assert!(in_flight < f64::from(12 << 20), "{in_flight}");
+    let unread = node.metric("dtkv_service_connection_bytes").await;
+    assert!(unread < f64::from(40 << 20), "{unread}");
     let mut answered = 0;
     while let Some(reply) = stream.message().await.expect("a reply") {
         let is_dropped =

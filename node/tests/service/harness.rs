@@ -16,6 +16,7 @@ use prost::Message;
 use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -106,6 +107,14 @@ impl Running {
 
     pub async fn kv(&self) -> KvClient<Channel> {
         KvClient::new(self.channel().await).max_decoding_message_size(64 << 20)
+    }
+
+    /// A client that may leave its answers unread for long. The node would close its connection if it took no bytes at all.
+    pub async fn pinging_kv(&self) -> KvClient<Channel> {
+        let endpoint = format!("http://{}", self.config.client_address());
+        let endpoint = Channel::from_shared(endpoint).expect("an address");
+        let endpoint = endpoint.http2_keep_alive_interval(Duration::from_millis(200));
+        KvClient::new(endpoint.connect().await.expect("a connection")).max_decoding_message_size(64 << 20)
     }
 
     pub async fn admin(&self) -> AdminClient<Channel> {
