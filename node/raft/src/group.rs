@@ -23,7 +23,7 @@ use crate::group::consensus::state_machine::StateMachine;
 use crate::group::consensus::types::TypeConfig;
 use crate::group::integrity::Integrity;
 use crate::group::integrity::rollback_guard::RollbackGuard;
-use crate::group::leader::contact::Contact;
+use crate::group::leader::contact::{Contact, Role};
 use crate::group::leader::election::Search;
 use crate::group::leader::heartbeat::Heartbeat;
 use crate::group::leader::leader_view::LeaderView;
@@ -404,20 +404,23 @@ impl Group {
         self.0.replica.applied_index()
     }
 
-    /// Whether this replica leads.
+    /// Whether this replica leads, or is handing its leadership over.
     pub fn is_leader(&self) -> bool {
-        self.0.raft.is_leader() && self.fatal_error().is_none() && !self.0.contact.has_resigned()
+        matches!(self.0.contact.role(), Role::Leads(..) | Role::HandsOver(_)) && self.fatal_error().is_none()
     }
 
     /// The term in which this replica leads. None if it does not, or has offered its leadership to another node.
     pub fn leads(&self) -> Option<u64> {
-        self.0.contact.led_term().filter(|_| self.fatal_error().is_none())
+        let Role::Leads(_, term) = self.0.contact.role() else { return None };
+        self.fatal_error().is_none().then_some(term)
     }
 
-    /// The leader, as far as this replica knows.
+    /// The node to which callers are referred.
     pub fn leader(&self) -> Option<NodeId> {
-        let leader = self.0.raft.server_metrics().borrow_watched().current_leader;
-        leader.filter(|_| !self.0.contact.has_resigned())
+        match self.0.contact.role() {
+            Role::HandsOver(node) | Role::Searches(Some(node)) => Some(node),
+            role => role.leader(),
+        }
     }
 
     /// The term, as far as this replica knows.

@@ -262,7 +262,7 @@ impl Group {
         // Such a promise would let a candidate with a shorter log raise its term for ever, ahead of one that could win.
         let cannot_store = || {
             !self.can_store_vote()
-                && self.0.contact.leader().is_none_or(|leader| leader == from)
+                && self.0.contact.role().leader().is_none_or(|leader| leader == from)
                 && !planted::has(Mistake::HangingDiskPromisesVote)
         };
         let refusal = self.refusal(appender(&message)).or_else(|| self.refusal_of_candidate(&message));

@@ -5,6 +5,7 @@ use crate::group::consensus::types::{
     Entry, LogId, TypeConfig, Vote, entry_from_pb, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
 };
 use crate::group::integrity::rollback_guard::RollbackGuard;
+use crate::group::leader::contact::Role;
 use crate::group::leader::leader_view::LeaderView;
 use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::leader::vote_hold::VoteHold;
@@ -312,22 +313,11 @@ where
         Ok(Body::AppendReply(pb::AppendReply { clock_ms, committed_index, ..reply }))
     }
 
-    /// The leader of the group, unless it is the candidate.
-    fn other_leader(&self, candidate: NodeId) -> Option<NodeId> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let leader = metrics.current_leader.filter(|leader| *leader != candidate)?;
-        let leads = match leader == metrics.id {
-            true => self.quorum.allows_lease(metrics.vote.leader_id.term),
-            false => self.leader_view.leader() == Some(leader),
-        };
-        leads.then_some(leader)
-    }
-
     /// Refuses a candidate while the group has a leader. If it is this replica, the candidate hears it now: it may have
     /// been restarted, and leaders send no heartbeats of their own accord.
     async fn refuse_beside_leader(&self, candidate: NodeId) -> Result<Option<pb::VoteReply>, Refusal> {
-        let Some(leader) = self.other_leader(candidate) else { return Ok(None) };
+        let role = Role::of(&self.raft.server_metrics().borrow_watched(), &self.quorum, &self.leader_view);
+        let Some(leader) = role.leader().filter(|leader| *leader != candidate) else { return Ok(None) };
         if leader == self.raft.node_id() {
             self.raft.get().trigger().heartbeat().await?;
             self.raft.get().trigger().reset_backoff([candidate]).await?;

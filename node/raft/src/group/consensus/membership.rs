@@ -223,7 +223,7 @@ impl Group {
 
     /// openraft refuses a change until the leader has committed an entry of its own term.
     async fn wait_for_first_commit(&self, deadline: Instant) -> Result<(), Failure> {
-        while self.0.raft.is_leader() && self.0.replica.applied_term() != self.term() {
+        while self.is_leader() && self.0.replica.applied_term() != self.term() {
             if clock::now() >= deadline {
                 let message =
                     format!("the new leader of {} has not committed an entry yet; try again", self.id());

@@ -186,11 +186,6 @@ where
         }
     }
 
-    /// Whether this replica leads.
-    pub fn is_leader(&self) -> bool {
-        self.metrics().borrow_watched().state.is_leader()
-    }
-
     /// Stops openraft until it is woken, unless it leads or `is_used` by now. `settle` waits until the disk has
     /// everything that it wrote.
     pub async fn rest(

@@ -6,7 +6,7 @@
 
 use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
-use crate::group::consensus::types::Membership;
+use crate::group::consensus::types::{Membership, TypeConfig};
 use crate::group::leader::leader_view::{CommitMark, LeaderView};
 use crate::group::leader::peer_liveness::PeerLiveness;
 use crate::group::leader::quorum_clock::{QuorumClock, reached_by_quorum};
@@ -15,9 +15,45 @@ use dtkv_node_base::clock;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::planted::{self, Mistake};
 use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+/// What a replica is in its group. The numbers are terms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It leads, on this node.
+    Leads(NodeId, u64),
+    /// It has offered its leadership to another node. It still takes requests, but has no lease and holds no vote back.
+    HandsOver(NodeId),
+    /// It has resigned, while openraft still takes it for the leader.
+    Resigned,
+    /// It has accepted a message of this leader, which has not turned out to be gone.
+    Follows(NodeId, u64),
+    /// It has no leader. Its vote may still name one.
+    Searches(Option<NodeId>),
+}
+
+impl Role {
+    /// The role of the replica that these belong to.
+    pub fn of(metrics: &RaftServerMetrics<TypeConfig>, quorum: &QuorumClock, view: &LeaderView) -> Role {
+        let (me, term) = (metrics.id, metrics.vote.leader_id.term);
+        match metrics.current_leader {
+            Some(node) if node != me && view.leader() == Some(node) => Role::Follows(node, term),
+            named if !metrics.state.is_leader() => Role::Searches(named),
+            _ if quorum.resigned_term() == Some(term) => Role::Resigned,
+            _ if quorum.allows_lease(term) => Role::Leads(me, term),
+            _ => Role::HandsOver(me),
+        }
+    }
+
+    /// The leader that the replica relies on: itself, or the one that it follows.
+    pub fn leader(self) -> Option<NodeId> {
+        let (Role::Leads(node, _) | Role::Follows(node, _)) = self else { return None };
+        Some(node)
+    }
+}
 
 /// Contact of a replica with its leader, or of a leader with a quorum.
 pub struct Contact {
@@ -43,34 +79,14 @@ impl Contact {
         Contact { node_id, raft, peers, quorum, leader_view, replica, began }
     }
 
-    /// The leader of the group: this replica, or the one that it follows.
-    pub fn leader(&self) -> Option<NodeId> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let leader = metrics.current_leader?;
-        let leads = match leader == self.node_id {
-            true => self.quorum.allows_lease(metrics.vote.leader_id.term),
-            false => self.leader_view.leader() == Some(leader),
-        };
-        leads.then_some(leader)
+    /// What the replica is in its group now.
+    pub fn role(&self) -> Role {
+        Role::of(&self.raft.server_metrics().borrow_watched(), &self.quorum, &self.leader_view)
     }
 
-    /// The term in which this replica leads.
-    pub fn led_term(&self) -> Option<u64> {
-        // Not from openraft's other metrics, which are updated a little later.
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let term = metrics.vote.leader_id.term;
-        (metrics.current_leader == Some(self.node_id) && self.quorum.allows_lease(term)).then_some(term)
-    }
-
-    /// Whether this replica has resigned, while openraft still takes it for the leader.
+    /// Whether the role is [`Role::Resigned`]. Every request asks, so it usually takes no lock.
     pub fn has_resigned(&self) -> bool {
-        self.quorum.resigned_term().is_some_and(|term| {
-            let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.current_leader == Some(self.node_id) && metrics.vote.leader_id.term == term
-        })
+        self.quorum.resigned_term().is_some() && self.role() == Role::Resigned
     }
 
     /// How long ago the replica was started.
@@ -118,22 +134,23 @@ impl Contact {
     /// Time since the node of the leader was heard or, on the leader, the nodes of a quorum. Without a leader, time
     /// since one was last heard. None: never.
     pub fn silence(&self) -> Option<Duration> {
-        match self.leader() {
-            Some(leader) if leader == self.node_id => {
+        match self.role() {
+            Role::Leads(..) => {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow_watched();
                 self.quorum.confirmed_at(&metrics)?;
                 self.silence_of_majorities(metrics.membership_config.membership())
             }
-            Some(leader) => self.peers.silence(leader),
-            None => self.leader_view.last().map(|at| at.elapsed()),
+            Role::Follows(leader, _) => self.peers.silence(leader),
+            _ => self.leader_view.last().map(|at| at.elapsed()),
         }
     }
 
     /// Whether the replica has a leader and was in contact within the last `silence_max`. A follower also needs an answer
     /// to a roll call, because only that shows whether it misses entries.
     pub fn is_recent(&self, silence_max: Duration) -> bool {
-        self.leader()
+        self.role()
+            .leader()
             .is_some_and(|node| node == self.node_id || !self.peers.is_answer_overdue(node, silence_max))
             && self.silence().is_some_and(|silence| silence <= silence_max)
     }

@@ -8,6 +8,7 @@
 //! node spread over those that remain.
 
 use crate::group::consensus::types::{LogId, Membership, Vote, log_id_to_pb};
+use crate::group::leader::contact::Role;
 use crate::group::leader::quorum_clock::reached_by_quorum;
 use crate::group::{Group, Inner};
 use dtkv_node_base::clock;
@@ -85,10 +86,8 @@ impl Group {
 
     /// The leader that this replica follows, and its term.
     pub fn follows(&self) -> Option<(NodeId, u64)> {
-        let leader = self.0.leader_view.leader()?;
-        let metrics = self.0.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        (metrics.current_leader == Some(leader)).then_some((leader, metrics.vote.leader_id.term))
+        let Role::Follows(leader, term) = self.0.contact.role() else { return None };
+        Some((leader, term))
     }
 
     /// How long the group has had its current leader.
@@ -109,7 +108,7 @@ impl Group {
 
     /// Whether the replica leads or follows a leader.
     pub(in crate::group) fn has_leader(&self) -> bool {
-        self.0.contact.leader().is_some()
+        self.0.contact.role().leader().is_some()
     }
 
     /// Call this whenever the vote, the leader or the members have changed.
@@ -170,7 +169,7 @@ impl Group {
         }
         self.touch();
         // openraft starts no election while it leads, even if this replica has given that up.
-        if self.0.raft.is_leader() && !self.has_leader() {
+        if matches!(self.0.contact.role(), Role::HandsOver(_) | Role::Resigned) {
             let _ = self.skip_terms(1).await;
         }
         let elect = async {
@@ -295,7 +294,8 @@ impl Group {
         let later =
             Duration::from_millis(if self.is_damaged() { self.0.options.election_timeout_max_ms } else { 0 });
         // A leader that has given up has the longest log, so it would win again unless it left the others some time.
-        let offered = self.0.quorum.offered_at().filter(|_| self.0.raft.is_leader());
+        let has_given_up = matches!(self.0.contact.role(), Role::HandsOver(_) | Role::Resigned);
+        let offered = self.0.quorum.offered_at().filter(|_| has_given_up);
         let earliest = [voted, offered.map(|at| at + self.0.options.silence_max())].into_iter().flatten();
         earliest.fold(self.0.vote_hold.until().max(clock::now()), Instant::max) + self.turn(attempt) + later
     }

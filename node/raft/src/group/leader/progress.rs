@@ -161,7 +161,7 @@ impl Group {
 
     /// Why this replica gets no entries from the leader that it follows; None if it does.
     pub(in crate::group) fn no_entries(&self) -> Option<NoEntries> {
-        let why = self.0.peers.unfed(self.0.contact.leader()?, self.id());
+        let why = self.0.peers.unfed(self.follows()?.0, self.id());
         why.filter(|_| !planted::has(Mistake::StarvationIgnored))
     }
 

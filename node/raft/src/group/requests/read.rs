@@ -3,7 +3,7 @@
 use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
 use crate::group::consensus::types::TypeConfig;
-use crate::group::leader::contact::Contact;
+use crate::group::leader::contact::{Contact, Role};
 use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::requests::reply::{FrameResult, Reply};
@@ -235,7 +235,7 @@ impl Reads {
             // A round that fails at once has another cause, and a leader without a quorum is not ready anyway.
             let has_waited = now.elapsed() >= self.patience.round;
             is_retry_due = granted.is_err_and(|failure| has_waited || failure.reason == Reason::Timeout)
-                && self.contact.led_term().is_some()
+                && matches!(self.contact.role(), Role::Leads(..))
                 && self.contact.reaches_quorum();
         }
     }
