@@ -148,14 +148,6 @@ struct Peer {
     data_format: AtomicU32,
 }
 
-impl Peer {
-    fn cut(&self) {
-        self.append.cut();
-        self.control.cut();
-        self.forward.cut();
-    }
-}
-
 impl Transport {
     /// Creates a transport, which connects to a peer when it is first used. Must be called on a tokio
     /// runtime.
@@ -299,7 +291,7 @@ impl Transport {
     /// # Errors
     /// When it does not answer in time.
     pub async fn probe(&self, peer: NodeId, timeout: Duration) -> Result<(), Failure> {
-        self.call_within(timeout, peer, pb::Lane::Control, peer_stream::ping(0)).await.map(drop)
+        self.call_within(timeout, peer, pb::Lane::Control, peer_stream::ping()).await.map(drop)
     }
 
     /// Whether this node is receiving a snapshot.

@@ -2,10 +2,10 @@
 //! answers neither delay Raft nor close its streams. It is opened on first use.
 //!
 //! This one connection can turn into a black hole while the peer is heard on all others, for example if a firewall or a
-//! wrong MTU drops only some packets. So the lane is probed while calls wait, and before a write if it has been idle: a
-//! write that was never sent can take another way.
+//! wrong MTU drops only some packets. So the lane is probed before a write if it has been idle: a write that was never
+//! sent can take another way. Calls also take other ways while the link remembers a stall.
 
-use super::call::{Pending, unreachable};
+use super::call::unreachable;
 use super::peer_stream::Link;
 use super::{Peer, ReplySender, Shared, Transport};
 use dtkv_node_base::clock;
@@ -18,14 +18,9 @@ use parking_lot::Mutex;
 use prost::Message;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tokio::sync::oneshot;
 
 /// How often a call checks whether a new peer has sent its hello.
 const HELLO_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a lane that has stalled is used only if there is no other way.
-const AVOIDED_FOR: Duration = Duration::from_secs(30);
-/// How long a lane counts as jammed after it was last silent, unless anything is answered.
-const JAMMED_FOR: Duration = Duration::from_secs(10);
 /// A message of this size may need a larger packet than the network carries ...
 const LARGE_BYTES_MIN: usize = 1_000;
 /// ... so it is preceded by a probe that fills even a jumbo frame.
@@ -55,49 +50,8 @@ struct LaneHealth {
     large_passed: Option<Instant>,
     /// When the last large call was sent.
     large_sent: Option<Instant>,
-    large_probe: Option<LargeProbe>,
-    /// Ping intervals since a call has been waiting without anything coming back. They are counted rather than timed,
-    /// so that a pause of this process is no silence.
-    silent_pings: u32,
-    stalled_at: Option<Instant>,
-    /// When the lane was last silent although it had been opened again after a stall.
-    jammed_at: Option<Instant>,
-}
-
-/// Follows a stall that a large call may have caused. Calls avoid the lane then, so they cannot show whether it is jammed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LargeProbe {
-    Due,
-    /// With this call id.
-    Sent(u64),
-    Lost,
-}
-
-impl LargeProbe {
-    /// It is a call, so that no other answer can be taken for its own.
-    fn send(link: &Link) -> Option<LargeProbe> {
-        let (call, outbound) = link.attach(Pending::Call(oneshot::channel().0)).ok()?;
-        if outbound.push(pb::Message { call, ..probe(LARGE_PROBE_BYTES) }).is_err() {
-            link.detach(call);
-            return None;
-        }
-        Some(LargeProbe::Sent(call))
-    }
-}
-
-impl LaneHealth {
-    fn is_large_call_unanswered(&self) -> bool {
-        self.large_sent > self.large_passed
-    }
-
-    /// Whether the large probe is on its way, or a large call that was sent before it could be.
-    fn is_trying_large(&self) -> bool {
-        match self.large_probe {
-            Some(LargeProbe::Due) => self.is_large_call_unanswered(),
-            Some(LargeProbe::Sent(_)) => true,
-            Some(LargeProbe::Lost) | None => false,
-        }
-    }
+    /// Whether a large call may have caused the last stall, and none has passed since.
+    doubts_large: bool,
 }
 
 impl ForwardLane {
@@ -112,6 +66,7 @@ impl ForwardLane {
     pub fn cut(&self) {
         *self.health.lock() = LaneHealth::default();
         if let Some(link) = self.link.get() {
+            link.forget_stalls();
             link.cut();
         }
     }
@@ -121,68 +76,21 @@ impl ForwardLane {
         self.link.get().filter(|link| self.is_offered() == Some(true) && link.failure().is_some())
     }
 
-    /// To be called at every ping interval. Closes a connection on which nothing comes back.
-    pub fn look(&self, silent_pings_max: u32) {
-        let Some(link) = self.link.get() else { return };
-        link.read_meter();
-        let (is_answered, has_stalled) = (link.take_answered(), self.has_stalled());
-        let is_excused = is_answered || !link.is_connected();
-        let mut health = self.health.lock();
-        health.jammed_at.take_if(|_| is_answered);
-        health.large_probe.take_if(|probe| match probe {
-            LargeProbe::Sent(call) => !link.has_call(*call),
-            LargeProbe::Due | LargeProbe::Lost => !has_stalled,
-        });
-        // The probe may block the connection. So it waits for earlier calls, and later writes check the lane first.
-        if health.large_probe == Some(LargeProbe::Due)
-            && link.is_connected()
-            && !link.has_calls()
-            && let Some(sent) = LargeProbe::send(link)
-        {
-            (health.large_probe, health.silent_pings, health.passed) = (Some(sent), 1, None);
-        } else if is_excused || health.silent_pings == 0 && !link.has_calls() {
-            health.silent_pings = 0;
-        } else if health.silent_pings < silent_pings_max {
-            health.silent_pings += 1;
-            // The calls may be waiting for a commit or an event. A full queue does not matter here.
-            drop(link.send(probe(0)));
-        } else if health.is_trying_large() {
-            // Small calls must not wait behind it.
-            (health.large_probe, health.silent_pings) = (Some(LargeProbe::Lost), 0);
-            link.cut();
-        } else if has_stalled {
-            // A lane that is used although it has stalled is the only way, so it stays open.
-            health.jammed_at = Some(clock::now());
-        } else if !planted::has(Mistake::StalledLaneKept) {
-            tracing::warn!(peer = %link.peer, "the lane for forwarded calls has stalled; calls take other ways");
-            let is_large = health.is_large_call_unanswered() && !planted::has(Mistake::StalledLaneNotTried);
-            let large_probe = is_large.then_some(LargeProbe::Due);
-            *health = LaneHealth { stalled_at: Some(clock::now()), large_probe, ..LaneHealth::default() };
-            link.cut();
-        }
-    }
-
-    #[cfg(test)]
-    pub fn age_stall(&self, by: Duration) {
-        self.health.lock().stalled_at.iter_mut().for_each(|at| *at -= by);
-    }
-
     fn has_stalled(&self) -> bool {
-        self.health.lock().stalled_at.is_some_and(|at| at.elapsed() < AVOIDED_FOR)
+        self.link.get().is_some_and(|link| link.stalls() > 0)
     }
 
     /// Whether a new connection has not helped after a stall.
-    fn is_jammed(&self) -> bool {
-        let (has_stalled, health) = (self.has_stalled(), self.health.lock());
-        health.jammed_at.is_some_and(|at| at.elapsed() < JAMMED_FOR)
-            || (has_stalled && health.large_probe == Some(LargeProbe::Lost))
+    pub fn is_jammed(&self, pings_max: u32) -> bool {
+        let Some(link) = self.link.get().filter(|link| link.stalls() > 0) else { return false };
+        link.silent_pings() > pings_max || (link.stalls() > 1 && self.health.lock().doubts_large)
     }
 
     fn note_passed(&self, bytes: usize, sent: Instant) {
         let mut health = self.health.lock();
         health.passed = health.passed.max(Some(sent));
         if bytes >= LARGE_BYTES_MIN {
-            (health.large_passed, health.large_probe) = (health.large_passed.max(Some(sent)), None);
+            (health.large_passed, health.doubts_large) = (health.large_passed.max(Some(sent)), false);
         }
     }
 
@@ -219,7 +127,7 @@ impl Transport {
     /// Whether the lane to this peer cannot be opened, or has stalled and a new connection has not helped.
     pub fn is_forwarding_jammed(&self, peer: NodeId) -> bool {
         let Some(peer) = self.0.peer(peer) else { return false };
-        (peer.forward.is_jammed() || peer.forward.failed_link().is_some())
+        (peer.forward.is_jammed(self.options().silent_pings_max) || peer.forward.failed_link().is_some())
             && !planted::has(Mistake::JammedLanesIgnored)
     }
 
@@ -277,6 +185,16 @@ impl Transport {
     }
 }
 
+/// Calls avoid a lane that has stalled, so only a probe can show whether its new connection carries large messages.
+async fn try_large(transport: Transport, peer: Arc<Peer>, link: Arc<Link>) {
+    // The probe may block the connection. So it waits for earlier calls, and later writes check the lane first.
+    if link.is_connected() && !link.has_calls() {
+        peer.forward.health.lock().passed = None;
+        let deadline = clock::now() + transport.options().call_timeout;
+        drop(transport.forward(peer.node, probe(LARGE_PROBE_BYTES), deadline).await);
+    }
+}
+
 fn probe(padding: usize) -> pb::Message {
     let request = vec![0; padding].into();
     let call = pb::ForwardedCall { method: PROBE.to_owned(), request, ..pb::ForwardedCall::default() };
@@ -284,6 +202,25 @@ fn probe(padding: usize) -> pb::Message {
 }
 
 impl Shared {
+    /// Applies the rule for a stuck lane. To be called at every ping interval.
+    pub(super) fn look_at_forwarding(self: &Arc<Self>, peer: &Arc<Peer>, pings_max: u32) {
+        let Some(link) = peer.forward.link.get() else { return };
+        let mut health = peer.forward.health.lock();
+        let is_on_trial = link.stalls() == 1 && health.doubts_large;
+        // A lane that is used although it has stalled is the only way, so it stays open. But small calls must not wait
+        // behind the large message that tries the new connection.
+        let may_close = link.stalls() == 0 || (is_on_trial && health.large_sent.is_some());
+        if link.look(if may_close && !planted::has(Mistake::StalledLaneKept) { pings_max } else { u32::MAX })
+        {
+            tracing::warn!(peer = %peer.node, "the lane for forwarded calls has stalled; calls take other ways");
+            let doubts_large =
+                health.large_sent > health.large_passed && !planted::has(Mistake::StalledLaneNotTried);
+            *health = LaneHealth { doubts_large, ..LaneHealth::default() };
+        } else if is_on_trial {
+            self.spawn(try_large(Transport(self.clone()), peer.clone(), link.clone()));
+        }
+    }
+
     pub(super) fn predates_forwarding(&self, peer: NodeId) -> bool {
         self.peer(peer).is_some_and(|peer| peer.forward.is_offered() == Some(false))
     }

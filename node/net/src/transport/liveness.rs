@@ -1,5 +1,4 @@
-//! Watches which peers are alive, by pings on the control lane. A quiet append lane gets pings too, so that a
-//! broken connection is replaced, and shows in the report of links.
+//! Watches at every ping interval which peers are alive, and which lanes are stuck.
 
 use super::Shared;
 use super::peer_stream::ping;
@@ -13,8 +12,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
 
-/// The append lane gets a ping after this time without an answer.
-const APPEND_QUIET_MAX: Duration = Duration::from_secs(1);
 const PINGS_PER_ACCESS_REPORT: u64 = 4;
 
 /// When a peer was last heard.
@@ -106,35 +103,28 @@ fn report_access(shared: &Shared) {
 }
 
 /// Checks all peers once. If this process itself was paused, their silence says nothing about them.
-fn look(shared: &Shared, stalled: bool) {
+fn look(shared: &Arc<Shared>, stalled: bool) {
     let silence_max = shared.options.ping_interval * shared.options.silent_pings_max;
-    let nonce = clock::wall_ms();
+    let pings_max = shared.options.silent_pings_max;
     for peer in shared.peers() {
-        peer.control.read_meter();
-        peer.append.read_meter();
         if peer.control.is_connected() {
             // A full queue or a closing stream does not matter here.
-            drop(peer.control.send(ping(nonce)));
+            drop(peer.control.send(ping()));
         }
-        if peer.append.is_connected() && peer.append.silence() > APPEND_QUIET_MAX {
-            drop(peer.append.send(ping(nonce)));
-        }
-        peer.forward.look(shared.options.silent_pings_max);
         if stalled {
             peer.contact.excuse();
-            peer.control.excuse();
-            peer.append.excuse();
+        }
+        if peer.contact.is_lost() {
+            peer.append.forget_stalls();
         }
         // The peer may still be heard on its own connections. A new attempt shows what is wrong with this one.
-        peer.control.cut_if_stuck(silence_max * 2);
+        peer.control.look(2 * pings_max);
+        // If a new connection has not helped the entries, the next one gets twice as long: earlier releases send no
+        // receipts, and a leader whose large packets are lost must find the time to resign.
+        let is_kept = planted::has(Mistake::SilentAppendLaneKept);
+        peer.append.look(if is_kept { u32::MAX } else { (2 * pings_max) << peer.append.stalls() });
+        shared.look_at_forwarding(&peer, pings_max);
         let silence = peer.contact.silence();
-        if silence <= silence_max && !planted::has(Mistake::SilentAppendLaneKept) {
-            peer.append.cut_if_stuck(silence_max.max(APPEND_QUIET_MAX) * 2);
-        }
-        if silence > silence_max * 2 {
-            // The connection looks alive, but the peer does not answer. Close it instead of waiting for TCP.
-            peer.cut();
-        }
         if silence > silence_max {
             shared.lose(peer.node);
         }

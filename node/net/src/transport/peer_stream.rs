@@ -29,8 +29,8 @@ use tonic::Streaming;
 
 /// A stream that was open for this long is considered stable. The link reconnects immediately when it closes.
 const GOOD_STREAM: Duration = Duration::from_secs(1);
-/// How long a link remembers that it has closed a stuck connection.
-const STUCK_REMEMBERED: Duration = Duration::from_secs(30);
+/// How long a link remembers that it has stalled.
+const STALL_REMEMBERED: Duration = Duration::from_secs(30);
 const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(50);
 
 /// One lane to one peer.
@@ -60,10 +60,13 @@ struct LinkState {
     answered: Instant,
     /// When the connection last moved, in either direction.
     moved: Option<Instant>,
-    /// When a stuck connection was last closed, and after which silence.
-    stuck: Option<(Instant, Duration)>,
-    /// Whether anything has arrived since [`Link::take_answered`].
+    /// Whether that has happened since the last [`Link::look`].
     is_answered: bool,
+    /// The looks in a row that have found no answer. They are counted rather than timed, so that a pause of this process
+    /// is no silence.
+    silent_pings: u32,
+    /// When the lane last stalled, and how often in a row.
+    stalled: Option<(Instant, u32)>,
     /// Since the lane has needed a tunnel: the last answer on a connection of its own, and why it has none.
     undialled: Option<(Instant, String)>,
     /// Cancelled to close the stream.
@@ -111,7 +114,8 @@ impl Link {
             meter: Arc::default(),
             answered: clock::now(),
             moved: None,
-            stuck: None,
+            silent_pings: 0,
+            stalled: None,
             undialled: None,
             is_answered: false,
             cut: CancellationToken::new(),
@@ -156,34 +160,53 @@ impl Link {
         self.state.lock().moved
     }
 
-    /// To be called at every ping interval. Notices an answer that is still arriving.
-    pub fn read_meter(&self) {
+    /// The rule for a stuck lane, to be applied at every ping interval: a lane on which the peer has neither answered nor
+    /// taken bytes gets a ping. After `pings_max` of them it has *stalled*, and is closed. Returns whether it was.
+    pub fn look(&self, pings_max: u32) -> bool {
+        let stalls = self.stalls();
         let mut state = self.state.lock();
         if state.meter.has_moved() {
             let now = clock::now();
             (state.answered, state.moved, state.is_answered) = (now, Some(now), true);
             state.outbound.send_receipt();
         }
+        let is_open = matches!(state.phase, Phase::Connected) && !state.cut.is_cancelled();
+        // An idle lane for forwarded calls needs no pings, because a write probes it first.
+        let is_idle = self.lane == pb::Lane::Forward && state.silent_pings == 0 && state.pending.is_empty();
+        if std::mem::take(&mut state.is_answered) || !is_open || is_idle {
+            state.silent_pings = 0;
+            return false;
+        }
+        if state.silent_pings < pings_max {
+            state.silent_pings += 1;
+            // The calls may be waiting for a disk or an event. A full queue does not matter here.
+            let _ = state.outbound.push(ping());
+            return false;
+        }
+        (state.stalled, state.silent_pings) = (Some((clock::now(), stalls + 1)), 0);
+        state.cut.cancel();
+        true
     }
 
-    /// Closes a connection on which the peer has neither answered nor taken bytes for this long.
-    ///
-    /// If a new connection has not helped the entries, the next one gets twice as long: earlier releases send no
-    /// receipts, and a leader whose large packets are lost must find the time to resign.
-    pub fn cut_if_stuck(&self, limit: Duration) {
-        let (mut state, now) = (self.state.lock(), clock::now());
-        let recent =
-            state.stuck.filter(|(at, _)| self.lane == pb::Lane::Append && now < *at + STUCK_REMEMBERED);
-        let limit = recent.map_or(limit, |(_, waited)| 2 * waited);
-        if matches!(state.phase, Phase::Connected) && now > state.answered + limit {
-            state.stuck = Some((now, limit));
-            state.cut.cancel();
-        }
+    /// The pings in a row that have got no answer.
+    pub fn silent_pings(&self) -> u32 {
+        self.state.lock().silent_pings
+    }
+
+    /// How often in a row the lane has stalled; 0 if the last time is long ago.
+    pub fn stalls(&self) -> u32 {
+        let stalled = self.state.lock().stalled;
+        stalled.filter(|(at, _)| at.elapsed() < STALL_REMEMBERED).map_or(0, |(_, stalls)| stalls)
+    }
+
+    /// The whole peer is lost, which says nothing against this lane.
+    pub fn forget_stalls(&self) {
+        self.state.lock().stalled = None;
     }
 
     /// Whether the lane has been stuck for this long, now or just before.
     pub fn is_stuck(&self, limit: Duration) -> bool {
-        self.silence() > limit || self.state.lock().stuck.is_some_and(|(at, _)| at.elapsed() < 2 * limit)
+        self.silence() > limit || self.state.lock().stalled.is_some_and(|(at, _)| at.elapsed() < 2 * limit)
     }
 
     /// Why the last attempt to connect has failed.
@@ -191,24 +214,9 @@ impl Link {
         if let Phase::Down(failure) = &self.state.lock().phase { Some(failure.message.clone()) } else { None }
     }
 
-    /// Counts the silence from now on, although nothing has arrived.
-    pub fn excuse(&self) {
-        self.state.lock().answered = clock::now();
-    }
-
     /// Whether a call waits for its answer.
     pub fn has_calls(&self) -> bool {
         !self.state.lock().pending.is_empty()
-    }
-
-    /// Whether the call with this id waits for its answer.
-    pub fn has_call(&self, id: u64) -> bool {
-        self.state.lock().pending.contains_key(&id)
-    }
-
-    /// Whether anything has arrived since the last time that this was asked.
-    pub fn take_answered(&self) -> bool {
-        std::mem::take(&mut self.state.lock().is_answered)
     }
 
     /// Reserves a call id. Answers with this id go to `pending`.
@@ -522,9 +530,9 @@ impl Link {
     }
 }
 
-/// A ping. The transport of the peer answers it.
-pub(super) fn ping(nonce: u64) -> pb::Message {
-    pb::Message { body: Some(Body::Ping(nonce)), ..pb::Message::default() }
+/// A ping. Every release answers it, on the lane for forwarded calls with a refusal.
+pub(super) fn ping() -> pb::Message {
+    pb::Message { body: Some(Body::Ping(0)), ..pb::Message::default() }
 }
 
 /// Delays between attempts: short at first, then doubled up to the maximum, with jitter.

@@ -281,7 +281,9 @@ fn header(group: u32) -> pb::SnapshotHeader {
 
 #[tokio::test]
 async fn messages_of_many_groups_keep_their_order_and_share_batches() {
-    let (a, mut b) = pair().await;
+    let no_pings = |_: &mut Identity, options: &mut TransportOptions| options.ping_interval = PATIENCE;
+    let (a, mut b) = (Node::start(1, no_pings).await, Node::start(2, no_pings).await);
+    a.knows(&b);
     a.reach(NodeId(2)).await;
     b.next_message().await;
     let before = a.transport.0.metrics.sent(pb::Lane::Append);

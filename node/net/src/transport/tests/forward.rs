@@ -26,6 +26,19 @@ fn answer_all(calls: Vec<pb::Message>, reply: ReplySender) {
     calls.into_iter().for_each(|call| reply.send(pb::Message { body: None, ..call }));
 }
 
+/// Lets a ping interval pass for the lane, which stalls after three pings.
+fn look(from: &Node) {
+    from.transport.0.look_at_forwarding(&from.transport.0.watch(NodeId(2)), 3);
+}
+
+fn link(from: &Node) -> Arc<Link> {
+    from.transport.0.link(NodeId(2), pb::Lane::Forward).unwrap()
+}
+
+fn is_jammed(from: &Node) -> bool {
+    from.transport.0.watch(NodeId(2)).forward.is_jammed(3)
+}
+
 async fn forward(from: &Node) -> Result<pb::Message, Failure> {
     from.transport.forward(NodeId(2), pb::Message::default(), clock::now() + PATIENCE).await
 }
@@ -72,14 +85,13 @@ async fn a_forwarded_call_to_a_lost_peer_is_unknown_only_if_it_was_sent() {
 async fn notices_black_hole() -> bool {
     const INTERVAL: Duration = Duration::from_millis(10);
     let (a, b, mut received) = forwarding().await;
-    let peer = a.transport.0.watch(NodeId(2));
     let answer = async {
         while let Some((call, reply)) = received.recv().await.filter(|(call, _)| !is_large(call)) {
             reply.send(pb::Message { body: None, ..call });
         }
         // Far more intervals than the lane may be silent for.
         for _ in 0..20 {
-            peer.forward.look(3);
+            look(&a);
             tokio::time::sleep(INTERVAL).await;
         }
     };
@@ -110,12 +122,11 @@ async fn a_write_is_not_sent_into_a_lane_that_drops_large_packets() {
 /// Like [`forwarding`], right after a large call has stalled the lane. It has no new connection yet.
 async fn stalled() -> (Node, Node, Received) {
     let (a, b, mut received) = forwarding().await;
-    let peer = a.transport.0.watch(NodeId(2));
     let stall = async {
         received.recv().await.unwrap();
         // The transport looks as well, so the number of looks varies.
         while a.transport.can_forward(NodeId(2)) {
-            peer.forward.look(3);
+            look(&a);
         }
     };
     let (checked, ()) =
@@ -140,25 +151,27 @@ fn is_large(message: &pb::Message) -> bool {
 
 /// Looks at the lane once. Returns whether that has sent the large probe.
 async fn sends_large_probe(from: &Node, received: &mut Received) -> bool {
-    let peer = from.transport.0.watch(NodeId(2));
-    peer.forward.look(10_000);
-    let marker = pb::Message { call: u64::MAX, ..pb::Message::default() };
-    from.transport.0.forward_link(&peer).unwrap().send(marker).unwrap();
+    from.transport.0.look_at_forwarding(&from.transport.0.watch(NodeId(2)), 10_000);
+    // The probe has a task of its own.
+    tokio::task::yield_now().await;
+    link(from).send(pb::Message { call: u64::MAX, ..pb::Message::default() }).unwrap();
     is_large(&next_call(received).await.0)
 }
 
 #[tokio::test]
 async fn the_large_probe_waits_for_calls_but_not_beyond_the_stall() {
-    for (seconds, is_sent) in [(0, true), (31, false)] {
+    for is_remembered in [true, false] {
         let (a, _b, mut received) = stalled().await;
         let answer_late = async {
             let (call, reply) = next_call(&mut received).await;
             assert!(!sends_large_probe(&a, &mut received).await);
-            a.transport.0.watch(NodeId(2)).forward.age_stall(Duration::from_secs(seconds));
+            if !is_remembered {
+                link(&a).forget_stalls();
+            }
             reply.send(call);
         };
         tokio::join!(forward(&a), answer_late).0.unwrap();
-        assert_eq!(sends_large_probe(&a, &mut received).await, is_sent);
+        assert_eq!(sends_large_probe(&a, &mut received).await, is_remembered);
     }
 }
 
@@ -168,7 +181,7 @@ async fn a_large_call_ahead_of_the_probe_does_not_keep_the_lane_blocked() {
     let large = pb::Message { body: Some(Body::Refused("x".repeat(2_000))), ..pb::Message::default() };
     let stay_silent = async {
         next_call(&mut received).await;
-        (0..4).for_each(|_| a.transport.0.watch(NodeId(2)).forward.look(3));
+        (0..5).for_each(|_| look(&a));
         assert!(a.transport.is_forwarding_jammed(NodeId(2)));
     };
     let (answer, ()) =
@@ -180,28 +193,26 @@ async fn a_large_call_ahead_of_the_probe_does_not_keep_the_lane_blocked() {
 async fn only_its_own_answer_shows_that_the_large_probe_has_passed() {
     for is_own in [true, false] {
         let (a, _b, mut received) = stalled().await;
-        let peer = a.transport.0.watch(NodeId(2));
-        let link = a.transport.0.forward_link(&peer).unwrap();
+        let link = link(&a);
         let ((probe, reply), arrived) = (next_call(&mut received).await, clock::now());
         reply
             .send(pb::Message { call: if is_own { probe.call } else { u64::MAX }, ..pb::Message::default() });
         eventually("the answer arrives", || ready(arrived.elapsed() > link.silence())).await;
-        (0..5).for_each(|_| peer.forward.look(3));
+        (0..5).for_each(|_| look(&a));
         assert_eq!(a.transport.is_forwarding_jammed(NodeId(2)), !is_own);
     }
 }
 
 /// One large call stalls the lane, and no other one follows. Returns whether the lane then counts as jammed.
 async fn is_jammed_after_one_stall() -> bool {
-    let (a, b, _received) = stalled().await;
-    let peer = a.transport.0.watch(NodeId(2));
-    let link = a.transport.0.forward_link(&peer).unwrap();
-    eventually("a new connection", || ready(link.is_connected())).await;
-    (0..4).for_each(|_| peer.forward.look(3));
+    let (a, b, mut received) = stalled().await;
+    eventually("a new connection", || ready(link(&a).is_connected())).await;
+    sends_large_probe(&a, &mut received).await;
+    (0..5).for_each(|_| look(&a));
     // Small calls pass again, which does not end the jam.
     b.transport.set_forward_handler(Arc::new(answer_all));
     eventually("a small call passes", || forward(&a)).await;
-    peer.forward.look(3);
+    look(&a);
     a.transport.is_forwarding_jammed(NodeId(2))
 }
 
@@ -255,10 +266,9 @@ async fn the_lane_is_opened_on_a_link_that_has_become_slower_than_the_timeout_fo
 #[tokio::test]
 async fn a_jam_ends_with_the_answer_to_a_probe() {
     let (a, _b, mut received) = forwarding().await;
-    let peer = a.transport.0.watch(NodeId(2));
-    let is_jammed = || {
-        peer.forward.look(3);
-        a.transport.is_forwarding_jammed(NodeId(2))
+    let looks_jammed = || {
+        look(&a);
+        is_jammed(&a)
     };
     let calls = async {
         loop {
@@ -267,8 +277,8 @@ async fn a_jam_ends_with_the_answer_to_a_probe() {
         }
     };
     let jam = async {
-        eventually("the lane is jammed", || ready(is_jammed())).await;
-        let (link, jammed_at) = (a.transport.0.forward_link(&peer).unwrap(), clock::now());
+        eventually("the lane is jammed", || ready(looks_jammed())).await;
+        let (link, jammed_at) = (link(&a), clock::now());
         let is_answered = || {
             while let Ok((probe, reply)) = received.try_recv() {
                 if probe.call == 0 {
@@ -278,7 +288,7 @@ async fn a_jam_ends_with_the_answer_to_a_probe() {
             ready(jammed_at.elapsed() > link.silence())
         };
         eventually("a probe is answered", is_answered).await;
-        assert!(!is_jammed());
+        assert!(!looks_jammed());
     };
     tokio::select! {
         () = jam => {}
@@ -289,12 +299,11 @@ async fn a_jam_ends_with_the_answer_to_a_probe() {
 #[tokio::test]
 async fn a_lane_on_which_a_call_waits_for_long_is_kept_while_it_answers_probes() {
     let (a, _b, mut received) = forwarding().await;
-    let peer = a.transport.0.watch(NodeId(2));
     let answer_late = async {
         let (call, reply) = received.recv().await.unwrap();
         for _ in 0..10 {
-            peer.forward.look(3);
-            peer.forward.look(3);
+            look(&a);
+            look(&a);
             let (probe, _) = received.recv().await.unwrap();
             reply.send(pb::Message { body: None, ..probe });
             // Its answer follows that to the probe.

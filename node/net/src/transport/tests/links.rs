@@ -9,10 +9,11 @@ async fn a_quiet_link_has_no_answer_overdue_and_a_broken_one_says_why() {
     a.reach(b.id()).await;
     let link = || a.transport.links().remove(0);
     let append = a.transport.0.watch(b.id()).append.clone();
+    eventually("a lane for entries", || ready(append.is_connected())).await;
     // Without pings, the silence of the append lane would only grow.
     let mut before = Duration::ZERO;
     eventually("a pong", || {
-        let has_shrunk = append.silence() + Duration::from_millis(500) < before;
+        let has_shrunk = append.silence() + Duration::from_millis(25) < before;
         before = append.silence();
         ready(has_shrunk && link().connected)
     })
@@ -61,9 +62,8 @@ async fn recovers_within(patience: Duration) -> bool {
     eventually("a lane for entries", || ready(peer.append.is_connected())).await;
     freeze.cancel();
     peer.control.cut();
-    let ping = || {
-        a.transport.call_within(Duration::from_millis(200), b.id(), pb::Lane::Append, peer_stream::ping(1))
-    };
+    let ping =
+        || a.transport.call_within(Duration::from_millis(200), b.id(), pb::Lane::Append, peer_stream::ping());
     tokio::time::timeout(patience, eventually("a pong", ping)).await.is_ok()
 }
 
