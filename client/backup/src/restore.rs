@@ -215,7 +215,8 @@ pub async fn restore(
     let (current, existing) = survey(admin, &options.lost).await?;
     plan(backup, options, &keyspaces, &nodes, &existing)?;
 
-    admin.record_groups(&Vec::from_iter(tasks.iter().map(|task| task.id)), options.replicas).await;
+    let ids = Vec::from_iter(tasks.iter().map(|task| task.id));
+    overruling(admin, &current).record_groups(&ids, options.replicas).await;
     progress.begin("adding voters", tasks.len());
     let growths: Vec<_> = tasks.iter().map(|task| voters::grow(admin, task, progress)).collect();
     stream::iter(growths).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
@@ -246,7 +247,7 @@ pub async fn restore(
     })
 }
 
-/// With the epoch of the operator, which leaves lost nodes and the entries of restored keyspaces to this program.
+/// With the epoch of the operator, which leaves lost nodes and the records of what is restored to this program.
 fn overruling(admin: &Admin, nodes: &[IdentityResponse]) -> Admin {
     admin.clone().with_epoch(nodes.iter().map(|node| node.operator_epoch).max().unwrap_or(0))
 }

@@ -74,9 +74,49 @@ impl Census {
     /// Whether there may be groups that the nodes which answer neither have nor know of. A minority may have been away
     /// when they were created.
     pub fn may_miss_groups(&self) -> bool {
-        !self.is_majority() || self.report.is_partial && self.lacks_records()
+        !self.attendance().is_majority() || self.report.is_partial && self.lacks_records()
     }
 
+    fn attendance(&self) -> Attendance<'_> {
+        Attendance {
+            nodes: &self.nodes,
+            silent: &self.silent,
+            empty: &self.empty,
+            groups: &self.report.groups,
+        }
+    }
+
+    /// Whether the nodes may have groups without a record, as an earlier release or an operator has created them.
+    fn lacks_records(&self) -> bool {
+        if self.nodes.iter().any(|node| node.operator_epoch > 0) {
+            return true;
+        }
+        let mut numbered =
+            self.report.groups.iter().map(|group| group.group_id).filter(|id| *id < CATALOG_GROUP);
+        self.known.records.is_empty() || numbered.any(|id| !self.known.records.contains_key(&id))
+    }
+
+    /// The groups that may get a record now. While nodes may hide some, the records must not look complete, so only those
+    /// whose node is about to leave get one. The catalog lists the shards.
+    fn to_record(&self) -> Vec<u32> {
+        let is_draining = |id: u64| self.nodes.iter().any(|node| node.node_id == id && node.draining);
+        let is_due = |group: &&GroupInfo| {
+            !self.report.is_partial || group.replicas.iter().any(|it| is_draining(it.node_id))
+        };
+        let ids = self.report.groups.iter().filter(is_due).map(|group| group.group_id);
+        ids.filter(|id| *id <= CATALOG_GROUP).collect()
+    }
+}
+
+/// Which nodes answer, and what they have. The fields are those of [`Census`].
+pub(super) struct Attendance<'a> {
+    pub nodes: &'a [IdentityResponse],
+    pub silent: &'a [u64],
+    pub empty: &'a [u64],
+    pub groups: &'a [GroupInfo],
+}
+
+impl Attendance<'_> {
     /// Whether the nodes that answer outnumber the silent and the empty ones. A node without a replica counts on neither
     /// side: it may have just been added or wiped, and then knows only what a minority knows.
     fn is_majority(&self) -> bool {

@@ -147,6 +147,9 @@ Examples:
         /// Ids of other groups that may be lost with these nodes; unknown: those that no other node has a record of
         #[arg(long, value_delimiter = ',', value_name = "GROUP", requires = "lost")]
         give_up: Vec<GiveUp>,
+        /// Also under an operator, for a group that was restored by hand, with an id above spec.groups.count
+        #[arg(long)]
+        despite_operator: bool,
     },
 }
 

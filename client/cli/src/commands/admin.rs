@@ -73,8 +73,8 @@ pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, Com
         GroupCommand::Transfer { id, to, pin } => transfer(context, id, to, pin).await,
         GroupCommand::Repair(args) => repair::repair(context, args).await,
         GroupCommand::Revive(args) => revive::revive(context, args).await,
-        GroupCommand::Destroy { id, confirm, lost, give_up } => {
-            destroy(context, id, &confirm, &lost, &give_up).await
+        GroupCommand::Destroy { id, confirm, lost, give_up, despite_operator } => {
+            destroy(context, id, &confirm, &lost, &give_up, despite_operator).await
         }
     }
 }
@@ -307,6 +307,7 @@ async fn destroy(
     confirm: &str,
     lost: &[u64],
     given_up: &[GiveUp],
+    despite_operator: bool,
 ) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let cluster_id = cluster_id(&admin).await?;
@@ -318,9 +319,10 @@ async fn destroy(
     // Only a shard that has outlived its keyspace or its majority can be destroyed, and no operator removes that.
     let is_shard = id > CATALOG_GROUP
         && admin.groups().await?.groups.iter().any(|group| group.group_id == id && !group.is_numbered());
-    let admin = if is_shard { overruling(context).await? } else { admin };
+    // An operator also leaves it to people to give up a group of which no node reports a replica.
     let is_missing =
         id < CATALOG_GROUP && admin.endangered_by(&[]).await?.missing.iter().any(|it| it.0 == id);
+    let admin = if is_shard || is_missing || despite_operator { overruling(context).await? } else { admin };
     let replicas = if lost.is_empty() {
         admin.group_destroy(id).await?
     } else {

@@ -196,5 +196,15 @@ async fn commands_show_keyspaces_and_explain_what_they_refuse() -> Result<()> {
     promise!(operator.keyspaces(true).await? == before, "a refused command has changed the catalog");
     shell.run("dtkv keyspace destroy managed --yes --despite-operator").await?;
     ensure!(operator.keyspaces(true).await?.keyspaces.iter().all(|entry| entry.name != "managed"));
+
+    // The operator relies on this record while the nodes of the group are away.
+    shell.run("dtkv backup create b --groups 1; dtkv backup restore b/*/* -g 1 --as 9").await?;
+    let records = cluster.admin(1).identity().await?.known_groups;
+    promise!(records.iter().any(|record| record.group_id == 9), "a restored group has no record");
+    shell.fails(&destroy(9), 3, "operator").await?;
+    shell.run(&format!("{} --despite-operator", destroy(9))).await?;
+    // As if its only node were away.
+    operator.record_groups(&[8], None).await;
+    shell.run(&destroy(8)).await?;
     cluster.finish()
 }
