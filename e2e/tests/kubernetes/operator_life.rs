@@ -48,8 +48,8 @@ const SHRINKING: &[&str] = &[
     "AddLearner",
     "ChangeMembership",
     "DestroyReplica",
-    "Tombstone",
     "DeleteVolume",
+    "Tombstone",
     "DeleteNode",
 ];
 /// Time limit for an operator to reach the crash or to complete.

@@ -34,6 +34,7 @@ pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(),
             };
             let was_used = object.adopted || object.recorded.incarnation.is_some();
             says(!(volume.lost && was_used), "a lost volume may come back with data")?;
+            says(!(was_used && has_tombstone(cluster, *node)), "a node with a tombstone hides its replicas")?;
             let own =
                 store.answer().filter(|it| object.recorded.incarnation.as_ref() == Some(&it.incarnation));
             says(

@@ -84,11 +84,10 @@ fn named_nowhere(cluster: &Cluster, node: NodeId, step: &Step) -> Result<(), Vio
 /// I4.
 pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I4, || format!("{step}: {why}"));
-    let (id, is_tombstone) = match step {
-        Step::Tombstone { dead, .. } => (*dead, true),
+    let (id, is_early) = match step {
+        Step::Tombstone { dead: node, .. } | Step::DeleteVolume { node, .. } => (*node, true),
         Step::DeletePod { node, why: PodDeletion::Removal, .. }
         | Step::RetireVolume { node, .. }
-        | Step::DeleteVolume { node, .. }
         | Step::DeleteNode { node } => (*node, false),
         _ => return Ok(()),
     };
@@ -97,11 +96,7 @@ pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Re
     // Terminating objects remain until their machine is back, so the removal does not wait for them.
     let has_pod = node.pod.as_ref().is_some_and(|pod| !pod.terminating);
     let has_volume = node.volume.as_ref().is_some_and(|volume| !volume.retired && !volume.terminating);
-    says(
-        !has_pod
-            || matches!(step, Step::Tombstone { .. } | Step::DeletePod { .. } | Step::DeleteVolume { .. }),
-        "its pod is still there",
-    )?;
+    says(!has_pod || is_early || matches!(step, Step::DeletePod { .. }), "its pod is still there")?;
     if let Step::DeleteNode { .. } = step {
         says(!has_volume, "its volume is still there")?;
         if retired {
@@ -119,7 +114,7 @@ pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Re
         .filter_map(|(_, other)| other.store.answer())
         .filter(|store| store.cluster_id.is_some() && store.cluster_id == cluster.identity.cluster_id);
     let mut forgotten = || joined.all(|store| store.tombstones.contains(&id));
-    says(is_tombstone || forgotten(), "not every node that answers has a tombstone of it")?;
+    says(is_early || forgotten(), "not every node that answers has a tombstone of it")?;
     says(has_nothing(cluster, id, node), "it may still have replicas")
 }
 

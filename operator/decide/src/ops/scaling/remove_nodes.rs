@@ -1,12 +1,13 @@
 //! Removes empty nodes, one at a time: every other node gets a tombstone of it, and then its pod and its object are
 //! deleted. If its machine is out of contact, that is no obstacle: no node talks to the removed one again. A node stays
 //! while it keeps a state set aside, or may have the last copy of a group. Its volume is deleted only while the node
-//! itself reports that it is empty, and so before its pod; otherwise it is retired.
+//! itself reports that it is empty, and so before its tombstones; otherwise it is retired.
 
 use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::{Draft, list};
-use crate::observed::{GroupId, Node, NodeId};
+use crate::observed::{GroupId, Node, NodeId, Volume};
 use crate::ops::OperationState;
+use crate::ops::shared::catalog::unheard;
 use crate::ops::shared::groups;
 use crate::ops::shared::nodes::away;
 use crate::planted::{Mistake, has};
@@ -23,6 +24,11 @@ pub fn run(draft: &mut Draft) -> OperationState {
     let (kind, text) = (kind(draft, node), format!("remove node {node}"));
     if !draft.facts.most_answer(node) {
         return OperationState::waiting(kind, text, "most of the other nodes to answer");
+    }
+    if let Some(volume) = disposable_volume(draft, node) {
+        // Kubernetes keeps the claim until the pod is gone.
+        draft.take(Step::DeleteVolume { node, uid: volume.uid.clone() });
+        return OperationState::working(kind, text);
     }
     let unaware = unaware(draft, node);
     if unaware.is_empty() {
@@ -112,31 +118,26 @@ fn unaware(draft: &Draft, dead: NodeId) -> Vec<NodeId> {
     counting.map(|(id, _)| *id).filter(is_unaware).collect()
 }
 
-/// Whether its volume may be deleted: the node has never joined, or says now that it has nothing, and was not replaced.
-/// A tombstone proves nothing, because a node that is down gets one too. If that node returns, it hides its
-/// replicas, but it has missed the order to drain.
-fn is_disposable(draft: &Draft, id: NodeId) -> bool {
+/// Its volume, if that may be deleted: the node has never joined, or reports now that it has nothing, and was not replaced.
+/// A node that meets its tombstone hides its replicas, so its report counts only while no node can have one.
+fn disposable_volume<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a Volume> {
     let (cluster, node) = (draft.cluster(), &draft.facts.nodes[&id]);
     let mut objects = cluster.nodes.values().filter_map(|node| node.object.as_ref());
     let has_successor = objects.any(|object| object.replaces == Some(id));
-    let store = cluster.nodes[&id].store.answer().filter(|store| node.joined && store.draining);
+    let may_hide = draft.facts.has_tombstone(id) || !unheard(draft.facts).is_empty();
+    let store = cluster.nodes[&id].store.answer().filter(|store| node.joined && store.draining && !may_hide);
     let has_nothing = store.is_some_and(|store| store.replicas == 0 && store.states_set_aside == 0);
-    cluster.policy.delete_scaled_volumes && (node.blank || has_nothing && !has_successor)
+    let is_disposable = cluster.policy.delete_scaled_volumes && (node.blank || has_nothing && !has_successor);
+    cluster.nodes[&id].volume.as_ref().filter(|volume| is_disposable && !volume.terminating)
 }
 
 fn dismantle(draft: &mut Draft, id: NodeId, node: &Node) {
-    let volume = node.volume.as_ref().filter(|volume| !volume.terminating);
-    // Kubernetes keeps the claim until the pod is gone.
-    if let Some(volume) = volume.filter(|_| is_disposable(draft, id)) {
-        draft.take(Step::DeleteVolume { node: id, uid: volume.uid.clone() });
-        return;
-    }
     if let Some(pod) = node.pod.as_ref().filter(|pod| !pod.terminating) {
         let uid = pod.uid.clone();
         draft.take(Step::DeletePod { node: id, uid, why: PodDeletion::Removal });
         return;
     }
-    match volume {
+    match node.volume.as_ref().filter(|volume| !volume.terminating) {
         Some(volume) => {
             draft.take(Step::RetireVolume { node: id, uid: volume.uid.clone() });
         }

@@ -199,6 +199,26 @@ fn the_volume_of_a_node_that_reports_being_empty_is_deleted_although_operators_d
     assert_eq!((world.objects.len(), world.volumes.len()), (3, 3));
 }
 
+#[test]
+fn a_node_that_may_have_a_tombstone_keeps_its_volume_although_it_looks_empty() {
+    for (holders, is_heard) in [(&[1, 2, 3][..], true), (&[1], false)] {
+        let (mut world, mut operator) = settled(policy(4, 2, 3));
+        (world.policy.nodes, world.policy.delete_scaled_volumes) = (3, true);
+        world.objects.get_mut(&4).unwrap().remove_first = true;
+        let is_drained = (0..1_000).any(|_| {
+            world.tick(3);
+            operator.reconcile(&mut world, usize::MAX);
+            world.disk(4).is_some_and(|disk| disk.draining && disk.replicas.is_empty())
+        });
+        assert!(is_drained);
+        // As if it had been down meanwhile, and hid a group that has no record.
+        holders.iter().for_each(|node| _ = world.disk_mut(*node).unwrap().tombstones.insert(4));
+        world.unreachable.extend(holders.iter().filter(|_| !is_heard).map(|node| (*node, FOREVER)));
+        events(&mut world, &mut operator, 60);
+        assert!(!world.objects.contains_key(&4) && world.volumes[&4].retired);
+    }
+}
+
 /// Gives all nodes the record of a group that was made or destroyed by hand.
 fn record(world: &mut World, group: u32, exists: bool) {
     let record = GroupRecord { revision: u32::from(!exists), exists };
