@@ -110,13 +110,24 @@ pub(super) fn address_of(asked: &str, identity: &IdentityResponse) -> NodeAddres
     NodeAddress { node_id: identity.node_id, client_address, peer_address }
 }
 
+/// The id of the cluster, and the nodes that can take replicas.
+fn takers(census: &Census) -> Result<(String, BTreeMap<u64, NodeLoad>), Error> {
+    let Some(cluster_id) = census.nodes.iter().map(|node| &node.cluster_id).min() else {
+        let message = "no node belongs to a cluster yet; initialize the cluster first";
+        return Err(Error::did_not_happen(Reason::Precondition, message));
+    };
+    let takers = census.nodes.iter().filter(|node| !node.draining);
+    Ok((cluster_id.clone(), takers.map(|node| (node.node_id, NodeLoad::default())).collect()))
+}
+
 impl Admin {
     /// Creates a cluster from empty nodes: sets its id, introduces the nodes to each other, distributes the groups
     /// evenly, and waits until each has a leader.
     ///
     /// # Errors
     /// - `InvalidArgument`: there are fewer nodes than replicas, or two nodes have the same id.
-    /// - `Precondition`: a node belongs to another cluster.
+    /// - `Precondition`: a node belongs to another cluster, or a repeated call would add a group while the nodes that
+    ///   answer are no majority.
     /// - `GroupNotReady`: a group has no leader after [`ClusterInit::ready_timeout`].
     pub async fn cluster_init(
         &self,
@@ -133,7 +144,9 @@ impl Admin {
         let layout = placement::initial_layout(&ids, &groups, init.replicas).map_err(refused_plan)?;
         let (cluster_id, is_new) = choose_cluster_id(&members, init.cluster_id.as_deref())?;
         progress(InitProgress::ClusterId { cluster_id: cluster_id.clone(), is_new });
-        let census = if is_new { None } else { Some(self.census().await?) };
+        let mut census = if is_new { None } else { Some(self.census().await?) };
+        // An interrupted call may have left some of these nodes empty, and they join now.
+        census.iter_mut().for_each(|census| census.empty.retain(|id| !ids.contains(id)));
         let missing =
             census.as_ref().map_or(Ok(layout.clone()), |census| Admin::to_bootstrap(census, &layout))?;
         self.join_all_nodes(&cluster_id, &members).await?;
@@ -239,7 +252,8 @@ impl Admin {
     /// destroyed: the indexes of the new one are higher.
     ///
     /// # Errors
-    /// `Precondition` if the group exists with other members, or may have replicas on nodes that do not answer.
+    /// `Precondition` if the group exists with other members, or may have replicas on nodes that do not answer. A new
+    /// group also needs a majority of the nodes, as in [`Admin::group_create`].
     pub async fn bootstrap_group(&self, cluster_id: &str, group: &GroupPlacement) -> Result<bool, Error> {
         let (census, at) = (self.census().await?, BTreeMap::new());
         census.check_bootstrap(group)?;
@@ -341,13 +355,19 @@ impl Admin {
     ///
     /// # Errors
     /// - `InvalidArgument`: too few nodes can take a replica.
-    /// - `Precondition`: the group may exist on nodes that do not answer, or no node belongs to a cluster.
+    /// - `Precondition`: the group may exist on nodes that do not answer, or no node belongs to a cluster. Or the group is
+    ///   new, and the nodes that answer and have replicas do not outnumber the silent and empty ones: a later majority
+    ///   might not know of it.
     /// - `GroupNotReady`: the group has no leader in time.
     pub async fn group_create(&self, group_id: u32, replicas: usize) -> Result<GroupPlacement, Error> {
-        let (cluster_id, mut loads) = self.takers().await?;
-        let report = self.clone().with_shards().groups().await?;
-        let existing = report.groups.iter().find(|group| group.group_id == group_id && group.is_numbered());
-        for group in &report.groups {
+        let census = self.census().await?;
+        let (cluster_id, mut loads) = takers(&census)?;
+        if census.group(group_id).is_none() {
+            // Before the placement, which would only report too few nodes.
+            census.check_new(group_id)?;
+        }
+        let existing = census.group(group_id).filter(|group| group.is_numbered());
+        for group in &census.report.groups {
             for status in &group.replicas {
                 loads.entry(status.node_id).and_modify(|load| load.replicas += 1);
             }
@@ -371,29 +391,6 @@ impl Admin {
         let ready = self.wait_ready(&[group_id], self.change_timeout, |_, _| {}).await;
         ready.map_err(|error| error.after(format!("group {group_id} is created")))?;
         Ok(placement)
-    }
-
-    /// The id of the cluster, and the nodes that can take replicas.
-    async fn takers(&self) -> Result<(String, BTreeMap<u64, NodeLoad>), Error> {
-        let mut loads = BTreeMap::new();
-        let mut clusters = BTreeSet::new();
-        for node in self.nodes().await? {
-            let Ok(identity) = node.identity else { continue };
-            if identity.cluster_id.is_empty() || node.tombstone {
-                continue;
-            }
-            clusters.insert(identity.cluster_id);
-            if !identity.draining {
-                loads.insert(identity.node_id, NodeLoad::default());
-            }
-        }
-        match clusters.into_iter().next() {
-            Some(cluster_id) => Ok((cluster_id, loads)),
-            None => Err(Error::did_not_happen(
-                Reason::Precondition,
-                "no node belongs to a cluster yet; initialize the cluster first",
-            )),
-        }
     }
 
     /// Checks that [`Admin::group_destroy`] accepts this id, once the nodes of [`Admin::with_lost`] are removed.

@@ -35,12 +35,12 @@ impl Census {
         let id = wanted.group_id;
         match self.group(id) {
             Some(group) if is_completed_by(group, wanted) => Ok(()),
-            _ => self.check_unused(id),
+            _ => self.check_new(id),
         }
     }
 
-    /// Checks that no node can have a replica of a group with this id.
-    fn check_unused(&self, id: u32) -> Result<(), Error> {
+    /// Checks that no node can have a replica of a group with this id, and that a later majority will know of a new one.
+    pub fn check_new(&self, id: u32) -> Result<(), Error> {
         let why = match self.group(id) {
             Some(group) => format!(
                 "exists already, on {}; to give it other members, see dtkv group grow and dtkv group change",
@@ -66,7 +66,7 @@ impl Census {
                     text::nodes(&self.silent)
                 )
             }
-            None => return Ok(()),
+            None => return self.attendance().check_majority(&format!("group {id}")),
         };
         Err(Error::did_not_happen(Reason::Precondition, format!("group {id} {why}")))
     }
@@ -120,7 +120,7 @@ impl Attendance<'_> {
     /// Whether the nodes that answer outnumber the silent and the empty ones. A node without a replica counts on neither
     /// side: it may have just been added or wiped, and then knows only what a minority knows.
     fn is_majority(&self) -> bool {
-        let replicas = self.report.groups.iter().flat_map(|group| &group.replicas);
+        let replicas = self.groups.iter().flat_map(|group| &group.replicas);
         let hosts: BTreeSet<u64> = replicas.filter(|it| !it.voters.is_empty()).map(|it| it.node_id).collect();
         let witnesses = self.nodes.iter().filter(|node| hosts.contains(&node.node_id)).count();
         let absent = self.silent.len() + self.empty.len();
@@ -133,30 +133,12 @@ impl Attendance<'_> {
         if self.nodes.is_empty() || self.is_majority() {
             return Ok(());
         }
-        let absent = text::nodes(&[&self.silent[..], &self.empty[..]].concat());
+        let absent = text::nodes(&[self.silent, self.empty].concat());
         let message = format!(
             "{new} cannot be created: the nodes that answer and have replicas must outnumber those that are silent or \
              empty ({absent}); try again when more of these are back, added or removed for good"
         );
         Err(Error::did_not_happen(Reason::Precondition, message))
-    }
-
-    /// Whether the nodes may have groups without a record, as an earlier release has created them.
-    fn lacks_records(&self) -> bool {
-        let mut numbered =
-            self.report.groups.iter().map(|group| group.group_id).filter(|id| *id < CATALOG_GROUP);
-        self.known.records.is_empty() || numbered.any(|id| !self.known.records.contains_key(&id))
-    }
-
-    /// The groups that may get a record now. While nodes may hide some, the records must not look complete, so only those
-    /// whose node is about to leave get one. The catalog lists the shards.
-    fn to_record(&self) -> Vec<u32> {
-        let is_draining = |id: u64| self.nodes.iter().any(|node| node.node_id == id && node.draining);
-        let is_due = |group: &&GroupInfo| {
-            !self.report.is_partial || group.replicas.iter().any(|it| is_draining(it.node_id))
-        };
-        let ids = self.report.groups.iter().filter(is_due).map(|group| group.group_id);
-        ids.filter(|id| *id <= CATALOG_GROUP).collect()
     }
 }
 
@@ -187,20 +169,6 @@ impl Admin {
         let answers = nodes.iter().filter(|node| !node.tombstone).flat_map(|node| &node.identity);
         let empty = answers.filter(|node| node.cluster_id.is_empty()).map(|node| node.node_id).collect();
         Ok(Census { nodes: members(nodes), silent, empty, report, known })
-    }
-
-    /// Checks that this group exists, or that enough nodes answer to remember a new one.
-    ///
-    /// # Errors
-    /// `Precondition` if they are no majority, or other nodes may have the group.
-    #[doc(hidden)]
-    pub async fn check_group_create(&self, id: u32) -> Result<(), Error> {
-        let census = self.census().await?;
-        if census.nodes.is_empty() || census.group(id).is_some() {
-            return Ok(());
-        }
-        census.check_unused(id)?;
-        census.check_majority(&format!("group {id}"))
     }
 
     /// Records groups that have just been created or restored, with the number of voters that was asked for. Nodes that

@@ -209,6 +209,9 @@ impl NodeAdmin {
     /// Creates the node's replica of a new group. Returns false if it exists. Send the same request to every member,
     /// with the hash from [`layout_hash`](crate::placement::layout_hash).
     ///
+    /// This asks no other node. [`Admin::bootstrap_group`] also checks that the group exists nowhere else, and that a
+    /// majority of the nodes will know of it.
+    ///
     /// # Errors
     /// `Precondition` if the replica exists with other members or another hash, `GroupDestroyed` if the group was
     /// destroyed with this hash.

@@ -1,6 +1,7 @@
 //! Administration.
 
-use dtkv_client::admin::{ClusterInit, InitProgress};
+use dtkv_client::admin::{ClusterInit, InitProgress, NewKeyspace};
+use dtkv_client::placement::GroupPlacement;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, ErrorKind};
 use dtkv_fake_node::{FakeNode, World};
@@ -111,6 +112,26 @@ async fn a_group_that_may_exist_on_unreachable_nodes_is_not_created() {
     let error = client.admin().group_create(7, 1).await.unwrap_err();
     assert!(error.is_definite() && error.message().contains(&nodes[1].address), "{error}");
     assert!(!world.members.lock().contains_key(&7));
+}
+
+#[tokio::test]
+async fn a_minority_creates_nothing_although_it_can_miss_no_group() {
+    let (world, mut nodes) = World::start(3, 1);
+    world.cluster_ids.lock().extend((1..=3).map(|id| (id, "old".to_owned())));
+    let admin = Client::connect([nodes[0].address.as_str()]).await.unwrap().admin();
+    nodes[1..].iter_mut().for_each(FakeNode::kill);
+    let placement = GroupPlacement { group_id: 7, members: vec![1], preferred_leader: 1 };
+    let refusals = [
+        admin.group_create(7, 1).await.err(),
+        admin.bootstrap_group("old", &placement).await.err(),
+        admin.cluster_init(ClusterInit::new(2, 1), |_| {}).await.err(),
+        admin.keyspace_create(&NewKeyspace::new("a").replicas(1)).await.err(),
+    ];
+    for error in refusals.map(Option::unwrap) {
+        assert!(error.is_definite() && error.message().contains("silent or empty (n2 n3)"), "{error}");
+    }
+    assert!(nodes[0].calls().is_empty());
+    assert_eq!(admin.group_create(1, 3).await.unwrap().members, [1, 2, 3]);
 }
 
 #[tokio::test]

@@ -87,7 +87,6 @@ async fn create(
     leader: Option<u64>,
 ) -> Result<Exit, CommandError> {
     let admin = patient(context);
-    admin.check_group_create(id).await?;
     let placement = if members.is_empty() {
         let wanted = match replicas {
             Some(replicas) => replicas as usize,

@@ -238,8 +238,10 @@ fn new_nodes_make_no_majority_that_knows_all_groups_or_creates_one() {
     user.fails("node tombstone 2", 1, "--give-up unknown");
     // Two nodes cannot hide a group of three voters.
     user.world.members.lock().values_mut().for_each(|voters| *voters = vec![1, 2, 3]);
-    for line in ["group create 9 --members 1", "group create 9", "keyspace create a --replicas 1"] {
-        user.fails(line, 3, "silent or empty (n2 n3)");
+    let lines =
+        [("group create 9 --members 1", 3), ("group create 9", 3), ("keyspace create a --replicas 1", 1)];
+    for (line, code) in lines {
+        user.fails(line, code, "silent or empty (n2 n3)");
     }
     assert!(user.fake.calls().is_empty());
 }

@@ -3,6 +3,7 @@
 use super::calls::{Change, check_epoch, check_limits};
 use super::{Run, not_yet, refused, unlisted};
 use crate::admin::init::GROUPS_AT_ONCE;
+use crate::admin::known::Attendance;
 use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, numbers_of};
@@ -170,6 +171,10 @@ impl Catalog {
 
     pub(super) fn group(&self) -> Option<&GroupInfo> {
         self.groups.iter().find(|group| group.group_id == CATALOG_GROUP && !group.is_numbered())
+    }
+
+    pub(super) fn attendance(&self) -> Attendance<'_> {
+        Attendance { nodes: &self.nodes, silent: &self.silent, empty: &self.empty, groups: &self.groups }
     }
 
     /// Whether the cluster has ever had a catalog.

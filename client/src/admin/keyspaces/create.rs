@@ -80,7 +80,8 @@ impl Admin {
     /// # Errors
     /// - `InvalidArgument`: name, depth or shards break their rules, or too few nodes can take a replica.
     /// - `Precondition`: the name is taken, a shard of it is missing, the cluster is at a limit, or an operator manages it. For the first keyspace,
-    ///   every node must also answer and run 0.22.0 or later.
+    ///   every node must also answer and run 0.22.0 or later. A keyspace that is not ready yet needs a majority of the nodes,
+    ///   as in [`Admin::group_create`].
     pub async fn keyspace_create(&self, new: &NewKeyspace) -> Result<(Keyspace, bool), Error> {
         let Keyspace { name, partition_depth, shards, .. } = &new.entry;
         check_name(name).and(check_shape(*partition_depth, *shards)).map_err(Error::invalid)?;
@@ -98,31 +99,28 @@ impl Admin {
         }
     }
 
-    /// Checks that this keyspace is ready, or that enough nodes answer to remember a new one.
-    ///
-    /// # Errors
-    /// `Precondition` if they are no majority, `InvalidArgument` if name, depth or shards break their rules.
-    #[doc(hidden)]
-    pub async fn check_keyspace_create(&self, new: &NewKeyspace) -> Result<(), Error> {
-        let Keyspace { name, partition_depth, shards, .. } = &new.entry;
-        check_name(name).and(check_shape(*partition_depth, *shards)).map_err(Error::invalid)?;
-        let Err(refusal) = self.census().await?.check_majority(&format!("keyspace {name}")) else {
-            return Ok(());
-        };
-        let entries = self.keyspaces(false).await?.keyspaces;
-        let is_ready = entries.iter().any(|entry| entry.name == *name && entry.state() == State::Ready);
-        if is_ready { Ok(()) } else { Err(refusal) }
-    }
-
     async fn try_create(
         &self,
         new: &NewKeyspace,
         run: &mut Run,
         is_new: &mut bool,
     ) -> Result<Keyspace, Error> {
-        let catalog = Catalog::survey(self).await?.found(false).await?.read().await?;
+        let name = &new.entry.name;
+        let survey = Catalog::survey(self).await?;
+        let majority = survey.attendance().check_majority(&format!("keyspace {name}"));
+        let is_ready = |entry: &Keyspace| entry.name == *name && entry.state() == State::Ready;
+        // The copies need no quorum, so a minority neither begins a catalog nor waits for one.
+        if majority.is_err()
+            && !self.keyspaces_at(&survey.nodes, false).await?.1.keyspaces.iter().any(is_ready)
+        {
+            majority.clone()?;
+        }
+        let catalog = survey.found(false).await?.read().await?;
         catalog.sweep().await;
-        let found = catalog.entry(&new.entry.name);
+        let found = catalog.entry(name);
+        if !found.is_some_and(is_ready) {
+            majority?;
+        }
         found.map_or(Ok(()), |found| new.check_same(found))?;
         let entry = match found {
             Some(ready) if ready.state() == State::Ready => {

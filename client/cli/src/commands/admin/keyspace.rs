@@ -54,9 +54,7 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
 }
 
 async fn create(context: &Context, new: NewKeyspace) -> Outcome {
-    let admin = patient(context);
-    admin.check_keyspace_create(&new).await?;
-    let (entry, is_new) = admin.keyspace_create(&new).await.map_err(explained)?;
+    let (entry, is_new) = patient(context).keyspace_create(&new).await.map_err(explained)?;
     let (depth, rule) = (entry.partition_depth, "its partition; a transaction or lock stays within one");
     let meaning = match depth {
         0 => "one tree on one shard for good; a transaction or lock can cover any keys".to_owned(),
