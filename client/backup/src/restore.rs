@@ -267,13 +267,15 @@ async fn check_losses(admin: &Admin, lost: &BTreeSet<u64>, about: &[u32], given_
 /// Every node that is not lost must answer, because it may have one of the groups.
 async fn survey(admin: &Admin, lost: &BTreeSet<u64>) -> Result<(Vec<IdentityResponse>, Vec<GroupInfo>)> {
     const ADVICE: &str = "if its data is gone for good, name it with --lost";
-    let silent = |error: &dtkv_client::Error| {
-        Error::Failed(format!("every node must answer: {}; {ADVICE}", error.message()))
+    let silent = |node: &str, error: &dtkv_client::Error| {
+        Error::Failed(format!("every node must answer, but {node} does not: {}; {ADVICE}", error.message()))
+    };
+    let identity = |NodeInfo { address, identity, .. }| {
+        identity.map_err(|error| silent(&format!("n{}", address.node_id), &error))
     };
     let is_gone = |node: &NodeInfo| node.tombstone || lost.contains(&node.address.node_id);
     let (gone, nodes): (Vec<_>, Vec<_>) = admin.nodes().await?.into_iter().partition(is_gone);
-    let nodes: Vec<_> =
-        nodes.into_iter().map(|node| node.identity.map_err(|error| silent(&error))).collect::<Result<_>>()?;
+    let nodes: Vec<_> = nodes.into_iter().map(identity).collect::<Result<_>>()?;
     if let Some(old) = nodes.iter().find(|node| node.backups.is_none()) {
         return Err(Error::Refused(format!(
             "n{} runs {}; upgrade it to 0.20.0 or later",
@@ -292,7 +294,7 @@ async fn survey(admin: &Admin, lost: &BTreeSet<u64>) -> Result<(Vec<IdentityResp
         .iter()
         .find(|(address, _)| !gone.iter().any(|node| node.address.client_address == *address))
     {
-        Some((_, error)) => Err(silent(error)),
+        Some((address, error)) => Err(silent(address, error)),
         None => Ok((nodes, report.groups)),
     }
 }

@@ -276,7 +276,7 @@ pub struct Finish {
     pub is_copy: bool,
 }
 
-/// Ends a restore, unless it has ended. Returns the cluster whose clients this one takes over.
+/// Removes the lost nodes, and ends a restore unless it has ended. Returns the cluster whose clients this one takes over.
 ///
 /// # Errors
 /// When the cluster lacks parts that are not named, or a node fails.
@@ -284,9 +284,9 @@ pub async fn finish(admin: &Admin, options: &Finish, progress: &Progress) -> Res
     let admin = &admin.clone().with_shards().with_lost(options.lost.iter().copied());
     let (nodes, existing) = survey(admin, &options.lost).await?;
     let mut state = restore_state(&nodes);
+    let Parts { groups, keyspaces } = &options.without;
     if let Some(restore) = &mut state.unfinished {
         let lacking = lacking(admin, restore, &existing).await?;
-        let Parts { groups, keyspaces } = &options.without;
         if !lacking.groups.is_subset(groups) || !lacking.keyspaces.is_subset(keyspaces) {
             return Err(Error::Refused(format!(
                 "the cluster lacks {lacking} of {}. Restore that with dtkv backup restore URL {}, or do without it: \
@@ -299,15 +299,14 @@ pub async fn finish(admin: &Admin, options: &Finish, progress: &Progress) -> Res
         if options.is_copy {
             restore.replaces.clear();
         }
-        if !options.lost.is_empty() {
-            let entries = admin.keyspaces(false).await?.keyspaces;
-            let named = entries.iter().filter(|entry| keyspaces.contains(&entry.name));
-            let without: Vec<u32> =
-                named.flat_map(Keyspace::group_ids).chain(groups.iter().copied()).collect();
-            check_losses(admin, &options.lost, &without, &options.given_up).await?;
-            overruling(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
-            progress.note_change();
-        }
+    }
+    if !options.lost.is_empty() {
+        let entries = admin.keyspaces(false).await?.keyspaces;
+        let named = entries.iter().filter(|entry| keyspaces.contains(&entry.name));
+        let without: Vec<u32> = named.flat_map(Keyspace::group_ids).chain(groups.iter().copied()).collect();
+        check_losses(admin, &options.lost, &without, &options.given_up).await?;
+        overruling(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
+        progress.note_change();
     }
     let proof = state.unfinished.is_some().then(now_ms);
     end(admin, &nodes, state, proof, progress).await

@@ -219,5 +219,8 @@ fn interrupted(error: dtkv_backup::Error, consequence: &str, progress: &Progress
         dtkv_backup::Error::Failed(message) if progress.has_changed() => CommandError::unfinished(message),
         error => error.into(),
     };
-    error.then(format!("{consequence}. It is safe to repeat the command."))
+    match error.exit {
+        Exit::Unknown => error.then(format!("{consequence}. It is safe to repeat the command.")),
+        _ => error,
+    }
 }

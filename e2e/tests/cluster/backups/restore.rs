@@ -22,6 +22,18 @@ async fn lose_everything(cluster: &mut Cluster) -> Result<()> {
     cluster.restart_all().await
 }
 
+/// Loses n3, and follows the advice of `finish-restore`.
+async fn finish_without_node(cluster: &mut Cluster, options: &str) -> Result<serde_json::Value> {
+    let (shell, line) = (Shell::new(cluster)?, format!("dtkv backup finish-restore {options}"));
+    cluster.node_mut(3).kill()?;
+    shell.fails(&line, 3, "but n3 does not").await?;
+    let line = format!("{line} --lost 3");
+    let answer =
+        wait_until("n3 to count as lost", PATIENCE, async || shell.json(&line).await.map(Some)).await?;
+    promise!(shell.json("dtkv nodes").await?[2]["state"] == "tombstone", "n3 can come back");
+    Ok(answer)
+}
+
 async fn next(watch: &mut EventWatch) -> Result<Change> {
     Ok(timeout(PATIENCE, watch.next()).await??)
 }
@@ -149,7 +161,7 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let second = shell.json("dtkv backup create b").await?["cluster_id"].clone();
     lose_everything(&mut cluster).await?;
     shell.run("dtkv backup restore b/latest -g 2").await?;
-    ensure!(shell.json("dtkv backup finish-restore --without-groups 1").await?["replaced"] == second);
+    ensure!(finish_without_node(&mut cluster, "--without-groups 1").await?["replaced"] == second);
     let group = old_client.connect(cluster.endpoints()).await?.group(2);
     promise!(
         value(&group, "key").await?.as_deref() == Some("kept"),
@@ -198,6 +210,9 @@ async fn a_restore_is_repeated_after_a_kill_at_every_step() -> Result<()> {
         promise!(cluster.same_digest(id, &[1, 2, 3]).await?.digest == digest, "g{id} differs after {step}");
         ensure!(cluster.client().admin().group_status(id, true).await?.voters == [1, 2, 3]);
     }
+
+    // No restore is unfinished.
+    finish_without_node(&mut cluster, "").await?;
 
     // The certificates of the nodes still name the lost cluster.
     lose_everything(&mut cluster).await?;

@@ -42,12 +42,10 @@ impl Run<'_> {
         let finished = restore::finish(&patient(&self.connect().await?), &options, self.progress).await;
         let replaced = finished
             .map_err(|error| interrupted(error, "The restore may have ended on some nodes", self.progress))?;
-        let lines =
-            ["no restore is unfinished".to_owned()].into_iter().chain(replaced.as_deref().map(taken_over));
-        Ok(Confirmation::new(
-            Vec::from_iter(lines).join("\n"),
-            json!({ "finished": true, "replaced": replaced }),
-        ))
+        let mut lines = vec!["no restore is unfinished".to_owned()];
+        lines.extend((!args.lost.is_empty()).then(|| format!("removed for good: {}", nodes(&args.lost))));
+        lines.extend(replaced.as_deref().map(taken_over));
+        Ok(Confirmation::new(lines.join("\n"), json!({ "finished": true, "replaced": replaced })))
     }
 }
 
