@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep};
 use tonic::Status;
 use tonic::body::Body;
 
@@ -22,8 +22,10 @@ use tonic::body::Body;
 pub(crate) const PREFIX_BYTES: usize = 5;
 /// So much of a message is read before it is refused: the prefix and a first field, which is the id of a frame.
 const HEAD_BYTES: usize = PREFIX_BYTES + 11;
-/// A message keeps its room for this long.
-const TIME_MAX: Duration = Duration::from_secs(30);
+/// A request keeps its room while it grows by so many bytes, or ends, ...
+const STEP_BYTES: usize = 256 << 10;
+/// ... within this time. That is 70 kbit/s, so that a dozen requests can share the narrowest supported link.
+const STEP_TIME: Duration = Duration::from_secs(30);
 /// A client may send this fraction of `limits.inflight_bytes_max` ahead on each stream, within these bounds. A connection
 /// also keeps a buffer for its largest frame.
 const WINDOW_PART: usize = 64;
@@ -35,9 +37,40 @@ pub(crate) fn window_bytes(inflight_bytes_max: usize) -> usize {
     (inflight_bytes_max / WINDOW_PART).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)
 }
 
+/// How long the node waits for the rest of a request.
+pub(crate) struct Patience {
+    /// Only whole steps count, so a client that trickles gains no time.
+    steps: usize,
+    deadline: Instant,
+}
+
+impl Patience {
+    pub fn new() -> Patience {
+        Patience { steps: 0, deadline: Instant::now() + STEP_TIME }
+    }
+
+    /// When to give up on a request of which so many bytes have arrived.
+    pub fn deadline(&mut self, bytes: usize) -> Instant {
+        if bytes / STEP_BYTES > self.steps {
+            *self = Patience { steps: bytes / STEP_BYTES, ..Patience::new() };
+        }
+        self.deadline
+    }
+
+    /// What the client reads then.
+    pub fn message() -> String {
+        format!(
+            "the request arrived too slowly: the node waits {} s for each {} KiB; send it again",
+            STEP_TIME.as_secs(),
+            STEP_BYTES >> 10
+        )
+    }
+}
+
 /// The room for a request that is arriving.
 struct Claim {
     bytes: usize,
+    patience: Patience,
     timer: Pin<Box<Sleep>>,
     _charge: Charge,
 }
@@ -94,7 +127,9 @@ impl Arriving {
         if self.claim.as_ref().is_none_or(|claim| claim.bytes < bytes) {
             self.claim = None;
             let _charge = self.account.claim(bytes)?;
-            self.claim = Some(Claim { bytes, timer: Box::pin(tokio::time::sleep(TIME_MAX)), _charge });
+            let patience = Patience::new();
+            let timer = Box::pin(tokio::time::sleep_until(patience.deadline));
+            self.claim = Some(Claim { bytes, patience, timer, _charge });
         }
         Ok(())
     }
@@ -164,9 +199,12 @@ impl Arriving {
             return Poll::Ready(self.refuse(failure));
         }
         let Some(claim) = &mut self.claim else { return Poll::Pending };
+        let deadline = claim.patience.deadline(self.begun.len());
+        if deadline != claim.timer.deadline() {
+            claim.timer.as_mut().reset(deadline);
+        }
         ready!(claim.timer.as_mut().poll(context));
-        let message = format!("the request did not arrive within {} s; send it again", TIME_MAX.as_secs());
-        Poll::Ready(self.refuse(Failure::new(Reason::Timeout, message)))
+        Poll::Ready(self.refuse(Failure::new(Reason::Timeout, Patience::message())))
     }
 }
 
@@ -256,7 +294,29 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    /// Sends so many bytes of a message of 4 MiB at this rate. Returns whether it is taken, and after how many seconds.
+    async fn send_slowly(sent: usize, bytes_per_second: usize) -> (bool, u64) {
+        let (whole, began) = (message(4 << 20), Instant::now());
+        let chunks: Vec<_> = whole.chunks(bytes_per_second).map(<[u8]>::to_vec).collect();
+        let chunks = stream::iter(chunks).take(sent / bytes_per_second).then(async |chunk| {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            chunk
+        });
+        let account = connect(&full_node(whole.len()));
+        let arrival = Arriving::new(account.clone(), body(chunks.chain(stream::pending()))).next().await;
+        assert_eq!(account.ledger.held(), 0);
+        (matches!(arrival, Some(Ok(Arrival::Whole(_)))), began.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_message_may_take_long_unless_it_trickles_or_stops() {
+        assert_eq!(send_slowly(usize::MAX, 125_000).await, (true, 34));
+        assert_eq!(send_slowly(usize::MAX, 10_000).await, (true, 420));
+        assert_eq!(send_slowly(usize::MAX, 8_000).await, (false, 31));
+        assert_eq!(send_slowly(3 << 20, 1 << 20).await, (false, 33), "a fast start saves up no time");
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_message_that_stalls_loses_its_room() {
         let account = connect(&full_node(LARGE));
         let mut stalled = stall(&account);
@@ -265,7 +325,6 @@ mod tests {
         assert!(is_whole());
         drop(planted);
         assert!(!is_whole());
-        stalled.claim.as_mut().unwrap().timer.as_mut().reset(tokio::time::Instant::now());
         let Some(Ok(Arrival::Refused(_, failure))) = stalled.next().await else { panic!("no refusal") };
         assert!(failure.reason == Reason::Timeout && !failure.outcome_unknown);
         assert!(is_whole());

@@ -1,9 +1,10 @@
-//! The body of a request, bounded in size and time.
+//! The body of a request, bounded in size and in how slowly it may arrive.
 
 use super::problem::ProblemDetails;
 use super::routes::Takes;
 use crate::admission::Hold;
 use crate::admission::account::Account;
+use crate::admission::arriving::Patience;
 use crate::service::Service;
 use axum::body::{BodyDataStream, HttpBody};
 use axum::http::{HeaderMap, StatusCode};
@@ -15,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::body::Body;
 
-const TIME_MAX: Duration = Duration::from_secs(30);
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// A body that has not been read yet.
@@ -64,26 +64,31 @@ impl Incoming {
         }
         check_size(service, takes, self.announced)?;
         self.is_arriving = true;
-        let collect = async {
-            let (mut bytes, mut claim) = (Vec::new(), self.account.claim(0)?);
-            let broken = |_| ProblemDetails::invalid("the body is incomplete; send it again");
-            while let Some(chunk) = self.chunks.try_next().await.map_err(broken)? {
-                check_size(service, takes, bytes.len() + chunk.len())?;
-                drop(claim);
-                claim = self.account.claim(bytes.len() + chunk.len())?;
-                bytes.extend_from_slice(&chunk);
-            }
-            self.is_arriving = false;
+        let (mut bytes, mut claim, mut patience) = (Vec::new(), self.account.claim(0)?, Patience::new());
+        while let Some(chunk) = next_chunk(&mut self.chunks, &mut patience, bytes.len()).await? {
+            check_size(service, takes, bytes.len() + chunk.len())?;
             drop(claim);
-            let budget = &service.0.budget;
-            let hold = if bytes.is_empty() { budget.force(0) } else { budget.take(bytes.capacity())? };
-            Ok((bytes.into(), hold))
-        };
-        tokio::time::timeout(TIME_MAX, collect).await.unwrap_or_else(|_| {
-            let detail = format!("the body did not arrive within {} s; send it again", TIME_MAX.as_secs());
-            Err(ProblemDetails::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail))
-        })
+            claim = self.account.claim(bytes.len() + chunk.len())?;
+            bytes.extend_from_slice(&chunk);
+        }
+        self.is_arriving = false;
+        drop(claim);
+        let budget = &service.0.budget;
+        let hold = if bytes.is_empty() { budget.force(0) } else { budget.take(bytes.capacity())? };
+        Ok((bytes.into(), hold))
     }
+}
+
+/// What follows the bytes that have `arrived`.
+async fn next_chunk(
+    chunks: &mut BodyDataStream,
+    patience: &mut Patience,
+    arrived: usize,
+) -> Result<Option<Bytes>, ProblemDetails> {
+    let late = |_| ProblemDetails::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", Patience::message());
+    let broken = |_| ProblemDetails::invalid("the body is incomplete; send it again");
+    let chunk = tokio::time::timeout_at(patience.deadline(arrived), chunks.try_next()).await;
+    chunk.map_err(late)?.map_err(broken)
 }
 
 fn check_size(service: &Service, takes: Takes, bytes: usize) -> Result<(), ProblemDetails> {
@@ -100,5 +105,32 @@ fn check_size(service: &Service, takes: Takes, bytes: usize) -> Result<(), Probl
             Err(ProblemDetails::new(StatusCode::PAYLOAD_TOO_LARGE, "INVALID_ARGUMENT", detail))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::{StreamExt, stream};
+
+    /// Whether a body is read that arrives for a minute at this rate.
+    async fn is_read(bytes_per_second: usize) -> bool {
+        let sent = stream::iter(0..60).then(move |_| async move {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            Ok::<_, std::io::Error>(vec![0_u8; bytes_per_second])
+        });
+        let mut chunks = axum::body::Body::from_stream(sent).into_data_stream();
+        let (mut patience, mut arrived) = (Patience::new(), 0);
+        while let Ok(chunk) = next_chunk(&mut chunks, &mut patience, arrived).await {
+            let Some(chunk) = chunk else { return true };
+            arrived += chunk.len();
+        }
+        false
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_body_may_take_long_unless_it_trickles() {
+        assert!(is_read(10_000).await);
+        assert!(!is_read(8_000).await);
     }
 }
