@@ -2,7 +2,6 @@
 
 pub(super) mod cost;
 pub mod fair_share;
-mod pacing;
 pub mod propose;
 pub mod read;
 pub mod read_index;

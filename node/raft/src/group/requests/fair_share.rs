@@ -1,27 +1,55 @@
-//! Keeps a busy group from delaying the writes of other groups on its node.
+//! Limits the writes that a group has in flight, so that its backlog waits outside the queues that all groups share.
 //!
-//! All groups share the queue of the disk and the streams between nodes, in order of arrival. So while other groups are
-//! written to, a leader proposes only a little at a time, and its backlog waits outside these queues.
+//! Those are the queue of the disk and the streams between nodes, and they serve in order of arrival. So the commit time of
+//! any group shows how full they are, even of groups that are led elsewhere. Each leader has a window that follows this
+//! time: it halves when a proposal was delayed, and grows otherwise. With idle disks and links, it stays open.
 
 use dtkv_node_base::ids::GroupId;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// How long a group counts after its last write.
+/// How long a group counts after its last write, and how long its fastest proposal does.
 const REMEMBERED: Duration = Duration::from_secs(10);
-/// How long it is spared. Pacing costs the others much, so a rare write does not cause it for long.
+/// How long it is spared. That costs the others much, so a rare write does not cause it for long.
 const SPARED: Duration = Duration::from_secs(1);
-
 /// In bytes a second: a group that writes less is spared by those that write more than the second rate.
 const LITTLE_RATE_MAX: f64 = 256_000.0;
 const MUCH_RATE_MIN: f64 = 2_000_000.0;
 
-/// The groups of a node that are written to.
-#[derive(Debug, Default)]
-pub struct FairShare {
-    all: Mutex<LastTwo>,
-    little: Mutex<LastTwo>,
+/// A group with less in flight is never held back.
+const WINDOW_BYTES_MIN: usize = 16 << 10;
+/// A proposal that takes longer was delayed. Two syncs of a second must fit. It is the same for all groups, or those with
+/// a longer time would crowd the others out.
+const COMMIT_TIME_MAX: Duration = Duration::from_millis(2_500);
+/// In a group that spares others, it was delayed if it took twice as long as the fastest one, and this much more, ...
+const DELAY_MAX: Duration = Duration::from_millis(1);
+/// ... besides the time for its own bytes at about 1 Gbit/s.
+const NANOS_PER_BYTE: u64 = 10;
+/// The window grows by this part of each proposal that was not delayed.
+const GROWTH_PART: usize = 8;
+const REST_MAX: Duration = Duration::from_millis(50);
+
+/// How much of the shared queues a group may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Share {
+    /// No other group of the node is written to.
+    Alone,
+    /// Others are.
+    AmongOthers,
+    /// It writes much, while another one writes little.
+    Sparing,
 }
+
+impl Share {
+    fn bytes_max(self) -> usize {
+        // A session sends no more than the first to a follower anyway.
+        if self == Share::Alone { 8 << 20 } else { 2 << 20 }
+    }
+}
+
+/// The groups of a node that are written to: all of them, and those that write little.
+#[derive(Debug, Default)]
+pub struct FairShare(Mutex<[LastTwo; 2]>);
 
 /// The latest first.
 #[derive(Debug, Default)]
@@ -41,48 +69,186 @@ impl LastTwo {
 }
 
 impl FairShare {
-    /// Notes that a group was written to, and returns whether another one was lately.
-    pub fn note(&self, group: GroupId, now: Instant) -> bool {
-        let mut all = self.all.lock();
+    /// Notes that a group writes so many bytes a second, and returns its share.
+    pub fn note(&self, group: GroupId, rate: f64, now: Instant) -> Share {
+        let [all, little] = &mut *self.0.lock();
         all.add(group, now);
-        all.has_other(group, now, REMEMBERED)
-    }
-
-    /// Notes how many bytes a second a group writes. Returns whether that is much, while another one writes little.
-    pub fn note_rate(&self, group: GroupId, rate: f64, now: Instant) -> bool {
-        let mut little = self.little.lock();
         if rate <= LITTLE_RATE_MAX {
             little.add(group, now);
         } else {
             little.0.iter_mut().for_each(|last| _ = last.take_if(|(id, _)| *id == group));
         }
-        rate >= MUCH_RATE_MIN && little.has_other(group, now, SPARED)
+        if rate >= MUCH_RATE_MIN && little.has_other(group, now, SPARED) {
+            return Share::Sparing;
+        }
+        if all.has_other(group, now, REMEMBERED) { Share::AmongOthers } else { Share::Alone }
+    }
+}
+
+/// The window of one group.
+#[derive(Debug)]
+pub(super) struct Window {
+    bytes: usize,
+    share: Share,
+    /// How long the fastest proposal took since the group began to spare others, and when it ended.
+    fastest: Option<(Duration, Instant)>,
+    narrowed_at: Option<Instant>,
+}
+
+impl Default for Window {
+    fn default() -> Window {
+        Window { bytes: Share::Alone.bytes_max(), share: Share::Alone, fastest: None, narrowed_at: None }
+    }
+}
+
+impl Window {
+    /// With this many bytes in flight, the group proposes no more.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn set_share(&mut self, share: Share) {
+        (self.share, self.bytes) = (share, self.bytes.min(share.bytes_max()));
+    }
+
+    /// Notes a proposal that was committed now. Returns how long the group should rest, if even one proposal at a time
+    /// delays the small writes of others. It does not spare them if its own writes are `overdue`.
+    pub fn note(
+        &mut self,
+        (bytes, took): (usize, Duration),
+        now: Instant,
+        overdue: impl FnOnce() -> bool,
+    ) -> Option<Duration> {
+        let spares = self.share == Share::Sparing && !overdue();
+        self.fastest.take_if(|(fastest, at)| !spares || took <= *fastest || now >= *at + REMEMBERED);
+        let (fastest, _) = *self.fastest.get_or_insert((took, now));
+        let undelayed = 2 * fastest + DELAY_MAX + Duration::from_nanos(bytes as u64 * NANOS_PER_BYTE);
+        if took <= if spares { undelayed } else { COMMIT_TIME_MAX } {
+            self.bytes += bytes / GROWTH_PART;
+        } else if self.narrowed_at.is_none_or(|at| now >= at + took) {
+            // Proposals that were in flight together have seen the same delay, which counts once.
+            (self.bytes, self.narrowed_at) = ((self.bytes / 2).max(bytes / 4), Some(now));
+        }
+        self.bytes = self.bytes.clamp(WINDOW_BYTES_MIN, self.share.bytes_max());
+        let rest = || took.mul_f64(bytes as f64 / self.bytes as f64 - 1.0).min(REST_MAX);
+        (spares && self.bytes < bytes).then(rest)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dtkv_node_base::clock;
+    use std::collections::VecDeque;
 
-    #[test]
-    fn only_groups_that_write_little_are_spared() {
-        let (fair_share, now) = (FairShare::default(), dtkv_node_base::clock::now());
-        let is_paced = |group, rate| fair_share.note_rate(GroupId(group), rate, now);
-        assert!(!is_paced(1, 1e3) && !is_paced(1, 1e7) && !is_paced(2, 1e7));
-        assert!(!is_paced(3, 1e3) && is_paced(1, 1e7) && !is_paced(2, 1e6));
-        assert!(!fair_share.note_rate(GroupId(1), 1e7, now + SPARED));
+    const FRAME: usize = 256 << 10;
+    const MS: Duration = Duration::from_millis(1);
+
+    fn window(share: Share) -> Window {
+        let mut window = Window::default();
+        window.set_share(share);
+        window
+    }
+
+    /// Returns the rest in ms.
+    fn note(window: &mut Window, bytes: usize, took: Duration, now: Instant) -> u128 {
+        window.note((bytes, took), now, || false).map_or(0, |rest| rest.as_millis())
     }
 
     #[test]
-    fn a_group_is_contended_until_the_others_have_been_quiet_for_a_while() {
-        let (fair_share, start) = (FairShare::default(), dtkv_node_base::clock::now());
+    fn only_groups_that_write_little_are_spared() {
+        let (fair_share, now) = (FairShare::default(), clock::now());
+        let spares = |group, rate| fair_share.note(GroupId(group), rate, now) == Share::Sparing;
+        assert!(!spares(1, 1e3) && !spares(1, 1e7) && !spares(2, 1e7));
+        assert!(!spares(3, 1e3) && spares(1, 1e7) && !spares(2, 1e6));
+        assert_eq!(fair_share.note(GroupId(1), 1e7, now + SPARED), Share::AmongOthers);
+    }
+
+    #[test]
+    fn a_group_is_among_others_until_they_have_been_quiet_for_a_while() {
+        let (fair_share, start) = (FairShare::default(), clock::now());
         let steps = [(1, 0, false), (1, 1, false), (2, 2, true), (1, 3, true), (1, 11, true), (1, 12, false)];
         for (group, second, expected) in steps {
-            assert_eq!(
-                fair_share.note(GroupId(group), start + Duration::from_secs(second)),
-                expected,
-                "at {second} s"
-            );
+            let share = fair_share.note(GroupId(group), 1e6, start + Duration::from_secs(second));
+            assert_eq!(share == Share::AmongOthers, expected, "at {second} s");
+        }
+    }
+
+    #[test]
+    fn a_slow_network_alone_does_not_slow_the_group() {
+        let (mut window, now) = (window(Share::Sparing), clock::now());
+        assert!([40, 50, 70, 45].iter().all(|ms| note(&mut window, FRAME, *ms * MS, now) == 0));
+        assert_eq!(window.bytes(), 8 * FRAME);
+    }
+
+    #[test]
+    fn a_large_proposal_may_take_longer_than_a_small_one() {
+        let (mut window, now) = (window(Share::Sparing), clock::now());
+        note(&mut window, 100, MS / 2, now);
+        note(&mut window, FRAME, 4 * MS, now);
+        assert_eq!(window.bytes(), 8 * FRAME);
+    }
+
+    #[test]
+    fn delays_narrow_the_window_then_cause_rests_and_both_pass() {
+        let (mut window, now) = (window(Share::Sparing), clock::now());
+        note(&mut window, FRAME, MS, now);
+        (0..5).for_each(|_| _ = note(&mut window, FRAME, 10 * MS, now));
+        assert_eq!(window.bytes(), 4 * FRAME, "they were in flight together");
+        let rests = [1, 2, 3, 4, 5].map(|turn| note(&mut window, FRAME, 10 * MS, now + turn * 10 * MS));
+        assert_eq!(rests, [0, 0, 10, 30, 30]);
+        (0..100).for_each(|_| _ = note(&mut window, FRAME, 10 * MS, now + REMEMBERED));
+        assert_eq!(window.bytes(), 8 * FRAME);
+    }
+
+    #[test]
+    fn a_group_whose_writes_are_overdue_spares_nobody() {
+        let (mut window, now) = (window(Share::Sparing), clock::now());
+        note(&mut window, FRAME, MS, now);
+        (1..10).for_each(|turn| _ = note(&mut window, FRAME, 10 * MS, now + turn * 10 * MS));
+        assert!(window.bytes() < FRAME);
+        assert!((0..64).all(|_| window.note((FRAME, 10 * MS), now + SPARED, || true).is_none()));
+        assert_eq!(window.bytes(), 8 * FRAME);
+    }
+
+    /// Groups with endless backlogs share a link for ten minutes. Returns the part of the
+    /// second half that each has used, and the longest commit time in it, which a quiet group would see too.
+    fn share_link(groups: usize, mbit: f64, round_trip: Duration) -> (Vec<f64>, Duration) {
+        const BYTES: usize = 16 << 10;
+        let (start, half) = (clock::now(), Duration::from_secs(300));
+        let on_wire = Duration::from_secs_f64(BYTES as f64 * 8.0 / (mbit * 1e6));
+        let share = if groups == 1 { Share::Alone } else { Share::AmongOthers };
+        let mut windows: Vec<_> = (0..groups).map(|_| (window(share), 0)).collect();
+        let (mut now, mut free_at, mut flights) = (start, start, VecDeque::new());
+        let (mut used, mut longest) = (vec![0.0; groups], Duration::ZERO);
+        while now < start + 2 * half {
+            for (group, (window, in_flight)) in windows.iter_mut().enumerate() {
+                while *in_flight < window.bytes() {
+                    *in_flight += BYTES;
+                    free_at = free_at.max(now) + on_wire;
+                    flights.push_back((group, now, free_at + round_trip));
+                }
+            }
+            let (group, proposed, committed) = flights.pop_front().expect("no window is closed");
+            now = committed;
+            windows[group].1 -= BYTES;
+            assert_eq!(note(&mut windows[group].0, BYTES, now - proposed, now), 0);
+            if now > start + half {
+                used[group] += on_wire.div_duration_f64(half);
+                longest = longest.max(now - proposed);
+            }
+        }
+        (used, longest)
+    }
+
+    #[test]
+    fn busy_groups_fill_a_narrow_link_in_turn_and_keep_its_queue_short() {
+        for (groups, mbit, round_trip_ms) in [(1, 1.0, 400), (1, 10.0, 1), (4, 2.0, 400), (16, 25.0, 50)] {
+            let (used, longest) = share_link(groups, mbit, round_trip_ms * MS);
+            let case = format!("{mbit} Mbit/s: {used:.2?}, {longest:?}");
+            assert!(used.iter().sum::<f64>() > 0.9, "{case}");
+            assert!(used.iter().all(|part| *part > 0.1 / groups as f64), "{case}");
+            assert!(longest < Duration::from_secs(4), "{case}");
         }
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! A large frame is proposed at once, as an entry of its own. Small frames of a group are merged: they wait while two
 //! proposals of the group are in flight, and are then proposed together. There is no timer; a batch is what
-//! arrived while the previous proposals were in flight. While other groups are written to, large frames wait as well; see
-//! `fair_share` and `pacing`.
+//! arrived while the previous proposals were in flight. All frames wait while the window of the group is full; see
+//! `fair_share`.
 //!
 //! Frames that may not share an index (`dtkv_contract::sharing`) become several entries of one proposal. These go to Raft
 //! together, so many writers of one key do not wait for each other's replication.
@@ -12,7 +12,7 @@ use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
 use crate::group::consensus::types::{Applied, Commands, Responder, TypeConfig};
 use crate::group::metrics::ReplicaMetrics;
-use crate::group::requests::pacing::Pacing;
+use crate::group::requests::fair_share::{Share, Window};
 use crate::group::requests::reply::{Deadlines, FrameResult, Reply, ReplySlot};
 use crate::group::storage::replica::Replica;
 use bytes::{Bytes, BytesMut};
@@ -47,11 +47,8 @@ const MERGED_OPS_MAX: u32 = 1024;
 const MERGED_BYTES_MAX: usize = 256 << 10;
 /// While this many proposals are in flight, small frames wait to be merged.
 const IN_FLIGHT_BEFORE_MERGE: u32 = 2;
-/// While a group has this many bytes in flight, all its frames wait if other groups are written to, or if it commits
-/// nothing.
-const SHARED_IN_FLIGHT_BYTES: usize = 2 << 20;
-/// Pacing may take this part of the time until the deadline of a frame.
-const PACED_PART: u32 = 4;
+/// A frame is overdue after this part of the time until its deadline. The group then stops sparing others.
+const OVERDUE_PART: u32 = 4;
 
 /// Packed writes of one caller. The service has checked them.
 pub struct WriteFrame {
@@ -69,7 +66,7 @@ struct Waiting {
     ops: Bytes,
     count: u32,
     deadline: Instant,
-    paced_until: Instant,
+    overdue_at: Instant,
     reply: ReplySlot,
     shard: Option<ShardNote>,
 }
@@ -77,6 +74,10 @@ struct Waiting {
 impl Waiting {
     fn is_large(&self) -> bool {
         self.count >= DIRECT_OPS_MIN || self.ops.len() >= DIRECT_BYTES_MIN
+    }
+
+    fn is_expiry(&self) -> bool {
+        packed::ops(&self.ops).flatten().next().is_some_and(|op| op.kind == Kind::Expire)
     }
 }
 
@@ -89,13 +90,8 @@ struct Queue {
     is_submitting: bool,
     in_flight: u32,
     in_flight_bytes: usize,
-    is_contended: bool,
-    /// Set while this group writes much, and others little.
-    pacing: Option<Pacing>,
-    is_resting: bool,
-    /// Whether a proposed write has timed out, and no proposal has completed since.
-    is_stuck: bool,
-    /// How many callers are waking the group. Frames wait for them.
+    window: Window,
+    /// How many callers are waking the group or let it rest. Frames wait for them.
     paused: u32,
     closed: bool,
 }
@@ -107,9 +103,6 @@ impl Queue {
             && !self.is_held()
             && self.waiting.len() < DIRECT_OPS_MIN as usize
             && !self.waiting.iter().any(Waiting::is_large);
-        // The frame cannot overtake the others, so they must not be paced for longer than it may.
-        let earlier = self.waiting.iter_mut().rev().take_while(|other| other.paced_until > frame.paced_until);
-        earlier.for_each(|other| other.paced_until = frame.paced_until);
         self.waiting.push_back(frame);
         if starts {
             self.in_flight += 1;
@@ -118,24 +111,13 @@ impl Queue {
         }
     }
 
-    /// None while frames have waited long, so that pacing does not make them miss their deadlines.
-    fn pacing(&self) -> Option<&Pacing> {
-        self.pacing
-            .as_ref()
-            .filter(|_| self.waiting.front().is_none_or(|frame| clock::now() < frame.paced_until))
-    }
-
     fn is_held(&self) -> bool {
-        self.paused > 0
-            || (self.is_contended || self.is_stuck) && self.in_flight_bytes >= SHARED_IN_FLIGHT_BYTES
-            || self
-                .pacing()
-                .is_some_and(|pacing| self.is_resting || self.in_flight_bytes >= pacing.window_bytes())
+        self.paused > 0 || self.in_flight_bytes >= self.window.bytes()
     }
 
-    /// Takes the waiting frames whose deadline has passed.
+    /// Takes the waiting frames whose deadline has passed. An expiry keeps its place, or a long backlog would stop all TTLs.
     fn take_expired(&mut self, now: Instant) -> VecDeque<Waiting> {
-        let is_late = |frame: &Waiting| frame.deadline <= now;
+        let is_late = |frame: &Waiting| frame.deadline <= now && !frame.is_expiry();
         if !self.waiting.iter().any(is_late) || planted::has(Mistake::ExpiredWriteKept) {
             return VecDeque::new();
         }
@@ -171,8 +153,8 @@ impl Proposals {
         let reply = ReplySlot::new(frame.reply);
         self.deadlines.add(frame.deadline, reply.clone());
         let (ops, count, deadline, now) = (frame.ops, frame.count, frame.deadline, clock::now());
-        let paced_until = now + deadline.saturating_duration_since(now) / PACED_PART;
-        let waiting = Waiting { ops, count, deadline, paced_until, reply, shard };
+        let overdue_at = now + deadline.saturating_duration_since(now) / OVERDUE_PART;
+        let waiting = Waiting { ops, count, deadline, overdue_at, reply, shard };
         let mut queue = self.queue.lock();
         if queue.closed {
             drop(queue);
@@ -182,12 +164,9 @@ impl Proposals {
         self.advance(queue);
     }
 
-    /// Sets whether other groups of the node are being written to, and whether this one must spare their small writes.
-    pub fn set_contended(&self, is_contended: bool, is_paced: bool) {
-        let mut queue = self.queue.lock();
-        queue.is_contended = is_contended;
-        queue.pacing =
-            is_paced.then(|| queue.pacing.take().unwrap_or_else(|| Pacing::new(SHARED_IN_FLIGHT_BYTES)));
+    /// Sets how much the group may have in flight from now on.
+    pub fn set_share(&self, share: Share) {
+        self.queue.lock().window.set_share(share);
     }
 
     /// Holds frames back until `resume` has been called as many times.
@@ -212,11 +191,7 @@ impl Proposals {
             );
             frame.reply.send(Err(Failure::new(Reason::Timeout, message)));
         }
-        let proposed = self.deadlines.expire(now, self.group);
-        if proposed > 0 {
-            self.queue.lock().is_stuck = true;
-        }
-        unproposed.len() + proposed
+        unproposed.len() + self.deadlines.expire(now, self.group)
     }
 
     /// Number of proposals in flight and waiting frames.
@@ -318,22 +293,20 @@ impl Proposals {
         let mut queue = self.queue.lock();
         queue.in_flight = queue.in_flight.saturating_sub(1);
         queue.in_flight_bytes -= bytes;
-        queue.is_stuck = false;
-        let rest = queue.pacing.as_mut().and_then(|pacing| pacing.note(bytes, took?, clock::now()));
-        let rest = rest.filter(|_| !std::mem::replace(&mut queue.is_resting, true));
-        self.advance(queue);
+        let (Queue { window, waiting, paused, .. }, now) = (&mut *queue, clock::now());
+        let overdue = || waiting.iter().any(|frame| frame.overdue_at <= now);
         // Without a runtime, the node has stopped.
-        if let Some(rest) = rest
+        if let Some(rest) = took.and_then(|took| window.note((bytes, took), now, overdue))
+            && *paused == 0
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(self.clone().rest(rest));
+            *paused += 1;
+            let proposals = self.clone();
+            runtime.spawn(async move {
+                tokio::time::sleep(rest).await;
+                proposals.resume();
+            });
         }
-    }
-
-    async fn rest(self: Arc<Self>, time: Duration) {
-        tokio::time::sleep(time).await;
-        let mut queue = self.queue.lock();
-        queue.is_resting = false;
         self.advance(queue);
     }
 }
@@ -529,7 +502,7 @@ mod tests {
             ops: Bytes::from(vec![0; bytes]),
             count,
             deadline: clock::now(),
-            paced_until: clock::now(),
+            overdue_at: clock::now(),
             reply,
             shard: None,
         }
@@ -555,23 +528,9 @@ mod tests {
     }
 
     #[test]
-    fn a_paced_group_holds_frames_back_until_they_have_waited_long() {
-        let mut queue = Queue { pacing: Some(Pacing::new(100)), is_resting: true, ..Queue::default() };
-        let later = clock::now() + Duration::from_secs(3_600);
-        queue.waiting.push_back(Waiting { paced_until: later, ..waiting(1, 10) });
-        assert!(queue.is_held());
-        queue.is_resting = false;
-        assert!(!queue.is_held());
-        queue.in_flight_bytes = 100;
-        assert!(queue.is_held());
-        queue.push(waiting(1, 10));
-        assert!(!queue.is_held(), "a frame behind it has no more time");
-    }
-
-    #[test]
     fn large_frames_that_were_held_back_fill_the_window_again() {
-        let mut queue = Queue { is_contended: true, paused: 1, ..Queue::default() };
-        (0..6).for_each(|_| queue.push(waiting(1, SHARED_IN_FLIGHT_BYTES / 4)));
+        let mut queue = Queue { paused: 1, ..Queue::default() };
+        (0..6).for_each(|_| queue.push(waiting(1, Window::default().bytes() / 4)));
         queue.paused = 0;
         assert_eq!(std::iter::from_fn(|| take_batch(&mut queue)).count(), 4);
     }
@@ -579,8 +538,8 @@ mod tests {
     #[test]
     fn a_group_that_commits_nothing_proposes_little_and_drops_what_has_timed_out() {
         let kept = || {
-            let mut queue = Queue { is_stuck: true, ..Queue::default() };
-            (0..3).for_each(|_| queue.push(waiting(1, SHARED_IN_FLIGHT_BYTES)));
+            let mut queue = Queue::default();
+            (0..3).for_each(|_| queue.push(waiting(1, Window::default().bytes())));
             let now = clock::now();
             queue.push(Waiting { deadline: now + Duration::from_secs(1), ..waiting(7, 10) });
             queue.take_expired(now);
@@ -590,6 +549,16 @@ mod tests {
         assert_eq!(kept(), [7]);
         let _planted = Mistake::ExpiredWriteKept.plant();
         assert_eq!(kept(), [1, 1, 7]);
+    }
+
+    #[test]
+    fn an_expiry_keeps_its_place_behind_a_backlog_that_outlasts_its_deadline() {
+        let (mut queue, mut ops) = (Queue { paused: 1, ..Queue::default() }, Vec::new());
+        Op::new(Kind::Expire, b"", b"").pack(&mut ops);
+        queue.push(waiting(1, 10));
+        queue.push(Waiting { ops: ops.into(), ..waiting(1, 0) });
+        assert_eq!(queue.take_expired(clock::now()).len(), 1);
+        assert!(queue.waiting[0].is_expiry());
     }
 
     /// Frames with these keys and numbers of operations keep their order, and share entries if and only if they may.

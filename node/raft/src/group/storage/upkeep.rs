@@ -69,11 +69,9 @@ impl Group {
         let before = std::mem::replace(&mut *last, Written { applied, rate, at: now });
         drop(last);
         if applied != before.applied {
-            let (id, share) = (self.id(), &self.0.options.fair_share);
             // The end of a burst is not a group that writes little.
-            self.0
-                .proposals
-                .set_contended(share.note(id, now), share.note_rate(id, rate.max(before.rate), now));
+            let share = self.0.options.fair_share.note(self.id(), rate.max(before.rate), now);
+            self.0.proposals.set_share(share);
         }
     }
 
