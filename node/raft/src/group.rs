@@ -37,7 +37,6 @@ use crate::group::requests::fair_share::FairShare;
 use crate::group::requests::propose::{Proposals, WriteFrame};
 use crate::group::requests::read::{ReadFrame, Reads};
 use crate::group::requests::read_index::FollowerReads;
-use crate::group::requests::refresh::Refresh;
 use crate::group::requests::reply::FrameResult;
 use crate::group::storage::catch_up::CatchUp;
 use crate::group::storage::log_store::{LogBudget, LogStore};
@@ -164,7 +163,6 @@ struct Inner {
     search: Search,
     pin: leader::pin::Pin,
     heartbeat: Heartbeat,
-    refresh: Refresh,
     follower_reads: FollowerReads,
     parking: Parking,
     contact: Arc<Contact>,

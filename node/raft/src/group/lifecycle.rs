@@ -20,7 +20,6 @@ use crate::group::parking::Parking;
 use crate::group::requests::propose::Proposals;
 use crate::group::requests::read::{Patience as ReadPatience, Reads};
 use crate::group::requests::read_index::FollowerReads;
-use crate::group::requests::refresh::Refresh;
 use crate::group::storage::catch_up::CatchUp;
 use crate::group::storage::log_store::LogStore;
 use crate::group::storage::replica::Replica;
@@ -126,7 +125,6 @@ impl Group {
             parts.transport.clone(),
             (id, parts.generation, parts.is_of_keyspaces),
             quorum.clone(),
-            leader_view.clone(),
             catch_up.clone(),
             replica.shared_applied_index(),
             lease,
@@ -202,7 +200,6 @@ impl Group {
             progress: Progress::default(),
             search: Search::default(),
             heartbeat: Heartbeat::default(),
-            refresh: Refresh::default(),
             follower_reads: FollowerReads::default(),
             parking: Parking::new(now),
             contact,
@@ -285,11 +282,8 @@ impl Group {
             reply.send(pb::Message { call: message.call, ..self.message_of(answer) });
             return;
         }
-        if matches!(message.body, Some(Body::CommittedQuery(_))) {
-            return self.answer_committed(message.call, reply);
-        }
-        if matches!(message.body, Some(Body::ReadIndexQuery(_))) {
-            return self.answer_read_index(message.call, reply);
+        if let Some(question @ (Body::CommittedQuery(_) | Body::ReadIndexQuery(_))) = &message.body {
+            return self.answer_index(question, message.call, reply);
         }
         if let Some(Body::EntryQuery(index)) = message.body {
             return self.answer_entry(index, message.call, reply);

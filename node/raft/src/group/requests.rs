@@ -5,6 +5,5 @@ pub mod fair_share;
 pub mod propose;
 pub mod read;
 pub mod read_index;
-pub(super) mod refresh;
 pub mod reply;
 pub mod watch;

@@ -105,8 +105,8 @@ impl<SM> GroupInbound<SM>
 where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
 {
-    /// Receives messages for `raft`, the replica of this generation of the group, and notes in `leader_view` what
-    /// its leader reports. Candidates get no vote that `vote_hold` forbids, and none while the group has a leader.
+    /// Receives messages for `raft`, the replica of this generation of the group, and notes its leader in
+    /// `leader_view`. Candidates get no vote that `vote_hold` forbids, and none while the group has a leader.
     pub fn new(
         raft: Arc<RaftHandle<SM>>,
         group: GroupId,
@@ -302,15 +302,10 @@ where
     }
 
     async fn heartbeat(self: Arc<Self>, append: pb::AppendRequest) -> Result<Body, Refusal> {
-        let progress = append.progress;
         let reply = self.append(append).await?;
-        if let Some(progress) = progress {
-            self.leader_view.note_progress(progress);
-        }
         // openraft answers as soon as the log is durable up to the heartbeat. Later entries may still wait for the disk.
         let committed_index = reply.committed_index.min(reply.log_id.map_or(0, |id| id.index));
-        let clock_ms = Some(self.leader_view.clock_ms());
-        Ok(Body::AppendReply(pb::AppendReply { clock_ms, committed_index, ..reply }))
+        Ok(Body::AppendReply(pb::AppendReply { committed_index, ..reply }))
     }
 
     /// Refuses a candidate while the group has a leader. If it is this replica, the candidate hears it now: it may have

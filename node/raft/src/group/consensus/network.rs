@@ -6,7 +6,6 @@ mod known_log;
 use crate::group::consensus::types::{
     SnapshotMeta, TypeConfig, Vote, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
 };
-use crate::group::leader::leader_view::LeaderView;
 use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::storage::catch_up::CatchUp;
 use crate::group::storage::snapshot::SnapshotHandle;
@@ -29,10 +28,9 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 type RpcError = RPCError<TypeConfig>;
 
@@ -45,7 +43,6 @@ pub struct GroupNetwork {
     is_of_keyspaces: bool,
     me: NodeId,
     quorum: Arc<QuorumClock>,
-    leader_view: Arc<LeaderView>,
     catch_up: Arc<CatchUp>,
     applied_index: Arc<AtomicU64>,
     lease_ms: u32,
@@ -53,12 +50,11 @@ pub struct GroupNetwork {
 
 impl GroupNetwork {
     /// The network of this generation of `group` on this node. It notes in `quorum` which replicas accepted
-    /// requests, and sends followers the progress in `leader_view` and how long its leases are.
+    /// requests, and sends followers how long its leases are.
     pub fn new(
         transport: Transport,
         (group, generation, is_of_keyspaces): (GroupId, u64, bool),
         quorum: Arc<QuorumClock>,
-        leader_view: Arc<LeaderView>,
         catch_up: Arc<CatchUp>,
         applied_index: Arc<AtomicU64>,
         lease: Duration,
@@ -71,7 +67,6 @@ impl GroupNetwork {
             is_of_keyspaces,
             me,
             quorum,
-            leader_view,
             catch_up,
             applied_index,
             lease_ms,
@@ -80,7 +75,7 @@ impl GroupNetwork {
 
     fn client(&self, target: NodeId, appends: Appends) -> NetworkClient {
         let known_log = KnownLog::new(self.applied_index.clone());
-        NetworkClient { network: self.clone(), target, appends, shown: Mutex::default(), known_log }
+        NetworkClient { network: self.clone(), target, appends, known_log }
     }
 }
 
@@ -111,8 +106,6 @@ pub struct NetworkClient {
     network: GroupNetwork,
     target: NodeId,
     appends: Appends,
-    /// The reading of the replica's clock in its last answer, and when this answer arrived.
-    shown: Mutex<Option<(u64, Instant)>>,
     known_log: KnownLog,
 }
 
@@ -164,14 +157,9 @@ impl NetworkClient {
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let sent = Sent::of(&rpc, false);
         let _asking = self.network.quorum.asking(self.target);
-        let shown = *self.shown.lock();
-        let progress = shown.and_then(|(clock_ms, at)| self.network.leader_view.progress_for(clock_ms, at));
-        let body = Body::Append(pb::AppendRequest { progress, ..append_to_pb(&rpc, &self.network) });
+        let body = Body::Append(append_to_pb(&rpc, &self.network));
         match self.ask(RPCTypes::AppendEntries, body, option.hard_ttl()).await? {
-            Body::AppendReply(reply) => {
-                *self.shown.lock() = reply.clock_ms.map(|clock_ms| (clock_ms, clock::now()));
-                self.append_result(&sent, &reply)
-            }
+            Body::AppendReply(reply) => self.append_result(&sent, &reply),
             _ => Err(protocol_error("an append request")),
         }
     }

@@ -259,7 +259,7 @@ impl Group {
             return Some(source);
         }
         let (leader, own) = (NodeId(found.vote.node_id), self.last_committed());
-        let committed = self.ask_committed(leader).await.ok()?;
+        let committed = self.ask_index(leader, Body::CommittedQuery(true)).await.ok()?.index;
         if !self.fits_log_of(leader, own).await? {
             // So that its own last writes are among those that are set aside.
             self.0.replica.checkpoint_now().await.ok()?;

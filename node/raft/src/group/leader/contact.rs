@@ -111,12 +111,6 @@ impl Contact {
         if planted::has(Mistake::SilenceForAge) {
             return self.silence();
         }
-        self.note_progress().map(|mark| mark.at.elapsed())
-    }
-
-    /// Notes up to when the replica has applied everything, for its own stale reads and, on a leader, for its
-    /// followers.
-    pub fn note_progress(&self) -> Option<CommitMark> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         // A leader knows everything that earlier leaders committed once it has applied an entry of its own
@@ -128,7 +122,7 @@ impl Contact {
         if let Some(at) = confirmed {
             self.leader_view.reach(CommitMark { index, at });
         }
-        self.leader_view.reached(index)
+        self.leader_view.reached(index).map(|mark| mark.at.elapsed())
     }
 
     /// Time since the node of the leader was heard or, on the leader, the nodes of a quorum. Without a leader, time

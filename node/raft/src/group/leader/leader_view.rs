@@ -1,20 +1,17 @@
 //! What a replica knows about its leader: whether it follows one, when it last heard it, and up to which time it has
 //! applied everything.
 //!
-//! With its heartbeats, a leader sends the index that it had applied when a quorum last confirmed it, and the
-//! time of that confirmation on the follower's own clock, which it knows from the follower's answers. So
-//! neither a delayed heartbeat nor one of a replaced leader makes old data look new. Between heartbeats, a replica
-//! that serves stale reads asks its leader.
+//! That time is when the replica asked its leader what is committed (`requests::read_index`), or when a quorum confirmed
+//! it as the leader. So neither a late answer nor a replaced leader makes old data look new.
 
 use crate::group::consensus::types::LogId;
 use crate::group::leader::peer_liveness::PeerLiveness;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::NodeId;
-use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Everything that was committed by the time `at` has an index of at most `index`.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -26,12 +23,8 @@ pub struct CommitMark {
 }
 
 /// Shared by the receiver of the leader's messages and the parts that report how old the data is.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct LeaderView {
-    began: Instant,
-    /// The clock's reading at `began`. It is random, so that times from an earlier run do not count in this
-    /// one.
-    base_ms: u64,
     peers: Arc<PeerLiveness>,
     state: Mutex<State>,
 }
@@ -58,16 +51,10 @@ impl State {
     }
 }
 
-impl Default for LeaderView {
-    fn default() -> LeaderView {
-        LeaderView::new(Arc::default())
-    }
-}
-
 impl LeaderView {
     /// Nothing was heard yet. Changes of the leader are noted in `peers`.
     pub fn new(peers: Arc<PeerLiveness>) -> LeaderView {
-        LeaderView { began: clock::now(), base_ms: rand::random(), peers, state: Mutex::default() }
+        LeaderView { peers, state: Mutex::default() }
     }
 
     /// The replica accepted a message of this leader.
@@ -116,20 +103,6 @@ impl LeaderView {
         self.state.lock().last_heard
     }
 
-    /// The reading of this replica's clock, which has a meaning for this replica only.
-    pub fn clock_ms(&self) -> u64 {
-        self.base_ms.wrapping_add(self.began.elapsed().as_millis() as u64)
-    }
-
-    /// Takes in a mark that came with a heartbeat.
-    pub fn note_progress(&self, progress: pb::Progress) {
-        let after_ms = progress.clock_ms.wrapping_sub(self.base_ms);
-        if u128::from(after_ms) <= self.began.elapsed().as_millis() {
-            let at = self.began + Duration::from_millis(after_ms);
-            self.expect(CommitMark { index: progress.index, at });
-        }
-    }
-
     /// The next mark, unless there is one that the replica has not reached yet.
     pub fn expect(&self, mark: CommitMark) {
         self.state.lock().next.get_or_insert(mark);
@@ -148,64 +121,23 @@ impl LeaderView {
         }
         state.reached
     }
-
-    /// The latest mark, converted for a follower whose answer arrived at `received` and showed `clock_ms`.
-    pub fn progress_for(&self, clock_ms: u64, received: Instant) -> Option<pb::Progress> {
-        let mark = self.state.lock().reached?;
-        let since_ms = received.saturating_duration_since(mark.at).as_nanos().div_ceil(1_000_000) as u64;
-        Some(pb::Progress { index: mark.index, clock_ms: clock_ms.wrapping_sub(since_ms) })
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     #[test]
     fn a_mark_counts_once_it_is_applied_and_the_latest_stays() {
         let view = LeaderView::default();
-        let clock_ms = view.clock_ms();
+        let first = CommitMark { index: 7, at: clock::now() };
         assert_eq!(view.reached(9), None, "there is no mark yet");
-        view.note_progress(pb::Progress { index: 7, clock_ms });
+        view.expect(first);
         assert_eq!(view.reached(6), None);
-        let first = view.reached(7).expect("it is applied");
-        assert_eq!(
-            first,
-            CommitMark {
-                index: 7,
-                at: view.began + Duration::from_millis(clock_ms.wrapping_sub(view.base_ms))
-            }
-        );
-        view.reach(CommitMark { index: 3, at: view.began - Duration::from_secs(1) });
+        assert_eq!(view.reached(7), Some(first));
+        view.reach(CommitMark { index: 3, at: first.at - Duration::from_secs(1) });
         assert_eq!(view.reached(7), Some(first), "an older one changes nothing");
-    }
-
-    #[test]
-    fn times_of_an_earlier_run_and_of_the_future_are_ignored() {
-        let view = LeaderView::default();
-        for clock_ms in [LeaderView::default().clock_ms(), view.clock_ms().wrapping_add(60_000)] {
-            view.note_progress(pb::Progress { index: 1, clock_ms });
-            assert_eq!(view.reached(1), None);
-        }
-    }
-
-    /// However long the answer of the follower and the heartbeat of the leader take, the follower's time is
-    /// never later than the leader's.
-    #[test]
-    fn a_follower_never_takes_a_mark_for_later_than_it_is() {
-        let (leader, follower) = (LeaderView::default(), LeaderView::default());
-        let clock_ms = follower.clock_ms();
-        let shown = clock::now();
-        for (confirmed_ms, answered_ms) in [(0, 0), (0, 30), (30, 0), (10, 70)] {
-            let at = shown + Duration::from_millis(confirmed_ms);
-            *leader.state.lock() = State::default();
-            leader.reach(CommitMark { index: 1, at });
-            let received = shown + Duration::from_millis(answered_ms);
-            let progress = leader.progress_for(clock_ms, received).expect("a mark");
-            let after_ms = progress.clock_ms.wrapping_sub(follower.base_ms) as i64;
-            let there = (shown - follower.began).as_millis() as i64 + confirmed_ms as i64;
-            assert!(after_ms <= there, "{after_ms} ms and not {there} ms after the start");
-        }
     }
 
     #[test]

@@ -1,12 +1,15 @@
-//! Lets a follower answer linearizable reads.
+//! How a replica learns what is committed: it asks the leader for an index, which the leader confirms with a quorum like a
+//! read of its own. Once the replica has applied that index, it has every write that was acknowledged before it asked.
 //!
-//! It asks the leader for a *read index*, which the leader confirms with a quorum like a read of its own. Once the follower
-//! has applied that index, it has every write that was acknowledged before it asked. So one answer serves all reads that
-//! were waiting when the question was sent. Reads that arrive later wait for the next one.
+//! So one answer serves all linearizable reads that were waiting when the question was sent. Reads that arrive later wait
+//! for the next one. The same answer bounds the age of stale reads, and shows whether a watch is ahead of the group.
 
 use crate::group::Group;
 use crate::group::leader::leader_view::CommitMark;
+use dtkv_contract::v1::Consistency;
 use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
@@ -15,9 +18,11 @@ use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// How long a question may take until its index is applied. Beyond that, the replica lags ...
+/// How long the leader may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long reads wait for a question until its index is applied. Beyond that, the replica lags ...
 const PATIENCE: Duration = Duration::from_millis(100);
-/// ... and leaves reads to the leader for at least this long, as after any other failure.
+/// ... and leaves linearizable reads to the leader for at least this long, as after any other failure.
 const PAUSE: Duration = Duration::from_secs(1);
 /// A read may wait for two questions, and must still have time to be forwarded.
 const TIME_LEFT_MIN: Duration = PATIENCE.saturating_mul(4);
@@ -33,7 +38,11 @@ pub struct CaughtUp {
 
 /// The reads that wait on a follower.
 #[derive(Debug, Default)]
-pub struct FollowerReads(Mutex<Queue>);
+pub struct FollowerReads {
+    linearizable: Mutex<Queue>,
+    /// When a stale read last asked. One asks, and the others wait for it.
+    refreshed_at: tokio::sync::Mutex<Option<Instant>>,
+}
 
 #[derive(Debug, Default)]
 struct Queue {
@@ -49,7 +58,7 @@ impl Group {
     pub async fn catch_up_for_read(&self, time_left: Duration) -> Option<CaughtUp> {
         let (grant, granted) = oneshot::channel();
         let (starts, has_failed) = {
-            let mut queue = self.0.follower_reads.0.lock();
+            let mut queue = self.0.follower_reads.linearizable.lock();
             if time_left < TIME_LEFT_MIN
                 || queue.failed_at.is_some_and(|at| queue.is_asking || at.elapsed() < PAUSE)
             {
@@ -80,7 +89,7 @@ impl Group {
 
     /// Asks one question after another, each for all reads that wait when it begins.
     async fn ask_for_reads(self) {
-        let queue = &self.0.follower_reads.0;
+        let queue = &self.0.follower_reads.linearizable;
         loop {
             let mut waiting = {
                 let mut queue = queue.lock();
@@ -107,11 +116,8 @@ impl Group {
         let (replica, at) = (&self.0.replica, clock::now());
         let is_sound = || self.is_ready() && !replica.is_disputed();
         let leader = self.leader().filter(|leader| *leader != self.node_id() && is_sound())?;
-        let question = self.message_of(Body::ReadIndexQuery(true));
-        let answer = self.0.transport.call_within(PATIENCE, leader, pb::Lane::Control, question).await;
-        let Body::ReadIndex(pb::ReadIndex { index, term, clock_ms }) = answer.ok()?.body? else {
-            return None;
-        };
+        let answer = self.ask_index(leader, Body::ReadIndexQuery(true)).await;
+        let pb::ReadIndex { index, term, clock_ms } = answer.ok()?;
         if planted::has(Mistake::ReadIndexNotAwaited) {
             return Some(CaughtUp { index: 0, term });
         }
@@ -119,27 +125,92 @@ impl Group {
         if clock_ms.is_some_and(|theirs| theirs.abs_diff(replica.clock_ms()) > CLOCK_ERROR_MS_MAX) {
             return None;
         }
-        if replica.applied_index() < index {
-            self.raft().wait(None).applied_index_at_least(Some(index), "a read index").await.ok()?;
-        }
+        self.wait_for_mark(CommitMark { index, at }).await?;
         // Only an entry of the leader's term shows that this replica has the leader's history.
-        let is_reached = replica.applied_index() >= index && replica.applied_term() == term && is_sound();
-        is_reached
-            .then(|| self.0.leader_view.reach(CommitMark { index, at }))
-            .map(|()| CaughtUp { index, term })
+        (replica.applied_term() == term && is_sound()).then_some(CaughtUp { index, term })
     }
 
-    /// Answers a follower that asks for a read index.
-    pub(in crate::group) fn answer_read_index(&self, call: u64, reply: ReplySender) {
-        let group = self.clone();
+    /// Whether the data of this replica is recent enough for a stale read.
+    pub(in crate::group) fn is_fresh(&self) -> bool {
+        self.0.contact.data_age().is_some_and(|age| age <= self.fresh_for())
+    }
+
+    fn fresh_for(&self) -> Duration {
+        Duration::from_millis(self.0.options.heartbeat_interval_ms)
+    }
+
+    /// Tries to make the data fresh for a stale read. If that takes too long, reads report the older age for a while.
+    pub(in crate::group) async fn refresh(&self) {
+        let mut last = self.0.follower_reads.refreshed_at.lock().await;
+        if self.is_fresh() || last.is_some_and(|at| at.elapsed() < self.fresh_for()) {
+            return;
+        }
+        let (group, at) = (self.clone(), clock::now());
+        // On a task, so that the late answer of a distant leader counts for later reads.
+        let asking = tokio::spawn(async move {
+            let index = group.committed_index().await.ok()?;
+            group.wait_for_mark(CommitMark { index, at }).await
+        });
+        let _ = tokio::time::timeout(PATIENCE, asking).await;
+        *last = Some(clock::now());
+    }
+
+    /// None if the replica does not reach the mark soon. The mark still counts for the age of its data when it does.
+    async fn wait_for_mark(&self, mark: CommitMark) -> Option<()> {
+        self.0.leader_view.expect(mark);
+        if self.applied_index() < mark.index {
+            let wait = self.raft().wait(Some(PATIENCE));
+            wait.applied_index_at_least(Some(mark.index), "a read index").await.ok()?;
+        }
+        (self.applied_index() >= mark.index).then(|| self.0.leader_view.reach(mark))
+    }
+
+    /// A committed index, at least as high as any that was committed before this call.
+    pub(super) async fn committed_index(&self) -> Result<u64, Failure> {
+        match self.leader().ok_or_else(|| Failure::not_leader(self.id(), None))? {
+            leader if leader == self.node_id() => self.confirm_committed().await,
+            leader => Ok(self.ask_index(leader, Body::CommittedQuery(true)).await?.index),
+        }
+    }
+
+    /// Asks the leader on that node for such an index. Only a `ReadIndexQuery` gets the term and the clock too. It is
+    /// for linearizable reads alone, because it restricts the leader's lease for the rest of its term.
+    pub(in crate::group) async fn ask_index(
+        &self,
+        leader: NodeId,
+        question: Body,
+    ) -> Result<pb::ReadIndex, Failure> {
+        let question = self.message_of(question);
+        match self.0.transport.call_within(ANSWER_TIMEOUT, leader, pb::Lane::Control, question).await?.body {
+            Some(Body::ReadIndex(answer)) => Ok(answer),
+            Some(Body::Committed(index)) => Ok(pb::ReadIndex { index, ..Default::default() }),
+            _ => Err(Failure::internal(format!("{leader} did not report the index of {}", self.id()))),
+        }
+    }
+
+    /// Returns such an index on the leader, after a quorum has confirmed it.
+    async fn confirm_committed(&self) -> Result<u64, Failure> {
+        self.touch();
+        self.check_quorum()?;
+        self.0.reads.permit(Consistency::Linearizable, clock::now() + ANSWER_TIMEOUT).await?;
+        Ok(self.applied_index())
+    }
+
+    /// Answers [`Group::ask_index`].
+    pub(in crate::group) fn answer_index(&self, question: &Body, call: u64, reply: ReplySender) {
+        let (group, is_for_reads) = (self.clone(), matches!(question, Body::ReadIndexQuery(_)));
         tokio::spawn(async move {
             let replica = &group.0.replica;
             let answer = group.confirm_committed().await.and_then(|index| {
+                if !is_for_reads {
+                    return Ok(Body::Committed(index));
+                }
                 let term = group.0.reads.share();
                 let has_ttls = replica.state()?.machine.tree.next_deadline().is_some();
-                Ok(pb::ReadIndex { index, term, clock_ms: has_ttls.then(|| replica.clock_ms()) })
+                let clock_ms = has_ttls.then(|| replica.clock_ms());
+                Ok(Body::ReadIndex(pb::ReadIndex { index, term, clock_ms }))
             });
-            let body = answer.map_or_else(|failure| Body::Refused(failure.message), Body::ReadIndex);
+            let body = answer.unwrap_or_else(|failure| Body::Refused(failure.message));
             reply.send(pb::Message { call, ..group.message_of(body) });
         });
     }

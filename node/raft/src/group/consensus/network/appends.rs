@@ -289,7 +289,6 @@ pub(super) fn append_to_pb(
         prev_log_id: rpc.prev_log_id.as_ref().map(log_id_to_pb),
         leader_commit: rpc.leader_commit.as_ref().map(log_id_to_pb),
         entries: rpc.entries.iter().map(entry_to_pb).collect(),
-        progress: None,
         lease_ms: network.lease_ms,
         of_keyspaces: network.is_of_keyspaces,
     }

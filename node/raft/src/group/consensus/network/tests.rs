@@ -302,7 +302,6 @@ impl Node {
             transport.clone(),
             (GroupId(1), 5, false),
             quorum.clone(),
-            leader_view.clone(),
             Arc::default(),
             Arc::default(),
             Duration::from_millis(400),

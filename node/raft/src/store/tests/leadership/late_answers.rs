@@ -121,6 +121,16 @@ async fn a_read_on_a_long_link_takes_one_round_trip() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stale_reads_learn_their_age_from_an_answer_that_they_did_not_wait_for() {
+    let (cluster, leader, _way) = start(pb::Lane::Control, Some(Duration::from_millis(400))).await;
+    let follower = cluster.store(3 - leader).group(GroupId(1)).unwrap();
+    let read = || follower.read_tree(Consistency::Stale, clock::now(), |_, _| ());
+    let has_age = || async { read().await.is_ok_and(|(.., lag_ms)| lag_ms.is_some_and(|ms| ms >= 400)) };
+    eventually("an age that counts from the question", has_age).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_is_not_ready_while_no_quorum_confirms_it() {
     let (cluster, leader, way) = start(pb::Lane::Control, None).await;
     cluster.try_get(leader, 1, "key", Consistency::Linearizable).await.unwrap_err();
