@@ -392,11 +392,6 @@ impl Engine {
         self.0.commit.holds_writes_for()
     }
 
-    /// How long the write or sync in progress has taken so far.
-    pub fn disk_wait(&self) -> std::time::Duration {
-        self.0.commit.busy_for()
-    }
-
     /// Whether the disk was stalled at the last check.
     pub fn is_disk_stalled(&self) -> bool {
         self.0.stall.is_stalled()

@@ -51,6 +51,7 @@ use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_base::peer_v1::ShardNote;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_engine::Engine;
 use dtkv_node_machine::tree::{ClientId, Digest, ListPage, ListQuery, OwnedQuery, Tree};
 use dtkv_node_machine::watch::WatchOptions;
 use dtkv_node_net::transport::Transport;
@@ -122,10 +123,29 @@ impl GroupOptions {
         Duration::from_millis(self.election_timeout_max_ms).mul_f64(1.25)
     }
 
+    /// The state of the node's disk.
+    pub(crate) fn disk_state(&self, engine: &Engine) -> DiskState {
+        match engine.disk_busy_for() {
+            busy if busy <= self.stall_max() / 2 => DiskState::Well,
+            _ if engine.disk_holds_writes_for() <= self.stall_max() => DiskState::Late,
+            _ => DiskState::Hanging,
+        }
+    }
+
     /// How long a replica stays ready without contact or progress.
     fn silence_max(&self) -> Duration {
         2 * Duration::from_millis(self.election_timeout_max_ms)
     }
+}
+
+/// How well the disk of a node responds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskState {
+    Well,
+    /// No leader counts on the node. They all hear of it well before they would resign.
+    Late,
+    /// The node stores no vote, and cannot lead.
+    Hanging,
 }
 
 type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -202,6 +222,10 @@ impl Group {
     /// The openraft instance.
     fn raft(&self) -> Raft {
         self.0.raft.get()
+    }
+
+    fn disk_state(&self) -> DiskState {
+        self.0.options.disk_state(self.0.log.engine())
     }
 
     /// Proposes packed writes without blocking. The reply is called exactly once.
@@ -437,7 +461,7 @@ impl Group {
             && self.no_entries().is_none()
             && self.commit_wait().max(self.0.reads.unconfirmed_for()) <= self.0.options.silence_max()
             // An idle leader could not even note that it has been replaced.
-            && (self.0.log.engine().disk_holds_writes_for() <= self.0.options.silence_max() || !self.is_leader())
+            && (self.disk_state() != DiskState::Hanging || !self.is_leader())
     }
 
     /// Whether the group goes on without this replica: its leader leaves it out, or it has no leader although the nodes

@@ -26,7 +26,7 @@ impl Service {
             self.check_disk_queue().and_then(|()| self.0.budget.take(REQUEST_OVERHEAD_BYTES).map(drop));
         v1::NodeHealth {
             stopping: self.0.stopping.is_cancelled(),
-            disk_wait_ms: self.0.engine.disk_wait().as_millis() as u64,
+            disk_wait_ms: self.0.engine.disk_busy_for().as_millis() as u64,
             disk_stalled: store.is_disk_stalled(),
             replicas_gone_back: store.groups().iter().filter(|group| group.has_gone_back()).count() as u32,
             overload: room.err().map(|failure| failure.message).unwrap_or_default(),

@@ -26,7 +26,7 @@ use crate::group::storage::replica::Replica;
 use crate::group::storage::unreadable;
 use crate::group::storage::upkeep::Upkeep;
 use crate::group::ttl::expiry::Scheduler;
-use crate::group::{Group, GroupOptions, Inner};
+use crate::group::{DiskState, Group, GroupOptions, Inner};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::failure::Failure;
@@ -258,7 +258,7 @@ impl Group {
         }
         // Such a promise would let a candidate with a shorter log raise its term for ever, ahead of one that could win.
         let cannot_store = || {
-            !self.can_store_vote()
+            self.disk_state() == DiskState::Hanging
                 && self.0.contact.role().leader().is_none_or(|leader| leader == from)
                 && !planted::has(Mistake::HangingDiskPromisesVote)
         };

@@ -1,8 +1,8 @@
 //! Checks regularly that the leaders on this node commit, and remembers what roll calls need to know of it.
 
-use crate::group::Group;
 use crate::group::leader::peer_liveness::NoEntries;
 use crate::group::leader::progress::COOLDOWN_STALLS;
+use crate::group::{DiskState, Group};
 use crate::store::Store;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -48,8 +48,8 @@ impl Store {
         self.0.progress.lock().resigned_at.is_some_and(|at| at.elapsed() < cooldown)
     }
 
-    /// Whether the disk has not responded for a while. Leaders hear of it well before they would resign.
+    /// Whether the disk has not responded for a while.
     pub(super) fn is_disk_late(&self) -> bool {
-        self.0.engine.disk_busy_for() > self.0.options.group.stall_max() / 2
+        self.0.options.group.disk_state(&self.0.engine) != DiskState::Well
     }
 }

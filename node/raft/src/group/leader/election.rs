@@ -10,7 +10,7 @@
 use crate::group::consensus::types::{LogId, Membership, Vote, log_id_to_pb};
 use crate::group::leader::contact::Role;
 use crate::group::leader::quorum_clock::reached_by_quorum;
-use crate::group::{Group, Inner};
+use crate::group::{DiskState, Group, Inner};
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
@@ -164,7 +164,7 @@ impl Group {
     /// Begins an election, once no leader relies on this replica any more.
     async fn campaign(&self) {
         // The election would wait for the disk, and then disturb the next leader.
-        if !self.can_store_vote() {
+        if self.disk_state() == DiskState::Hanging {
             return;
         }
         self.touch();
@@ -179,11 +179,6 @@ impl Group {
             }
         };
         self.0.vote_hold.vote(elect).await;
-    }
-
-    /// False while the disk hangs.
-    pub(in crate::group) fn can_store_vote(&self) -> bool {
-        self.0.log.engine().disk_holds_writes_for() <= self.0.options.stall_max()
     }
 
     /// Whether another replica has said that the group has removed this one.

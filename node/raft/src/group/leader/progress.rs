@@ -12,9 +12,9 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use crate::group::Group;
 use crate::group::leader::peer_liveness::NoEntries;
 use crate::group::leader::quorum_clock::reached_by_quorum;
+use crate::group::{DiskState, Group};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
@@ -96,7 +96,7 @@ impl Group {
             applied_index: self.applied_index(),
             purged_index: metrics.purged.map_or(0, |id| id.index()),
             has_proposals: self.0.proposals.in_flight() > 0,
-            disk_busy_for: self.0.log.engine().disk_busy_for(),
+            disk_hangs: self.disk_state() == DiskState::Hanging,
             reaches_quorum: self.0.contact.reaches_quorum(),
             has_ttl_outage: self.0.replica.outages().is_out(),
             members: membership.nodes().map(|(node, _)| member(*node)).collect(),
@@ -149,13 +149,12 @@ impl Group {
     /// Whether writes cannot succeed although the nodes answer. The leader sees that directly; followers know only whose
     /// disks hang.
     pub(in crate::group) fn commits_nothing(&self) -> bool {
-        let limit = self.0.options.stall_max() / 2;
         let works = |node| match node == self.node_id() {
-            true => self.0.log.engine().disk_busy_for() <= limit,
+            true => self.disk_state() == DiskState::Well,
             false => self.0.peers.can_work(node) || planted::has(Mistake::HangingDisksCounted),
         };
         let members = self.0.raft.server_metrics().borrow_watched().membership_config.clone();
-        self.commit_wait() > limit
+        self.commit_wait() > self.0.options.stall_max() / 2
             || reached_by_quorum(members.membership(), |node| works(node).then_some(())).is_none()
     }
 

@@ -25,8 +25,8 @@ pub struct Observation {
     pub purged_index: u64,
     /// Whether writes are queued or in flight.
     pub has_proposals: bool,
-    /// How long the oldest write or sync of the log has taken so far.
-    pub disk_busy_for: Duration,
+    /// Whether its own disk has held up writes for `stall_max`.
+    pub disk_hangs: bool,
     /// Whether the voters that are not lost, including the leader, are a quorum.
     pub reaches_quorum: bool,
     /// Whether the group has TTLs, and has not worked since an outage began.

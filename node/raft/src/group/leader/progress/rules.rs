@@ -115,7 +115,7 @@ fn remedy_with_quorum(seen: &Observation, memory: &mut Memory, stalled_for: Dura
     }
     // If all disks hung, the others may just have recovered a moment earlier.
     let is_to_blame = seen.now.saturating_duration_since(memory.no_better_leader_at) > seen.stall_max / 2;
-    let disk_hangs = !seen.is_parked && seen.disk_busy_for > seen.stall_max;
+    let disk_hangs = !seen.is_parked && seen.disk_hangs;
     if is_to_blame && disk_hangs && !planted::has(Mistake::HangingDiskIgnored) {
         return Remedy::Resign(Cause::DiskHangs);
     }
