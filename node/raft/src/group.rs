@@ -459,7 +459,8 @@ impl Group {
             && self.is_recovered()
             && self.0.contact.is_recent(self.0.options.silence_max())
             && self.no_entries().is_none()
-            && self.commit_wait().max(self.0.reads.unconfirmed_for()) <= self.0.options.silence_max()
+            && !self.is_too_long(self.commit_wait())
+            && self.0.reads.unconfirmed_for() <= self.0.options.silence_max()
             // An idle leader could not even note that it has been replaced.
             && (self.disk_state() != DiskState::Hanging || !self.is_leader())
     }

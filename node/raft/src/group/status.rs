@@ -103,7 +103,7 @@ impl Group {
             confirmed: false,
             parked: self.is_parked(),
             last_contact_ms: self.0.contact.silence().map_or(u64::MAX, millis),
-            ready: self.is_ready() && too_slow.is_none(),
+            ready: self.is_ready() && !self.is_too_long(self.commit_time()),
             gone_back: self.has_gone_back(),
             last_term: last_log.map_or(0, |id| id.committed_leader_id().term),
             failure: broken

@@ -140,6 +140,12 @@ impl Group {
         self.at_last_check(|memory| memory.commit_time.at(memory.checked_at))
     }
 
+    /// Whether such a time makes the leader not ready. It does not while the entries are on a link that moves.
+    pub(in crate::group) fn is_too_long(&self, wait: Duration) -> bool {
+        let limit = self.0.options.silence_max();
+        wait > limit && self.at_last_check(|memory| memory.unexplained(wait)) > limit
+    }
+
     fn at_last_check(&self, time: impl FnOnce(&Memory) -> Duration) -> Duration {
         let last = self.0.progress.0.lock().as_ref().map(|memory| (memory.term, time(memory)));
         let current = last.filter(|(term, _)| !self.is_parked() && self.leads() == Some(*term));

@@ -4,7 +4,7 @@ use super::observation::Observation;
 use crate::group::leader::pace::{CommitTime, Standstill, Streak};
 use dtkv_node_base::ids::NodeId;
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The state of the check.
 #[derive(Debug)]
@@ -14,6 +14,8 @@ pub struct Memory {
     /// The index that a quorum has, and the applied index, while the leader has work.
     pub stall: Standstill<(u64, u64)>,
     pub commit_time: CommitTime,
+    /// Whether the next commit waited only for lanes that move.
+    pub are_entries_moving: bool,
     /// The last check at which no other leader could have done better.
     pub no_better_leader_at: Instant,
     /// A majority seems unable to call the leader.
@@ -52,12 +54,18 @@ impl Memory {
         memory
     }
 
+    /// This wait for commits, unless a narrow link explains it.
+    pub fn unexplained(&self, wait: Duration) -> Duration {
+        if self.are_entries_moving { Duration::ZERO } else { wait }
+    }
+
     fn new(seen: &Observation, resigned_as_unreachable: Option<Resignation>) -> Memory {
         Memory {
             term: seen.term,
             checked_at: seen.now,
             stall: Standstill::default(),
             commit_time: CommitTime::default(),
+            are_entries_moving: false,
             no_better_leader_at: seen.resumed,
             majority_cannot_call: Streak::default(),
             heard_without_quorum: Streak::default(),

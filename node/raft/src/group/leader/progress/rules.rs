@@ -72,6 +72,7 @@ impl Cause {
 pub fn decide(seen: &Observation, earlier: Option<Memory>) -> (Decision, Memory) {
     let mut memory = Memory::carried_over(earlier, seen);
     memory.commit_time.measure(seen.last_index, seen.applied_index, seen.now);
+    memory.are_entries_moving = are_entries_moving(seen);
     let decision = Decision {
         ask_for_terms: voters_to_ask(seen, &mut memory),
         remedy: remedy(seen, &mut memory),
@@ -120,7 +121,7 @@ fn remedy_with_quorum(seen: &Observation, memory: &mut Memory, stalled_for: Dura
         return Remedy::Resign(Cause::DiskHangs);
     }
     let is_stalled = stalled_for > seen.stall_max
-        && !are_entries_moving(seen)
+        && !memory.are_entries_moving
         && !planted::has(Mistake::StalledLeaderStays);
     if is_to_blame && is_stalled && could_others_commit(seen, |voter| !awaits_snapshot(seen, voter)) {
         return Remedy::Resign(Cause::NoCommits);
@@ -130,10 +131,15 @@ fn remedy_with_quorum(seen: &Observation, memory: &mut Memory, stalled_for: Dura
 
 /// Whether the next commit waits only for lanes that move. Another leader would have to send the same bytes again.
 fn are_entries_moving(seen: &Observation) -> bool {
-    let is_fed = |voter: &Member| voter.carried_at.is_some_and(|at| seen.now <= at + seen.stall_max);
     let quorum_index = seen.quorum_index();
-    seen.other_voters().any(|voter| is_fed(voter) && voter.matched <= quorum_index)
-        && seen.is_quorum(|voter| voter.node == seen.me || voter.matched > quorum_index || is_fed(voter))
+    seen.other_voters().any(|voter| is_fed(seen, voter) && voter.matched <= quorum_index)
+        && seen
+            .is_quorum(|voter| voter.node == seen.me || voter.matched > quorum_index || is_fed(seen, voter))
+}
+
+/// Whether entries for the member wait on a lane that moves.
+fn is_fed(seen: &Observation, member: &Member) -> bool {
+    member.carried_at.is_some_and(|at| seen.now <= at + seen.stall_max)
 }
 
 /// Whether the messages of the leader may arrive at another voter, and keep it from voting.
@@ -213,7 +219,8 @@ fn followers_without_entries(seen: &Observation, memory: &mut Memory) -> Vec<(No
         let is_behind = !seen.is_parked && !follower.is_lost && follower.matched < seen.applied_index;
         let standstill = memory.followers.entry(follower.node).or_default();
         let stalled_for = standstill.measure(is_behind.then_some(follower.matched), seen.now);
-        if stalled_for > seen.silence_max || (is_alone && !follower.is_voter) {
+        let is_receiving = is_fed(seen, follower) && follower.can_work;
+        if (stalled_for > seen.silence_max && !is_receiving) || (is_alone && !follower.is_voter) {
             found.push((follower.node, why_no_entries(seen, follower)));
         }
     }

@@ -3,6 +3,7 @@
 
 mod story;
 
+use super::memory::Memory;
 use super::rules::Cause::{DiskHangs, NoCommits, NoQuorum, Unreachable};
 use super::rules::Remedy::{self, EndTerm, GiveUpWrites, Resign, Retry};
 use crate::group::leader::peer_liveness::NoEntries::{self, LeftOut, Starved};
@@ -293,6 +294,28 @@ fn a_follower_that_stays_behind_gets_no_entries() {
         // A member that was removed and added again starts afresh.
         (&[Matched(3, 9), Since(100, &Before(101, &Voters(&[&[1, 2]])))], &[(262, &[(3, Starved)])]),
     ]);
+}
+
+#[test]
+fn a_follower_is_not_starved_while_its_lane_moves_and_its_disk_works() {
+    assert_no_entries(&[
+        (&[Matched(3, 9), Fed(3, END)], &[]),
+        (&[Matched(3, 9), Fed(3, 200)], &[(301, &[(3, Starved)])]),
+        (&[Matched(3, 9), Fed(2, END)], &[(161, &[(3, Starved)])]),
+        (&[Matched(3, 9), Fed(3, END), DiskHangsOn(3)], &[(161, &[(3, Starved)])]),
+    ]);
+}
+
+#[test]
+fn a_wait_for_commits_counts_against_readiness_unless_the_entries_move() {
+    let counts = |facts| {
+        let is_long =
+            |memory: &Memory| memory.unexplained(memory.stall.until(memory.checked_at)).as_millis() > 160;
+        Story::new(facts).changes(END, false, |_, memory| is_long(memory))
+    };
+    assert_eq!(counts(&[EntryWaits, Down(3)]), [(161, true)]);
+    assert_eq!(counts(&[EntryWaits, Down(3), Fed(2, END)]), []);
+    assert_eq!(counts(&[EntryWaits, Down(3), Fed(2, 200)]), [(301, true)]);
 }
 
 #[test]
