@@ -74,10 +74,8 @@ pub trait Inbound: Send + Sync + 'static {
         from: NodeId,
         header: pb::SnapshotHeader,
     ) -> BoxFuture<'static, Result<Box<dyn SnapshotSink>, Failure>>;
-    /// Nothing was heard from the peer for some time.
+    /// The port of the peer refuses connections, so its process has ended.
     fn peer_lost(&self, peer: NodeId);
-    /// The lost peer is back.
-    fn peer_found(&self, peer: NodeId);
     /// A hello contained something new about a node. The receiver must persist it.
     fn address_changed(&self, node: NodeAddress);
 }
@@ -141,7 +139,7 @@ struct Peer {
     first_snapshot: Arc<Semaphore>,
     refused_snapshots: snapshot_stream::Refused,
     tunnels: tunnel::Tunnels,
-    contact: Contact,
+    contact: Mutex<Contact>,
     /// Whether it said in its last hello that it answers roll calls. True until it has said hello.
     answers_roll_calls: AtomicBool,
     /// The newest data format that it knows; 0 before the first contact.
@@ -211,12 +209,6 @@ impl Transport {
         self.0.identity()
     }
 
-    /// Changes the identity, for example when the node has joined a cluster. Every stream is opened again.
-    pub fn set_identity(&self, identity: Identity) {
-        *self.0.identity.write() = identity;
-        self.0.book.touch();
-    }
-
     /// The node has joined this cluster.
     pub fn set_cluster_id(&self, cluster_id: &str) {
         self.0.identity.write().cluster_id = cluster_id.to_owned();
@@ -243,11 +235,6 @@ impl Transport {
     /// Limits and intervals.
     pub fn options(&self) -> &TransportOptions {
         &self.0.options
-    }
-
-    /// Watches whether this peer is alive, even if there is nothing to send to it.
-    pub fn watch(&self, peer: NodeId) {
-        self.0.watch(peer);
     }
 
     /// Queues a message that needs no answer.
@@ -381,7 +368,7 @@ impl Transport {
 
     /// Time since this peer was last heard.
     pub fn last_contact(&self, peer: NodeId) -> Option<Duration> {
-        self.0.peer(peer)?.contact.last()
+        self.0.peer(peer)?.last_contact()
     }
 
     /// Whether the peer has neither answered nor taken bytes on the lane for entries for so long, now or just before.
@@ -463,7 +450,7 @@ impl Shared {
             first_snapshot: Arc::new(Semaphore::new(1)),
             refused_snapshots: snapshot_stream::Refused::default(),
             tunnels: tunnel::Tunnels::default(),
-            contact: Contact::new(),
+            contact: Mutex::default(),
             answers_roll_calls: AtomicBool::new(true),
             data_format: AtomicU32::new(0),
         });
@@ -477,12 +464,18 @@ impl Shared {
 
     /// Notes that a peer was heard.
     fn heard(&self, node: NodeId) {
-        let Some(peer) = self.peer(node) else { return };
-        if peer.contact.heard() {
-            tracing::info!(peer = %node, "peer is back");
-            if let Some(inbound) = self.inbound() {
-                inbound.peer_found(node);
-            }
+        if let Some(peer) = self.peer(node) {
+            peer.hear();
+        }
+    }
+
+    /// The port of the peer refuses connections.
+    fn note_refusal(&self, node: NodeId) {
+        if let Some(peer) = self.peer(node) {
+            peer.lose();
+        }
+        if let Some(inbound) = self.inbound() {
+            inbound.peer_lost(node);
         }
     }
 

@@ -245,10 +245,6 @@ impl Inbound for Tapped {
         self.0.peer_lost(peer);
     }
 
-    fn peer_found(&self, peer: NodeId) {
-        self.0.peer_found(peer);
-    }
-
     fn address_changed(&self, node: NodeAddress) {
         self.0.address_changed(node);
     }

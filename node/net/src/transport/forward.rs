@@ -120,7 +120,7 @@ impl Transport {
     pub fn can_forward(&self, peer: NodeId) -> bool {
         self.0.peer(peer).is_none_or(|peer| {
             let is_down = peer.forward.failed_link().is_some();
-            !peer.contact.is_lost() && !is_down && !peer.forward.has_stalled()
+            !peer.is_lost() && !is_down && !peer.forward.has_stalled()
         })
     }
 
@@ -172,7 +172,7 @@ impl Transport {
     ) -> Result<pb::Message, Failure> {
         // Nodes that share no group may never have connected.
         let peer = self.0.watch(to);
-        while peer.forward.is_offered().is_none() && !peer.contact.is_lost() && clock::now() < deadline {
+        while peer.forward.is_offered().is_none() && !peer.is_lost() && clock::now() < deadline {
             tokio::time::sleep(HELLO_INTERVAL).await;
         }
         let (bytes, sent) = (message.encoded_len(), clock::now());
@@ -228,7 +228,7 @@ impl Shared {
     pub(super) fn forward_link(self: &Arc<Self>, peer: &Peer) -> Result<Arc<Link>, Failure> {
         match peer.forward.is_offered() {
             Some(false) => return Err(unreachable(peer.node, "its release answers no forwarded calls")),
-            Some(true) if !peer.contact.is_lost() => {}
+            Some(true) if !peer.is_lost() => {}
             // A write that is not sent can go to the next leader.
             _ => return Err(unreachable(peer.node, "it does not respond")),
         }

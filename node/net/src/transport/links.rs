@@ -21,7 +21,7 @@ impl Peer {
         let lanes = || [&self.control, &self.append].into_iter().chain(self.forward.failed_link());
         let silence_of = |link: &Arc<Link>| link.undialled().map_or_else(|| link.silence(), |(time, _)| time);
         let silence = match planted::has(Mistake::LinkJudgedByContact) {
-            true => self.contact.last().unwrap_or_default(),
+            true => self.last_contact().unwrap_or_default(),
             false => lanes().map(silence_of).max().unwrap_or_default(),
         };
         let millis = |time: Duration| time.as_millis() as u64;
@@ -33,7 +33,7 @@ impl Peer {
             failure: lanes()
                 .find_map(|link| link.failure().or_else(|| Some(link.undialled()?.1)))
                 .unwrap_or_default(),
-            last_contact_ms: self.contact.last().map_or(u64::MAX, millis),
+            last_contact_ms: self.last_contact().map_or(u64::MAX, millis),
         }
     }
 }

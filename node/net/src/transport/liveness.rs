@@ -1,86 +1,72 @@
-//! Watches at every ping interval which peers are alive, and which lanes are stuck.
+//! Watches at every ping interval which peers are heard, and which lanes are stuck.
+//!
+//! A silent peer gets no forwarded calls. Whether its groups need new leaders is for the roll calls to decide.
 
-use super::Shared;
-use super::peer_stream::ping;
+use super::{Peer, Shared};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
-use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::planted::{self, Mistake};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
 
 const PINGS_PER_ACCESS_REPORT: u64 = 4;
 
-/// When a peer was last heard.
-#[derive(Debug)]
+/// Whether anything arrives from a peer, on any connection.
+#[derive(Debug, Default)]
 pub(super) struct Contact {
-    start: Instant,
-    /// Milliseconds since `start`.
-    heard_ms: AtomicU64,
-    ever: AtomicBool,
-    lost: AtomicBool,
+    heard: Option<Instant>,
+    /// Ping intervals since then. They are counted, so that a pause of this process is no silence.
+    silent_pings: u32,
+    is_lost: bool,
 }
 
-impl Contact {
-    /// The silence of a new peer is counted from now.
-    pub fn new() -> Contact {
-        Contact {
-            start: clock::now(),
-            heard_ms: AtomicU64::new(0),
-            ever: AtomicBool::new(false),
-            lost: AtomicBool::new(false),
+impl Peer {
+    /// Notes that something has arrived.
+    pub(super) fn hear(&self) {
+        let heard = Contact { heard: Some(clock::now()), ..Contact::default() };
+        if std::mem::replace(&mut *self.contact.lock(), heard).is_lost {
+            tracing::info!(peer = %self.node, "peer is back");
         }
     }
 
-    /// Notes that the peer was heard. Returns true if it had been lost.
-    pub fn heard(&self) -> bool {
-        self.excuse();
-        self.ever.store(true, Ordering::Relaxed);
-        self.lost.load(Ordering::Relaxed) && self.lost.swap(false, Ordering::AcqRel)
-    }
-
-    /// Counts the silence from now on, although the peer was not heard.
-    fn excuse(&self) {
-        self.heard_ms.store(self.start.elapsed().as_millis() as u64, Ordering::Relaxed);
-    }
-
-    fn silence(&self) -> Duration {
-        let heard = Duration::from_millis(self.heard_ms.load(Ordering::Relaxed));
-        self.start.elapsed().saturating_sub(heard)
-    }
-
     /// Time since the peer was heard; None if it never was.
-    pub fn last(&self) -> Option<Duration> {
-        self.ever.load(Ordering::Relaxed).then(|| self.silence())
+    pub(super) fn last_contact(&self) -> Option<Duration> {
+        self.contact.lock().heard.map(|at| at.elapsed())
     }
 
-    pub fn is_lost(&self) -> bool {
-        self.lost.load(Ordering::Relaxed)
+    pub(super) fn is_lost(&self) -> bool {
+        self.contact.lock().is_lost
     }
 
-    /// Marks the peer as lost. Returns true if it was not lost before.
-    fn lose(&self) -> bool {
-        !self.lost.swap(true, Ordering::AcqRel)
+    /// The peer is silent, or its process has ended.
+    pub(super) fn lose(&self) {
+        if !std::mem::replace(&mut self.contact.lock().is_lost, true) {
+            tracing::warn!(peer = %self.node, last_contact = ?self.last_contact(), "lost a peer");
+            // Clients must not wait for it while its groups have new leaders.
+            self.forward.cut();
+        }
+    }
+
+    fn count_silence(&self) -> u32 {
+        let mut contact = self.contact.lock();
+        contact.silent_pings += 1;
+        contact.silent_pings
     }
 }
 
-/// Pings every watched peer and reports peers that have fallen silent.
+/// Looks at every peer until the transport stops.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let interval = shared.options.ping_interval;
-    let mut ticks = tokio::time::interval(interval);
+    let mut ticks = tokio::time::interval(shared.options.ping_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut before = clock::now();
     for tick in 0_u64.. {
         tokio::select! {
             () = shared.stop.cancelled() => return,
             _ = ticks.tick() => {}
         }
-        let stalled = before.elapsed() > interval * 3;
-        before = clock::now();
-        look(&shared, stalled);
+        shared.peers().iter().for_each(|peer| look(&shared, peer));
         if tick.is_multiple_of(PINGS_PER_ACCESS_REPORT) {
             report_access(&shared);
         }
@@ -102,46 +88,17 @@ fn report_access(shared: &Shared) {
     }
 }
 
-/// Checks all peers once. If this process itself was paused, their silence says nothing about them.
-fn look(shared: &Arc<Shared>, stalled: bool) {
-    let silence_max = shared.options.ping_interval * shared.options.silent_pings_max;
+fn look(shared: &Arc<Shared>, peer: &Arc<Peer>) {
     let pings_max = shared.options.silent_pings_max;
-    for peer in shared.peers() {
-        if peer.control.is_connected() {
-            // A full queue or a closing stream does not matter here.
-            drop(peer.control.send(ping()));
-        }
-        if stalled {
-            peer.contact.excuse();
-        }
-        if peer.contact.is_lost() {
-            peer.append.forget_stalls();
-        }
-        // The peer may still be heard on its own connections. A new attempt shows what is wrong with this one.
-        peer.control.look(2 * pings_max);
-        // If a new connection has not helped the entries, the next one gets twice as long: earlier releases send no
-        // receipts, and a leader whose large packets are lost must find the time to resign.
-        let is_kept = planted::has(Mistake::SilentAppendLaneKept);
-        peer.append.look(if is_kept { u32::MAX } else { (2 * pings_max) << peer.append.stalls() });
-        shared.look_at_forwarding(&peer, pings_max);
-        let silence = peer.contact.silence();
-        if silence > silence_max {
-            shared.lose(peer.node);
-        }
+    if peer.count_silence() > pings_max {
+        peer.lose();
+        peer.append.forget_stalls();
     }
-}
-
-impl Shared {
-    /// The peer is silent, or its process has ended.
-    pub(super) fn lose(&self, node: NodeId) {
-        let Some(peer) = self.peer(node) else { return };
-        if peer.contact.lose() {
-            tracing::warn!(peer = %node, "lost a peer that was last heard {:?} ago", peer.contact.silence());
-            // Clients must not wait for it while its groups have new leaders.
-            peer.forward.cut();
-            if let Some(inbound) = self.inbound() {
-                inbound.peer_lost(node);
-            }
-        }
-    }
+    // The peer may still be heard on its own connections. A new attempt shows what is wrong with this one.
+    peer.control.look(2 * pings_max);
+    // If a new connection has not helped the entries, the next one gets twice as long: earlier releases send no
+    // receipts, and a leader whose large packets are lost must find the time to resign.
+    let is_kept = planted::has(Mistake::SilentAppendLaneKept);
+    peer.append.look(if is_kept { u32::MAX } else { (2 * pings_max) << peer.append.stalls() });
+    shared.look_at_forwarding(peer, pings_max);
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Limits and intervals of the transport.
 #[derive(Clone, Debug)]
 pub struct TransportOptions {
-    /// Time between two pings to a peer.
+    /// Time between two looks at each lane. A quiet one gets a ping.
     pub ping_interval: Duration,
     /// A peer is lost after this many ping intervals of silence.
     pub silent_pings_max: u32,

@@ -374,7 +374,7 @@ impl Link {
         let has_tunnel =
             || self.is_tunnelled() || shared.peer(self.peer).is_some_and(|peer| peer.control.is_tunnelled());
         if obstacle.is_refused && !has_tunnel() {
-            shared.lose(self.peer);
+            shared.note_refusal(self.peer);
         }
         Err(Obstacle { text: format!("{address}: {}", obstacle.text), ..obstacle })
     }
@@ -382,7 +382,7 @@ impl Link {
     /// How long an attempt to connect may take. The lane for forwarded calls is opened on demand, so the link may have
     /// become slow while the other lanes go on. No call waits for it once an attempt has failed.
     fn patience(&self, shared: &Shared) -> Duration {
-        let is_there = || shared.peer(self.peer).is_some_and(|peer| !peer.contact.is_lost());
+        let is_there = || shared.peer(self.peer).is_some_and(|peer| !peer.is_lost());
         let may_be_slow = self.lane == pb::Lane::Forward && self.failure().is_some() && is_there();
         shared.options.connect_patience() * if may_be_slow { 4 } else { 1 }
     }

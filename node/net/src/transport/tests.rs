@@ -24,7 +24,6 @@ use tokio::task::JoinHandle;
 #[derive(Debug, PartialEq)]
 enum Event {
     Lost(NodeId),
-    Found(NodeId),
     Address(NodeId),
     SinkDropped,
 }
@@ -89,10 +88,6 @@ impl Inbound for Recorder {
 
     fn peer_lost(&self, peer: NodeId) {
         let _ = self.events.send(Event::Lost(peer));
-    }
-
-    fn peer_found(&self, peer: NodeId) {
-        let _ = self.events.send(Event::Found(peer));
     }
 
     fn address_changed(&self, node: NodeAddress) {
@@ -379,12 +374,13 @@ async fn a_stopped_peer_fails_everything_at_once_and_is_found_again() {
     assert!(next_reply(&mut session).await.unwrap_err().outcome_unknown);
     assert!(asking.await.unwrap().unwrap_err().outcome_unknown);
     a.expect_event(Event::Lost(NodeId(2))).await;
+    assert!(!a.transport.can_forward(NodeId(2)));
     let since = clock::now();
     let down = a.ask(NodeId(2)).await.unwrap_err();
     assert!(!down.outcome_unknown && since.elapsed() < Duration::from_secs(5), "{down}");
     let _b = Node::start_at(2, &address, |_, _| {}).await;
     a.reach(NodeId(2)).await;
-    a.expect_event(Event::Found(NodeId(2))).await;
+    assert!(a.transport.can_forward(NodeId(2)));
     let mut session = a.open_session(NodeId(2)).await;
     session.send(append(5, 10)).unwrap();
     assert_eq!(next_reply(&mut session).await.unwrap().log_id.unwrap().index, 5);

@@ -75,7 +75,7 @@ impl Shared {
         let (peer, silence_max) =
             (self.peer(node)?, self.options.ping_interval * self.options.silent_pings_max);
         let doorbell = peer.tunnels.control.lock().clone()?;
-        (!doorbell.closed.is_cancelled() && peer.contact.last()? <= silence_max).then_some(doorbell)
+        (!doorbell.closed.is_cancelled() && peer.last_contact()? <= silence_max).then_some(doorbell)
     }
 
     /// Opens a new connection to the peer, in a tunnel. The caller must limit the time.

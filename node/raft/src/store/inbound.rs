@@ -135,9 +135,6 @@ impl Inbound for StoreInbound {
         }
     }
 
-    /// The first message says so, too.
-    fn peer_found(&self, _peer: NodeId) {}
-
     fn address_changed(&self, node: NodeAddress) {
         let Some(store) = self.store() else { return };
         tokio::spawn(async move {

@@ -154,7 +154,6 @@ impl Store {
         let sent = dtkv_node_base::clock::now();
         let answer = self.0.transport.call_within(patience, node, pb::Lane::Control, message).await;
         let is_earlier = !self.0.transport.answers_roll_calls(node);
-        self.0.peers.note_needs_heartbeats(node, is_earlier);
         if is_earlier && self.0.transport.last_contact(node).is_some_and(|silence| silence < patience / 2) {
             self.hear_answer(node);
         }

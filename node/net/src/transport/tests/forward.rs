@@ -69,7 +69,7 @@ async fn a_forwarded_call_to_a_lost_peer_is_unknown_only_if_it_was_sent() {
     let (a, _b, mut received) = forwarding().await;
     let lose = async {
         received.recv().await.unwrap();
-        a.transport.0.lose(NodeId(2));
+        a.transport.0.watch(NodeId(2)).lose();
         forward(&a).await
     };
     let (sent, later) = tokio::join!(forward(&a), lose);

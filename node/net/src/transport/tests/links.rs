@@ -73,3 +73,33 @@ async fn a_silent_connection_for_entries_is_replaced() {
     let _planted = Mistake::SilentAppendLaneKept.plant();
     assert!(!recovers_within(Duration::from_secs(4)).await);
 }
+
+/// Only roll calls may depose a silent leader, because they wait for the shortest election timeout.
+#[tokio::test]
+async fn a_silent_peer_gets_no_calls_but_is_not_reported_as_ended() {
+    let (mut a, deaf) = (Node::start(1, |_, _| {}).await, bind("127.0.0.1:0").await);
+    let peer_address = deaf.local_addr().unwrap().to_string();
+    a.transport.book().put(NodeAddress { node: NodeId(2), peer_address, ..NodeAddress::default() }).unwrap();
+    a.transport.0.watch(NodeId(2));
+    eventually("the peer is lost", || ready(!a.transport.can_forward(NodeId(2)))).await;
+    assert!(a.events.is_empty());
+    drop(deaf);
+    a.expect_event(Event::Lost(NodeId(2))).await;
+}
+
+#[tokio::test]
+async fn a_lane_gets_a_ping_only_after_an_interval_without_an_answer() {
+    let no_looks = |_: &mut Identity, options: &mut TransportOptions| options.ping_interval = PATIENCE;
+    let (a, b) = (Node::start(1, no_looks).await, Node::start(2, no_looks).await);
+    a.knows(&b);
+    let control = a.transport.0.watch(b.id()).control.clone();
+    let sent = || a.transport.0.metrics.sent(pb::Lane::Control).0;
+    for (quiet_looks, messages) in [(0, 1), (0, 1), (2, 3)] {
+        a.reach(b.id()).await;
+        let before = sent();
+        (0..=quiet_looks).for_each(|_| assert!(!control.look(2)));
+        a.reach(b.id()).await;
+        assert_eq!(sent() - before, messages);
+    }
+    assert_eq!([(); 4].map(|()| control.look(2)), [false, false, false, true]);
+}

@@ -57,6 +57,6 @@ impl Group {
         let metrics = self.0.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let mut members = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
-        members.any(|node| self.0.peers.needs_heartbeats(node))
+        members.any(|node| !self.0.transport.answers_roll_calls(node))
     }
 }

@@ -67,8 +67,6 @@ pub struct Peer {
     is_lost: AtomicBool,
     disk_hangs: AtomicBool,
     view: Mutex<PeerView>,
-    /// An earlier release, whose replicas start elections unless they get heartbeats.
-    needs_heartbeats: AtomicBool,
     candidacy: Mutex<Option<Candidacy>>,
 }
 
@@ -85,7 +83,6 @@ impl Peer {
             is_lost: AtomicBool::new(false),
             disk_hangs: AtomicBool::new(false),
             view: Mutex::default(),
-            needs_heartbeats: AtomicBool::new(false),
             candidacy: Mutex::new(None),
         }
     }
@@ -213,11 +210,6 @@ impl PeerLiveness {
         is_new
     }
 
-    /// The node runs an earlier release.
-    pub fn note_needs_heartbeats(&self, node: NodeId, needs: bool) {
-        self.watch(node).needs_heartbeats.store(needs, Ordering::Relaxed);
-    }
-
     /// Records what a roll call says about the node's candidacy, which counts for `valid`.
     pub fn note_candidacy(&self, node: NodeId, roll: &RollCall, valid: Duration) {
         let peer = self.watch(node);
@@ -341,11 +333,6 @@ impl PeerLiveness {
     /// Whether any node is lost.
     pub fn is_any_lost(&self) -> bool {
         self.lost.load(Ordering::Relaxed) > 0
-    }
-
-    /// Whether the replicas of the node start elections unless they get heartbeats.
-    pub fn needs_heartbeats(&self, node: NodeId) -> bool {
-        self.all.read().get(&node).is_some_and(|peer| peer.needs_heartbeats.load(Ordering::Relaxed))
     }
 }
 

@@ -446,10 +446,6 @@ impl Inbound for Door {
         self.store.peer_lost(peer);
     }
 
-    fn peer_found(&self, peer: NodeId) {
-        self.store.peer_found(peer);
-    }
-
     fn address_changed(&self, node: NodeAddress) {
         self.store.address_changed(node);
     }

@@ -226,7 +226,6 @@ impl Inbound for Door {
     }
 
     fn peer_lost(&self, _: NodeId) {}
-    fn peer_found(&self, _: NodeId) {}
     fn address_changed(&self, _: NodeAddress) {}
 }
 

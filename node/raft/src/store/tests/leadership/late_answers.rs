@@ -57,10 +57,6 @@ impl Inbound for Tap {
         self.0.peer_lost(peer);
     }
 
-    fn peer_found(&self, peer: NodeId) {
-        self.0.peer_found(peer);
-    }
-
     fn address_changed(&self, node: NodeAddress) {
         self.0.address_changed(node);
     }
