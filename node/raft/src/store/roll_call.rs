@@ -164,12 +164,14 @@ impl Store {
         self.0.peers.note_pace(node, sent.elapsed() > quick_max);
         let starved = reply.starved.iter().map(|id| (GroupId(*id), NoEntries::Starved));
         let left_out = reply.left_out.iter().map(|id| (GroupId(*id), NoEntries::LeftOut));
+        let is_cut_off =
+            reply.asker_is_mute || reply.cannot_forward || reply.slow.contains(&self.node_id().0);
+        let better = reply.reached.iter().filter(|other| reply.asker_is_mute || !reply.slow.contains(other));
         let view = PeerView {
             unfed: starved.chain(left_out).collect(),
             reached: reply.reached.iter().copied().map(NodeId).collect(),
-            slow: reply.slow.iter().copied().map(NodeId).collect(),
             finds_us_mute: reply.asker_is_mute,
-            cannot_forward: reply.cannot_forward || reply.slow.contains(&self.node_id().0),
+            reaches_instead: is_cut_off.then(|| better.copied().map(NodeId).collect()),
         };
         self.0.peers.note_view(node, view);
         let not_led: BTreeSet<u32> = reply.not_led.into_iter().collect();

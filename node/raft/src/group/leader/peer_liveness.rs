@@ -41,12 +41,10 @@ pub struct PeerView {
     pub unfed: FxHashMap<GroupId, NoEntries>,
     /// The nodes that it reaches.
     pub reached: Vec<NodeId>,
-    /// Those of them that answer it slowly, or to which it cannot forward calls.
-    pub slow: Vec<NodeId>,
     /// Whether this node is mute for it.
     pub finds_us_mute: bool,
-    /// Whether the calls that it forwards do not arrive here, or too late.
-    pub cannot_forward: bool,
+    /// If its calls do not arrive here in time: the nodes that it reaches better.
+    pub reaches_instead: Option<Vec<NodeId>>,
 }
 
 /// Another node.
@@ -246,16 +244,10 @@ impl PeerLiveness {
     }
 
     /// The nodes that this node reaches but whose calls do not reach it, each with the nodes that it reaches better.
-    pub fn cut_off_callers(&self) -> Vec<(NodeId, Vec<NodeId>)> {
+    pub fn cut_off_callers(&self) -> FxHashMap<NodeId, Vec<NodeId>> {
         let all = self.all.read();
         let present = all.iter().filter(|(_, peer)| !peer.is_lost.load(Ordering::Relaxed));
-        let cut_off = present.filter_map(|(node, peer)| {
-            let view = peer.view.lock();
-            let is_better = |other: &NodeId| view.finds_us_mute || !view.slow.contains(other);
-            (view.finds_us_mute || view.cannot_forward)
-                .then(|| (*node, view.reached.iter().copied().filter(is_better).collect()))
-        });
-        cut_off.collect()
+        present.filter_map(|(node, peer)| Some((*node, peer.view.lock().reaches_instead.clone()?))).collect()
     }
 
     /// Whether this node is mute for that one.

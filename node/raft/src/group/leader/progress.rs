@@ -76,7 +76,7 @@ impl Group {
             can_work: peers.can_work(node),
             silence: transport.last_contact(node),
             finds_us_mute: peers.finds_us_mute(node),
-            reaches_instead: callers.iter().find(|(id, _)| *id == node).map(|(_, reached)| reached.clone()),
+            reaches_instead: callers.get(&node).cloned(),
             carried_at: self.0.quorum.carried_at(node),
             is_append_jammed: transport.is_append_jammed(node, stall_max),
             snapshot: transport.is_sending_snapshot(node, self.id()).then(|| Snapshot {
