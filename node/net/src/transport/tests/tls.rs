@@ -9,21 +9,34 @@ use std::time::SystemTime;
 use tempfile::TempDir;
 
 /// A node, and the directory with its certificate.
-struct Certified(Node, TempDir);
+pub(super) struct Certified(pub Node, TempDir);
 
-fn authority() -> Authority {
+pub(super) fn authority() -> Authority {
     Authority::create("c", SystemTime::now(), DAY * 2).unwrap()
 }
 
 impl Certified {
     /// The node calls itself `id` of cluster `c`, whatever its certificate says.
-    async fn start(id: u64, mode: TlsMode, ca: &Authority, (named, cluster): (u64, &str)) -> Certified {
+    async fn start(id: u64, mode: TlsMode, ca: &Authority, name: (u64, &str)) -> Certified {
+        let patient = |_: &mut Identity, options: &mut TransportOptions| {
+            (options.silent_pings_max, options.connect_timeout) = (10_000, PATIENCE);
+        };
+        Certified::start_with(id, mode, ca, name, patient).await
+    }
+
+    pub async fn start_with(
+        id: u64,
+        mode: TlsMode,
+        ca: &Authority,
+        (named, cluster): (u64, &str),
+        change: impl FnOnce(&mut Identity, &mut TransportOptions),
+    ) -> Certified {
         let (mut config, directory) = (Config::default(), TempDir::new().unwrap());
         (config.node.id, config.tls.mode, config.tls.dir) =
             (Some(named), mode, Some(directory.path().to_owned()));
-        let node = Node::start(id, |_, options| {
+        let node = Node::start(id, |identity, options| {
             options.entrance = Arc::new(Entrance::new(&config, &prometheus::Registry::new()));
-            (options.silent_pings_max, options.connect_timeout) = (10_000, PATIENCE);
+            change(identity, options);
         });
         let certified = Certified(node.await, directory);
         certified.renew(ca, (named, cluster));

@@ -1,14 +1,27 @@
 //! A node that cannot dial its peer.
 
+use super::tls::{Certified, authority};
 use super::*;
+use dtkv_credentials::issue::Authority;
+use dtkv_node_base::config::TlsMode;
+
+/// With a CA, the node requires TLS.
+async fn start(id: u64, ca: Option<&Authority>, address: Option<String>) -> Node {
+    let change = |identity: &mut Identity, options: &mut TransportOptions| {
+        options.silent_pings_max = 200;
+        if let Some(address) = address {
+            identity.peer_address = address;
+        }
+    };
+    match ca {
+        Some(ca) => Certified::start_with(id, TlsMode::Required, ca, (id, "c"), change).await.0,
+        None => Node::start(id, change).await,
+    }
+}
 
 /// The second node advertises `address`, and dials the first.
-async fn one_way_pair(address: String) -> (Node, Node) {
-    let a = Node::start(1, |_, options| options.silent_pings_max = 200).await;
-    let b = Node::start(2, |identity, options| {
-        (identity.peer_address, options.silent_pings_max) = (address, 200)
-    })
-    .await;
+async fn one_way_pair(address: String, ca: Option<&Authority>) -> (Node, Node) {
+    let (a, b) = (start(1, ca, None).await, start(2, ca, Some(address)).await);
     b.knows(&a);
     b.reach(a.id()).await;
     (a, b)
@@ -16,9 +29,18 @@ async fn one_way_pair(address: String) -> (Node, Node) {
 
 #[tokio::test]
 async fn all_lanes_and_snapshots_reach_a_peer_that_cannot_be_dialled() {
+    reach_through_tunnels(None).await;
+}
+
+#[tokio::test]
+async fn tunnels_work_between_nodes_that_require_tls() {
+    reach_through_tunnels(Some(&authority())).await;
+}
+
+async fn reach_through_tunnels(ca: Option<&Authority>) {
     let deaf = bind("127.0.0.1:0").await;
     for address in [free_address(), deaf.local_addr().unwrap()] {
-        let (a, b) = one_way_pair(address.to_string()).await;
+        let (a, b) = one_way_pair(address.to_string(), ca).await;
         a.reach(b.id()).await;
         let mut session = eventually("a session", || ready(a.transport.session(b.id(), GroupId(1), 0))).await;
         session.send(append(5, 2 << 20)).unwrap();
@@ -41,7 +63,7 @@ async fn all_lanes_and_snapshots_reach_a_peer_that_cannot_be_dialled() {
 
 #[tokio::test]
 async fn a_tunnel_speaks_only_for_the_node_that_was_dialled() {
-    let (a, b) = one_way_pair(free_address().to_string()).await;
+    let (a, b) = one_way_pair(free_address().to_string(), None).await;
     let (peer, doorbell) = (a.transport.0.watch(b.id()), a.transport.0.doorbell(b.id()).unwrap());
     let mut client = a.transport.0.dial_through(&peer, &doorbell).await.unwrap().client;
     let other = Identity { node: NodeId(3), ..a.transport.identity() };
@@ -63,7 +85,7 @@ async fn a_tunnel_that_was_not_requested_is_refused() {
 #[tokio::test]
 async fn a_snapshot_takes_a_tunnel_while_the_lanes_keep_their_connections() {
     let firewall = bind("127.0.0.1:0").await;
-    let (a, b) = one_way_pair(firewall.local_addr().unwrap().to_string()).await;
+    let (a, b) = one_way_pair(firewall.local_addr().unwrap().to_string(), None).await;
     let target = b.address.clone();
     let admitting = tokio::spawn(async move {
         while let Ok((mut near, _)) = firewall.accept().await {
