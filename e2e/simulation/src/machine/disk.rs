@@ -166,10 +166,14 @@ impl Disk {
         files.as_mut().map_or(Ok(()), |files| change(files, &databases[part as usize]))
     }
 
-    fn take_room(&self, part: Part, bytes: usize) -> io::Result<()> {
-        self.files(part, |files, database| match files.write(part, bytes as u64)? {
-            true => files.flush(part, database.live_bytes()),
-            false => Ok(()),
+    fn take_room<'a>(&self, part: Part, mut ops: impl Iterator<Item = &'a WriteOp>) -> io::Result<()> {
+        self.files(part, |files, database| {
+            ops.try_for_each(|op| files.write(op.family(), op.bytes() as u64))?;
+            if part == Part::Log && files.is_log_full() {
+                files.flush(part, database.live_bytes())
+            } else {
+                Ok(())
+            }
         })
     }
 
@@ -216,8 +220,9 @@ impl Databases for Disk {
 
     fn write(&self, writes: &[Write], bytes: usize) -> io::Result<usize> {
         self.pass(Part::Log, DiskFault::WritesStall(Part::Log))?;
-        self.take_room(Part::Log, bytes)?;
-        self.database(Part::Log, |database| database.write(writes.iter().flat_map(|write| &write.ops)));
+        let ops = || writes.iter().flat_map(|write| &write.ops);
+        self.take_room(Part::Log, ops())?;
+        self.database(Part::Log, |database| database.write(ops()));
         Ok(bytes)
     }
 
@@ -230,7 +235,7 @@ impl Databases for Disk {
         let ops: Vec<WriteOp> = ops.inspect(|_| traps::pass(Work::Checkpoint)).collect();
         Box::new(move || {
             self.pass(Part::State, DiskFault::WritesStall(Part::State))?;
-            self.take_room(Part::State, ops.iter().map(WriteOp::bytes).sum())?;
+            self.take_room(Part::State, ops.iter())?;
             Ok(self.database(Part::State, |database| database.write(&ops)))
         })
     }

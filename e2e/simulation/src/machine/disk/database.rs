@@ -76,10 +76,11 @@ impl Database {
         self.unsynced.front().map_or(0, |first| self.written_bytes - first.bytes_before)
     }
 
-    /// The size of all records.
-    pub fn live_bytes(&self) -> u64 {
-        let records = self.families.iter().flat_map(|records| records.iter());
-        records.map(|(key, value)| (key.len() + value.len()) as u64).sum()
+    /// The size of the records of each family.
+    pub fn live_bytes(&self) -> [u64; Family::ALL.len()] {
+        let bytes =
+            |records: &Records| records.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
+        self.families.each_ref().map(bytes)
     }
 
     /// Takes so many batches back, and makes the others durable.

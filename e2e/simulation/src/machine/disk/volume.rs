@@ -1,16 +1,21 @@
 //! The size and the rate of a small disk, and the files that RocksDB would have on it.
 //!
 //! Removed and replaced records keep their space until a compaction. A flush or a compaction writes its output before it
-//! deletes its input, and fails without room for it.
+//! deletes its input, and fails without room for it. The families of a database are flushed together, but each has its own
+//! tables: the log is compacted as a whole, and state in pieces, also where the first data format keeps it beside the log.
 
 use super::Part;
 use crate::time::Ms;
+use dtkv_node_base::disk_format::Family;
 use std::io;
 
 /// The beginning of the error of a write that finds no room.
 pub(crate) const NO_SPACE: &str = "No space left on device";
-/// The log and the state are compacted when they have so many new tables.
-const NEW_TABLES_MAX: [u32; 2] = [8, 6];
+/// The log is compacted when it has so many new tables, and other families when they have so many.
+const NEW_LOG_TABLES_MAX: u32 = 8;
+const NEW_TABLES_MAX: u32 = 6;
+/// A memtable of state has this part of the size of the log's.
+const STATE_PART: u64 = 4;
 /// The state is compacted in pieces of so many buffers.
 const PIECE_BUFFERS: u64 = 3;
 
@@ -26,65 +31,91 @@ impl Volume {
     }
 }
 
+/// For each family.
+type Sizes = [u64; Family::ALL.len()];
+
 /// What the two databases have on a volume, and in their memtables.
 #[derive(Clone)]
 pub(super) struct Files {
     total_bytes: u64,
-    /// The size of a full memtable of the log. The write-ahead file is as large as that memtable.
+    /// The size of a full memtable of the log. The write-ahead file is as large as the memtables of its database.
     pub buffer_bytes: u64,
-    memtables: [u64; 2],
-    tables: [u64; 2],
-    new_tables: [u32; 2],
+    memtables: Sizes,
+    tables: Sizes,
+    new_tables: [u32; Family::ALL.len()],
+}
+
+fn families(part: Part) -> impl Iterator<Item = Family> {
+    Family::ALL.into_iter().filter(move |family| Part::of(*family) == part)
 }
 
 impl Files {
     pub fn new(volume: Volume) -> Files {
-        let total_bytes = volume.total_bytes;
-        Files { total_bytes, buffer_bytes: u64::MAX, memtables: [0; 2], tables: [0; 2], new_tables: [0; 2] }
+        let (memtables, tables, new_tables) = Default::default();
+        Files { total_bytes: volume.total_bytes, buffer_bytes: u64::MAX, memtables, tables, new_tables }
     }
 
     pub fn free_bytes(&self) -> u64 {
-        let used = self.memtables[Part::Log as usize] + self.tables.iter().sum::<u64>();
-        self.total_bytes.saturating_sub(used)
+        let write_ahead: u64 = families(Part::Log).map(|family| self.memtables[family as usize]).sum();
+        self.total_bytes.saturating_sub(write_ahead + self.tables.iter().sum::<u64>())
     }
 
-    /// Adds a batch to a memtable. Returns whether the database flushes it by itself now.
-    pub fn write(&mut self, part: Part, bytes: u64) -> io::Result<bool> {
-        if part == Part::Log {
+    /// Adds an operation to a memtable.
+    pub fn write(&mut self, family: Family, bytes: u64) -> io::Result<()> {
+        if Part::of(family) == Part::Log {
             self.require(bytes, "the write-ahead file")?;
         }
-        self.memtables[part as usize] += bytes;
-        Ok(part == Part::Log && self.memtables[part as usize] >= self.buffer_bytes)
+        self.memtables[family as usize] += bytes;
+        Ok(())
     }
 
-    /// Writes a memtable to a table. `live_bytes` is the size of all records of its database.
-    pub fn flush(&mut self, part: Part, live_bytes: u64) -> io::Result<()> {
-        let at = part as usize;
-        let table = self.memtables[at].min(live_bytes);
-        self.require(table, &format!("a flush of the {part:?}"))?;
-        self.memtables[at] = 0;
-        self.tables[at] += table;
-        self.new_tables[at] += 1;
-        if self.new_tables[at] < NEW_TABLES_MAX[at] { Ok(()) } else { self.compact(part, live_bytes) }
+    /// Whether the database of the log flushes its memtables by itself now.
+    pub fn is_log_full(&self) -> bool {
+        let bytes = |family| self.memtables[family as usize];
+        bytes(Family::Log) + bytes(Family::Meta) >= self.buffer_bytes
+            || bytes(Family::State1) >= self.buffer_bytes / STATE_PART
     }
 
-    pub fn reclaim(&mut self, part: Part, live_bytes: u64) -> io::Result<()> {
-        self.flush(part, live_bytes)?;
-        self.compact(part, live_bytes)
+    /// Writes the memtables of a database to tables. `live` has the size of its records.
+    pub fn flush(&mut self, part: Part, live: Sizes) -> io::Result<()> {
+        let memtables = self.memtables;
+        let table = |family: Family| memtables[family as usize].min(live[family as usize]);
+        self.require(families(part).map(table).sum(), &format!("a flush of the {part:?}"))?;
+        for family in families(part) {
+            let at = family as usize;
+            self.tables[at] += table(family);
+            self.new_tables[at] += u32::from(std::mem::take(&mut self.memtables[at]) > 0);
+        }
+        for family in families(part) {
+            let most = if family == Family::Log { NEW_LOG_TABLES_MAX } else { NEW_TABLES_MAX };
+            if self.new_tables[family as usize] >= most {
+                self.compact(family, live)?;
+            }
+        }
+        Ok(())
     }
 
-    /// What the next flushes and compactions need at most.
+    /// A family that lacks room does not keep the others from freeing theirs.
+    pub fn reclaim(&mut self, part: Part, live: Sizes) -> io::Result<()> {
+        self.flush(part, live)?;
+        families(part).for_each(|family| drop(self.compact(family, live)));
+        Ok(())
+    }
+
+    /// What the next flushes and compactions need at most, as the engine estimates it for RocksDB.
     pub fn owed_bytes(&self, log_bytes: u64) -> u64 {
-        let ([log, state], [log_tables, state_tables]) = (self.memtables, self.tables);
-        let log_compaction = (log + log_tables).min(log_bytes.saturating_add(self.buffer_bytes));
-        log + log_compaction + 2 * state + state_tables.min(self.piece_bytes())
+        let sizes = |family| (self.memtables[family as usize], self.tables[family as usize]);
+        let (memtable, tables) = sizes(Family::Log);
+        let log = memtable + (memtable + tables).min(log_bytes.saturating_add(self.buffer_bytes));
+        let state = |(memtable, tables): (u64, u64)| 2 * memtable + tables.min(self.piece_bytes());
+        log + state(sizes(Family::State1)) + state(sizes(Family::State))
     }
 
-    fn compact(&mut self, part: Part, live_bytes: u64) -> io::Result<()> {
-        let at = part as usize;
-        let kept = self.tables[at].min(live_bytes);
-        let at_once = if part == Part::Log { kept } else { kept.min(self.piece_bytes()) };
-        self.require(at_once, &format!("a compaction of the {part:?}"))?;
+    fn compact(&mut self, family: Family, live: Sizes) -> io::Result<()> {
+        let at = family as usize;
+        let kept = self.tables[at].min(live[at]);
+        let at_once = if family == Family::Log { kept } else { kept.min(self.piece_bytes()) };
+        self.require(at_once, &format!("a compaction of the {family:?}"))?;
         (self.tables[at], self.new_tables[at]) = (kept, 0);
         Ok(())
     }
@@ -106,17 +137,39 @@ impl Files {
 mod tests {
     use super::*;
 
+    fn live(family: Family, bytes: u64) -> Sizes {
+        let mut sizes = Sizes::default();
+        sizes[family as usize] = bytes;
+        sizes
+    }
+
     #[test]
     fn records_need_room_twice_on_their_way_and_keep_it_until_a_compaction() {
         let mut files = Files::new(Volume { total_bytes: 100, bytes_per_second: 1 });
-        files.write(Part::Log, 60).unwrap();
-        assert!(files.write(Part::Log, 41).is_err() && files.flush(Part::Log, 60).is_err());
-        files.flush(Part::Log, 30).unwrap();
+        files.write(Family::Log, 60).unwrap();
+        assert!(files.write(Family::Log, 41).is_err());
+        assert!(files.flush(Part::Log, live(Family::Log, 60)).is_err());
+        files.flush(Part::Log, live(Family::Log, 30)).unwrap();
         assert_eq!(files.free_bytes(), 70);
-        files.write(Part::State, 60).unwrap();
-        files.flush(Part::State, 60).unwrap();
-        assert!(files.compact(Part::State, 60).is_err());
-        files.compact(Part::State, 5).unwrap();
+        files.write(Family::State, 60).unwrap();
+        files.flush(Part::State, live(Family::State, 60)).unwrap();
+        assert!(files.compact(Family::State, live(Family::State, 60)).is_err());
+        files.compact(Family::State, live(Family::State, 5)).unwrap();
         assert_eq!(files.free_bytes(), 65);
+    }
+
+    #[test]
+    fn what_is_owed_is_enough_for_every_family() {
+        for (family, least) in [(Family::Log, 400), (Family::State1, 900), (Family::State, 900)] {
+            let volume = Volume { total_bytes: 1_000, bytes_per_second: 1 };
+            let (mut files, mut bytes) = (Files { buffer_bytes: 10, ..Files::new(volume) }, 0);
+            while files.free_bytes() >= files.owed_bytes(if family == Family::Log { bytes } else { 0 }) + 30 {
+                bytes += 10;
+                files.write(family, 10).unwrap();
+                files.flush(Part::of(family), live(family, bytes)).unwrap();
+            }
+            files.compact(family, live(family, bytes)).unwrap();
+            assert!(bytes >= least, "{family:?} {bytes}");
+        }
     }
 }
