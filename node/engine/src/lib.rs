@@ -361,6 +361,12 @@ impl Engine {
         })
     }
 
+    /// Calls `copy`, which stores a state of this size once more, if that fits above the reserve. Other writes and copies
+    /// leave it the room until it returns.
+    pub fn with_room_for_copy<T>(&self, bytes: u64, copy: impl FnOnce() -> T) -> Option<T> {
+        self.0.space.with_room_for_copy(bytes, copy)
+    }
+
     /// Notes what the logs contain, for which the reserve must have room. To be called regularly.
     pub fn note_logs(&self, logs: Logs) {
         self.0.space.set_logs(logs);

@@ -94,6 +94,8 @@ pub(crate) struct SpaceWatch {
     taken_at_look: Mutex<u64>,
     /// The room that all writes so far may need.
     taken: AtomicU64,
+    /// The size of the states that are being copied.
+    copied: AtomicU64,
     /// For each [`Limit`], the value of `taken` at which it is reached.
     limits: [AtomicU64; 3],
 }
@@ -111,6 +113,7 @@ impl SpaceWatch {
             state: Mutex::default(),
             taken_at_look: Mutex::default(),
             taken: AtomicU64::new(0),
+            copied: AtomicU64::new(0),
             limits: [u64::MAX; 3].map(AtomicU64::new),
         };
         watch.look();
@@ -120,6 +123,18 @@ impl SpaceWatch {
     /// Notes that writes may need this much room, before any measurement shows them.
     pub(crate) fn take(&self, bytes: u64) {
         self.taken.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// See [`crate::Engine::with_room_for_copy`].
+    pub(crate) fn with_room_for_copy<T>(&self, bytes: u64, copy: impl FnOnce() -> T) -> Option<T> {
+        let limit = self.limits[Limit::Growth as usize].load(Ordering::Relaxed);
+        let take = |taken: u64| (taken + STATE_COPIES * bytes < limit).then_some(taken + bytes);
+        self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
+        self.copied.fetch_add(bytes, Ordering::Relaxed);
+        let result = copy();
+        self.take(bytes);
+        self.copied.fetch_sub(bytes, Ordering::Relaxed);
+        Some(result)
     }
 
     /// How much is left before a limit.
@@ -142,7 +157,7 @@ impl SpaceWatch {
         let seen = std::mem::replace(&mut *taken_at_look, self.taken.load(Ordering::Relaxed));
         let logs = self.logs();
         let (owed, removal) = (self.owed)(logs.bytes);
-        let owed = owed + STATE_COPIES * logs.unsaved_bytes;
+        let owed = owed + STATE_COPIES * logs.unsaved_bytes + self.copied.load(Ordering::Relaxed);
         let DiskSize { free, total } = match (self.probe)(&self.directory) {
             Ok(size) => size,
             Err(error) => return tracing::debug!(%error, "cannot read the free space of the data directory"),
@@ -251,6 +266,22 @@ mod tests {
         assert_eq!(rooms(), [0, 3_750, 6_875]);
         watch.look();
         assert_eq!(rooms(), [37_500, 43_750, 46_875]);
+    }
+
+    #[test]
+    fn copies_do_not_share_their_room_however_long_they_take() {
+        let (_, watch) = watch(None);
+        let fits = |bytes| watch.with_room_for_copy(bytes, || ()).is_some();
+        let look_twice = || (0..2).for_each(|_| watch.look());
+        assert!(!fits(19_000));
+        let copy = || {
+            assert!(!fits(15_000));
+            look_twice();
+            assert!(!fits(15_000));
+        };
+        assert!(watch.with_room_for_copy(15_000, copy).is_some());
+        look_twice();
+        assert!(fits(15_000));
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //! their log id and tally.
 //!
 //! The first data format kept it in the log's database. A node still writes it there until all nodes of the cluster
-//! support the state database; then the next checkpoint moves it. The same happens while that database has a damaged table.
+//! support the state database; then the next checkpoint that finds room for a copy moves it. The same happens while that
+//! database has a damaged table.
 
 use bytes::Bytes;
 use dtkv_node_base::disk_format::{self, FORMAT_STATE_DATABASE, Family, GroupKind, MetaKey};
@@ -303,14 +304,6 @@ pub fn store<K: AsRef<[u8]>, R: AsRef<[u8]> + Into<Bytes>>(
         }
     }
     database.write_blocking(engine, ops).map(|_| tally)
-}
-
-/// Copies the records of an epoch from the log's database to the state database. The caller writes the progress record.
-///
-/// # Errors
-/// When the engine fails.
-pub fn copy_to_state_database(engine: &Engine, id: GroupId, epoch: u64) -> io::Result<()> {
-    store(engine, (id, Database::State, epoch), Database::Log.records(engine, id, epoch)).map(drop)
 }
 
 #[cfg(test)]

@@ -185,23 +185,54 @@ impl Replica {
         })
     }
 
-    /// Moves the stored state to the state database. Nothing else may change it meanwhile.
+    /// Moves the stored state to the state database, if the disk has room for a copy. Nothing else may change it meanwhile.
     async fn move_stored_state(&self) -> io::Result<()> {
         let (database, epoch) = self.location();
         if database == Database::State || Database::of_new(&self.engine) == Database::Log {
             return Ok(());
         }
         if let Some(progress) = database.progress(&self.engine, self.id)? {
-            tracing::debug!(group = %self.id, "moving the state to its own database");
-            let (engine, id) = (self.engine.clone(), self.id);
+            let (engine, id, bytes) = (self.engine.clone(), self.id, self.loaded_bytes());
             let copy = dtkv_host::thread::spawn_blocking(move || {
-                stored_state::copy_to_state_database(&engine, id, epoch)?;
-                engine.write_state_blocking([Database::State.progress_op(id, &progress)])
+                engine.with_room_for_copy(bytes, || {
+                    tracing::debug!(group = %id, "moving the state to its own database");
+                    stored_state::store(
+                        &engine,
+                        (id, Database::State, epoch),
+                        database.records(&engine, id, epoch),
+                    )?;
+                    engine.write_state_blocking([Database::State.progress_op(id, &progress)])
+                })
             });
-            self.engine.settle(copy.await.map_err(io::Error::other)??).await?;
+            let Some(mark) = copy.await.map_err(io::Error::other)?.transpose()? else { return Ok(()) };
+            self.engine.settle(mark).await?;
             self.engine.write(stored_state::leave_log_ops(self.id, epoch)).await?;
         }
         self.state.write().database = Database::State;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::group::metrics::ReplicaMetrics;
+    use dtkv_node_base::ids::GroupId;
+    use dtkv_node_engine::{DiskSize, Engine, EngineMetrics, EngineOptions};
+
+    #[tokio::test]
+    async fn a_stored_state_moves_only_if_the_disk_has_room() {
+        for (free, database) in [(20 << 20, Database::Log), (1 << 30, Database::State)] {
+            let (directory, registry) = (tempfile::tempdir().unwrap(), prometheus::Registry::new());
+            let disk_probe = Arc::new(move |_: &_| Ok(DiskSize { free, total: 1 << 30 }));
+            let options = EngineOptions { disk_probe, ..EngineOptions::new(directory.path()) };
+            let engine = Engine::open(options, EngineMetrics::register(&registry)).unwrap();
+            let (id, metrics) = (GroupId(1), ReplicaMetrics::register(&registry).unwrap());
+            let replica = Replica::open(engine.clone(), id, 0, &Default::default(), Arc::default(), metrics);
+            engine.write(vec![Database::Log.progress_op(id, &Default::default())]).await.unwrap();
+            engine.upgrade_format(disk_format::FORMAT_STATE_DATABASE).unwrap();
+            replica.as_ref().unwrap().move_stored_state().await.unwrap();
+            assert_eq!(replica.unwrap().location().0, database);
+        }
     }
 }

@@ -151,10 +151,8 @@ impl Replica {
     /// Drops the machine, loads the new one, and makes its records the stored state. The caller holds `disk`.
     async fn switch_stored_state(&self, meta: &SnapshotMeta, received: Received) -> io::Result<Loaded> {
         let (engine, id) = (self.engine.clone(), self.id);
-        let database = match received.database {
-            Database::State => Database::State,
-            Database::Log => Database::of_new(&engine),
-        };
+        // The disk may have no room for another copy, so only a later checkpoint moves these records.
+        let database = received.database;
         let (epoch, metrics, (old_database, _)) = (received.epoch, self.metrics.clone(), self.location());
         let old = {
             let mut state = self.state.write();
@@ -174,9 +172,6 @@ impl Replica {
         let account = self.account.clone();
         let load = dtkv_host::thread::spawn_blocking(move || {
             planted::pause(Spot::Installation);
-            if received.database != database {
-                stored_state::copy_to_state_database(&engine, id, epoch)?;
-            }
             let spares = database.spares(&engine, id, epoch, old)?;
             account.set(0);
             account.node().look();
@@ -200,7 +195,7 @@ impl Replica {
         if (old_database, database) == (Database::State, Database::Log) {
             // A start would prefer the old state.
             self.engine.settle(self.engine.write_state(vec![delete_state_op(id)]).await?).await?;
-        } else if database != received.database || database != old_database {
+        } else if database != old_database {
             self.engine.write(stored_state::leave_log_ops(id, epoch)).await?;
         }
         *self.settling.lock() = Settling { index, ..Settling::default() };
