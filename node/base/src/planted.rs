@@ -253,6 +253,10 @@ mistakes! {
     FullMemberIgnored,
     /// A leader refuses growth for a full member that has since died.
     FullMemberRemembered,
+    /// The reserve of a disk is a fixed part of it, whatever flushes and compactions still have to write.
+    ReserveIgnoresOwed,
+    /// A node does not report its disk to leaders, and takes their entries to the last byte.
+    FollowerFillsDisk,
     /// A replica loads and applies whatever it gets, however little memory is left.
     ReplicaNeverUnloaded,
     /// A repair applies the log after its copy, however little memory is left.
@@ -277,6 +281,8 @@ mistakes! {
     ArrivalsNotCounted,
     /// Responses wait for their clients without a limit for the node.
     UnsentNotCounted,
+    /// A connection is closed for the age of its responses, although it reads them.
+    SlowReaderClosed,
     /// Events wait for their streams without a limit for the node.
     QueuedEventsNotCounted,
     /// A write succeeds with any fencing token.

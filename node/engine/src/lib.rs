@@ -6,6 +6,7 @@ use bytes::Bytes;
 use dtkv_host::thread::{self, Thread};
 use dtkv_node_base::disk_format::Family;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -269,7 +270,7 @@ impl Engine {
         self.0.space.take(STATE_COPIES * ops.iter().map(WriteOp::bytes).sum::<usize>() as u64);
         let engine = self.clone();
         let write = thread::spawn_blocking(move || {
-            dtkv_node_base::planted::pause(dtkv_node_base::planted::Spot::StateWrite);
+            planted::pause(planted::Spot::StateWrite);
             engine.write_state_blocking(ops)
         });
         write.await.map_err(io::Error::other)?
@@ -346,7 +347,7 @@ impl Engine {
 
     /// Whether the disk can take entries of other leaders that grow the data.
     pub fn has_room_for_entries(&self) -> bool {
-        self.0.space.room(Limit::Entries) > 0
+        self.0.space.room(Limit::Entries) > 0 || planted::has(Mistake::FollowerFillsDisk)
     }
 
     /// Whether the disk can take so many more bytes of a snapshot. That may replace a larger state, so it can use more of the
@@ -405,7 +406,7 @@ impl Engine {
 
     /// For tests: makes syncs wait, or lets them continue.
     pub fn hold_syncs(&self, are_held: bool) {
-        dtkv_node_base::planted::require_hooks();
+        planted::require_hooks();
         self.0.commit.faults.hold_sync.store(are_held, Ordering::SeqCst);
     }
 

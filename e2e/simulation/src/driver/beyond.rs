@@ -1,4 +1,5 @@
-//! The planted mistakes that no seed can find, or hardly any, and why. Each of them has a test of its own.
+//! The planted mistakes that no seed can find, or hardly any, and why. Each of them has a test of its own, or an addition
+//! that finds it.
 
 use dtkv_node_base::planted::Mistake::{self, *};
 
@@ -9,6 +10,8 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
         PageCutTooLate | GuardAcrossPartitions => {
             "it needs no fault, but calls that only the model of keyspaces makes"
         }
+        ReserveIgnoresOwed | FollowerFillsDisk => "it needs `--with small-disks`",
+        SlowReaderClosed => "it needs `--with bursts`",
         LossIgnored => "it is about the files of RocksDB",
         FreedMemoryIgnored
         | CatchUpNotPaced

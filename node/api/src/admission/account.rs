@@ -238,7 +238,8 @@ impl Account {
                     return;
                 }
             }
-            stalled_checks = if self.origin.sent_bytes() == sent { stalled_checks + 1 } else { 0 };
+            let is_stalled = self.origin.sent_bytes() == sent || planted::has(Mistake::SlowReaderClosed);
+            stalled_checks = if is_stalled { stalled_checks + 1 } else { 0 };
             let is_short = self.ledger.total(Direction::Unsent) > self.ledger.limit(Direction::Unsent) / 3;
             if stalled_checks >= STALLED_CHECKS && is_short {
                 tracing::debug!(address = %self.origin.address, "closing a connection that does not read its responses");

@@ -5,6 +5,7 @@
 //! filling disk stops the growth of its groups first, then takes no entries that grow the data, and at last no snapshots.
 
 use crate::{EngineMetrics, EngineOptions};
+use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -189,7 +190,7 @@ impl SpaceWatch {
     fn floors(&self, total: u64, owed: u64, removal: u64) -> [u64; 3] {
         let usual = RESERVE_BYTES_MAX.min(total / RESERVE_PART);
         let margin = MARGIN_BYTES.min(total / MARGIN_PART).max(usual / 4);
-        match self.configured_reserve {
+        match self.configured_reserve.or(planted::has(Mistake::ReserveIgnoresOwed).then_some(usual)) {
             None => [usual.max(owed + removal + margin), owed + margin / 2, owed + margin / 4],
             Some(reserve) => {
                 [reserve, (owed + margin / 2).min(reserve / 2), (owed + margin / 4).min(reserve / 4)]

@@ -254,6 +254,7 @@ pub(super) async fn report(store: Weak<Inner>) {
         options.log_budget.set_serves_followers(!store.0.member_room.stays_any_exhausted());
         store.0.engine.note_logs(store.logs());
         let mut report = store.report(store.unloaded_groups().iter().map(|group| group.id().0).collect());
+        report.disk.take_if(|_| planted::has(Mistake::FollowerFillsDisk));
         match report.disk.as_mut().filter(|disk| disk.is_exhausted) {
             Some(disk) => {
                 disk.stays_exhausted =
