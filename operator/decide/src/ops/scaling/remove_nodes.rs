@@ -4,7 +4,7 @@
 //! itself reports that it is empty, and so before its tombstones; otherwise it is retired.
 
 use crate::decision::{OperationKind, ProblemKind};
-use crate::draft::{Draft, list};
+use crate::draft::{Draft, list, nodes};
 use crate::observed::{GroupId, Node, NodeId, Volume};
 use crate::ops::OperationState;
 use crate::ops::shared::catalog::unheard;
@@ -26,6 +26,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
         return OperationState::waiting(kind, text, "most of the other nodes to answer");
     }
     if let Some(volume) = disposable_volume(draft, node) {
+        if let Some(waiting_for) = lacking_proof(draft, node) {
+            return OperationState::blocked(kind, text, waiting_for);
+        }
         // Kubernetes keeps the claim until the pod is gone.
         draft.take(Step::DeleteVolume { node, uid: volume.uid.clone() });
         return OperationState::working(kind, text);
@@ -124,11 +127,24 @@ fn disposable_volume<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a Volume> {
     let (cluster, node) = (draft.cluster(), &draft.facts.nodes[&id]);
     let mut objects = cluster.nodes.values().filter_map(|node| node.object.as_ref());
     let has_successor = objects.any(|object| object.replaces == Some(id));
-    let may_hide = draft.facts.has_tombstone(id) || !unheard(draft.facts).is_empty();
-    let store = cluster.nodes[&id].store.answer().filter(|store| node.joined && store.draining && !may_hide);
+    let stays_away = |other: &NodeId| away(draft, *other) >= cluster.policy.recovery.node_down;
+    let may_hide = draft.facts.has_tombstone(id) || unheard(draft.facts).iter().any(stays_away);
+    let store = cluster.nodes[&id].store.answer().filter(|_| node.joined && !may_hide);
     let has_nothing = store.is_some_and(|store| store.replicas == 0 && store.states_set_aside == 0);
     let is_disposable = cluster.policy.delete_scaled_volumes && (node.blank || has_nothing && !has_successor);
     cluster.nodes[&id].volume.as_ref().filter(|volume| is_disposable && !volume.terminating)
+}
+
+/// What the deletion of a disposable volume waits for. After the first tombstone, it could only be retired.
+fn lacking_proof(draft: &Draft, id: NodeId) -> Option<String> {
+    let silent = unheard(draft.facts);
+    if draft.facts.nodes[&id].blank {
+        None
+    } else if draft.cluster().nodes[&id].store.answer().is_some_and(|store| !store.draining) {
+        Some(format!("node {id} to refuse new replicas"))
+    } else {
+        (!silent.is_empty()).then(|| format!("an answer from {}", nodes(silent)))
+    }
 }
 
 fn dismantle(draft: &mut Draft, id: NodeId, node: &Node) {

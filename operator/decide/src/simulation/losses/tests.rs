@@ -201,7 +201,7 @@ fn the_volume_of_a_node_that_reports_being_empty_is_deleted_although_operators_d
 
 #[test]
 fn a_node_that_may_have_a_tombstone_keeps_its_volume_although_it_looks_empty() {
-    for (holders, is_heard) in [(&[1, 2, 3][..], true), (&[1], false)] {
+    for is_heard in [true, false] {
         let (mut world, mut operator) = settled(policy(4, 2, 3));
         (world.policy.nodes, world.policy.delete_scaled_volumes) = (3, true);
         world.objects.get_mut(&4).unwrap().remove_first = true;
@@ -212,10 +212,24 @@ fn a_node_that_may_have_a_tombstone_keeps_its_volume_although_it_looks_empty() {
         });
         assert!(is_drained);
         // As if it had been down meanwhile, and hid a group that has no record.
-        holders.iter().for_each(|node| _ = world.disk_mut(*node).unwrap().tombstones.insert(4));
-        world.unreachable.extend(holders.iter().filter(|_| !is_heard).map(|node| (*node, FOREVER)));
-        events(&mut world, &mut operator, 60);
+        let holder = (1..=3).find(|node| world.groups.values().all(|it| it.leader != Some(*node))).unwrap();
+        world.disk_mut(holder).unwrap().tombstones.insert(4);
+        world.unreachable.extend((!is_heard).then_some((holder, FOREVER)));
+        events(&mut world, &mut operator, 600);
         assert!(!world.objects.contains_key(&4) && world.volumes[&4].retired);
+    }
+}
+
+#[test]
+fn the_volume_of_a_node_that_never_had_a_replica_is_deleted_after_a_short_silence() {
+    for silence in [0, 30] {
+        let (mut world, mut operator) = settled(policy(4, 1, 1));
+        let spare: Vec<NodeId> = (1..=4).filter(|node| !world.has_replica(*node, 1)).collect();
+        (world.policy.nodes, world.policy.delete_scaled_volumes) = (3, true);
+        world.objects.get_mut(&spare[0]).unwrap().remove_first = true;
+        world.unreachable.extend((silence > 0).then_some((spare[1], world.now + silence)));
+        events(&mut world, &mut operator, 100);
+        assert_eq!((world.objects.len(), world.volumes.len()), (3, 3));
     }
 }
 
