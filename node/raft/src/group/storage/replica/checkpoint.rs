@@ -192,9 +192,17 @@ impl Replica {
             return Ok(());
         }
         if let Some(progress) = database.progress(&self.engine, self.id)? {
-            let (engine, id, bytes) = (self.engine.clone(), self.id, self.loaded_bytes());
+            // Spares a full disk the scan below at every checkpoint.
+            if self.loaded_bytes() >= self.engine.disk_room() / 2 {
+                return Ok(());
+            }
+            let (engine, id) = (self.engine.clone(), self.id);
             let copy = dtkv_host::thread::spawn_blocking(move || {
-                engine.with_room_for_copy(bytes, || {
+                // The stored state still has the keys that were removed since the last checkpoint.
+                let stored = database.records(&engine, id, epoch);
+                let sizes =
+                    stored.map(|item| item.map(|(key, record)| stored_state::loaded_bytes(&key, &record)));
+                let copied = engine.with_room_for_copy(sizes.sum::<io::Result<u64>>()?, || {
                     tracing::debug!(group = %id, "moving the state to its own database");
                     stored_state::store(
                         &engine,
@@ -202,9 +210,10 @@ impl Replica {
                         database.records(&engine, id, epoch),
                     )?;
                     engine.write_state_blocking([Database::State.progress_op(id, &progress)])
-                })
+                });
+                copied.transpose()
             });
-            let Some(mark) = copy.await.map_err(io::Error::other)?.transpose()? else { return Ok(()) };
+            let Some(mark) = copy.await.map_err(io::Error::other)?? else { return Ok(()) };
             self.engine.settle(mark).await?;
             self.engine.write(stored_state::leave_log_ops(self.id, epoch)).await?;
         }
@@ -222,7 +231,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_stored_state_moves_only_if_the_disk_has_room() {
-        for (free, database) in [(20 << 20, Database::Log), (1 << 30, Database::State)] {
+        for (free, database) in
+            [(20 << 20, Database::Log), (52 << 20, Database::Log), (1 << 30, Database::State)]
+        {
             let (directory, registry) = (tempfile::tempdir().unwrap(), prometheus::Registry::new());
             let disk_probe = Arc::new(move |_: &_| Ok(DiskSize { free, total: 1 << 30 }));
             let options = EngineOptions { disk_probe, ..EngineOptions::new(directory.path()) };
@@ -230,6 +241,10 @@ mod tests {
             let (id, metrics) = (GroupId(1), ReplicaMetrics::register(&registry).unwrap());
             let replica = Replica::open(engine.clone(), id, 0, &Default::default(), Arc::default(), metrics);
             engine.write(vec![Database::Log.progress_op(id, &Default::default())]).await.unwrap();
+            // It is larger on the disk than in memory, as after a removal.
+            let key = disk_format::state_key(id, 1, b"removed");
+            engine.write(vec![WriteOp::put(Database::Log.family(), key, vec![1; 1 << 20])]).await.unwrap();
+            (0..2).for_each(|_| engine.look_at_space());
             engine.upgrade_format(disk_format::FORMAT_STATE_DATABASE).unwrap();
             replica.as_ref().unwrap().move_stored_state().await.unwrap();
             assert_eq!(replica.unwrap().location().0, database);
