@@ -39,8 +39,12 @@ impl KnownGroups {
 
     /// A record that a group exists. It overrules a destroy, but not a number of voters that was asked for later.
     pub fn first_record(&self, group_id: u32, voters: u32) -> KnownGroup {
-        let end = self.records.get(&group_id).filter(|record| record.destroyed);
-        let revision = end.map_or(0, |record| record.revision.saturating_add(1));
+        let revision = match self.records.get(&group_id) {
+            Some(end) if end.destroyed => end.revision.saturating_add(1),
+            // A node may have recorded the new group first.
+            Some(record) if record.voters == 0 => record.revision,
+            _ => 0,
+        };
         KnownGroup { group_id, voters, revision, destroyed: false }
     }
 

@@ -115,6 +115,8 @@ struct Inner {
     changing: tokio::sync::Mutex<()>,
     /// The groups whose records are arriving from a backup, which takes too long to hold `changing`.
     restoring: Mutex<FxHashSet<GroupId>>,
+    /// Records of new groups that are not stored yet.
+    bootstrapped: tokio::sync::Mutex<Vec<v1::KnownGroup>>,
     evicting_until: Mutex<Option<Instant>>,
     is_stopping: AtomicBool,
     /// The highest index in the replica tombstones.
@@ -163,6 +165,7 @@ impl Store {
             failed: RwLock::default(),
             changing: tokio::sync::Mutex::new(()),
             restoring: Mutex::default(),
+            bootstrapped: tokio::sync::Mutex::default(),
             evicting_until: Mutex::new(None),
             is_stopping: AtomicBool::new(false),
             destroyed_index: AtomicU64::new(0),

@@ -4,6 +4,7 @@ use crate::group::Group;
 use crate::group::integrity::rollback_guard;
 use crate::group::lifecycle;
 use crate::store::{Store, first_index, identity, records};
+use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::disk_format::{FORMAT_KEYSPACES, FORMAT_STATE_DATABASE};
@@ -208,6 +209,9 @@ impl Store {
                 true
             }
         };
+        if created && request.epoch == 0 && request.group_id < CATALOG_GROUP {
+            self.note_bootstrapped(request.group_id).await;
+        }
         let leads = request.preferred_leader == 0 || request.preferred_leader == self.node_id().0;
         if leads {
             self.group(id)?.initialize(members).await?;

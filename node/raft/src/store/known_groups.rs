@@ -1,7 +1,8 @@
 //! Remembers the groups of the cluster, also those without a replica on this node. Otherwise a group whose nodes are all
 //! away would look like one that has never existed.
 //!
-//! Clients send a record only to the nodes that answer. So nodes compare their records, and pass them on.
+//! Clients send a record only to the nodes that answer. So nodes compare their records, and pass them on. Clients up to
+//! 0.24.0 send none, so a node also records the groups that it bootstraps.
 
 use super::identity::NodeIdentity;
 use super::{Inner, Store};
@@ -48,6 +49,9 @@ pub(super) async fn run(store: Weak<Inner>) {
     loop {
         tokio::time::sleep(COMPARE_INTERVAL).await;
         let Some(store) = store.upgrade().map(Store) else { return };
+        if let Err(failure) = store.record_bootstrapped().await {
+            tracing::warn!(%failure, "cannot store the records of new groups");
+        }
         store.share_records().await;
     }
 }
@@ -64,6 +68,25 @@ impl Store {
         self.check_epoch(request.epoch).await?;
         self.merge_records(request.groups).await?;
         Ok(v1::RecordGroupsResponse {})
+    }
+
+    /// Notes a numbered group that was created without an operator. It is stored with the others of the same interval,
+    /// because every write has all records.
+    pub(super) async fn note_bootstrapped(&self, group_id: u32) {
+        let is_end = |group: &&pb::KnownGroup| group.group_id == group_id && group.destroyed;
+        let end = self.0.identity.read().known_groups.iter().find(is_end).copied();
+        let revision = end.map_or(0, |end| end.revision.saturating_add(1));
+        let record = v1::KnownGroup { group_id, revision, ..v1::KnownGroup::default() };
+        self.0.bootstrapped.lock().await.push(record);
+    }
+
+    async fn record_bootstrapped(&self) -> Result<(), Failure> {
+        let mut groups = self.0.bootstrapped.lock().await;
+        groups.retain(|group| self.is_news(&stored(*group)));
+        if groups.is_empty() {
+            return Ok(());
+        }
+        self.merge_records(std::mem::take(&mut groups)).await
     }
 
     async fn merge_records(&self, groups: Vec<v1::KnownGroup>) -> Result<(), Failure> {
@@ -153,6 +176,8 @@ impl Store {
 
     /// Marks the record of a group that is being destroyed.
     pub(super) async fn record_destroyed(&self, group_id: u32) -> Result<(), Failure> {
+        // Otherwise the record could be stored after the destruction.
+        self.record_bootstrapped().await?;
         let is_it = |group: &pb::KnownGroup| group.group_id == group_id && !group.destroyed;
         if !self.0.identity.read().known_groups.iter().any(is_it) {
             return Ok(());

@@ -28,3 +28,20 @@ async fn a_node_that_returns_learns_which_groups_were_created_and_destroyed() {
     .await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_are_recorded_although_their_client_sends_no_record() {
+    let cluster = Cluster::start(2, Options::default()).await;
+    let created = |group_id| KnownGroup { group_id, ..KnownGroup::default() };
+    cluster.bootstrap(1, &[1, 2]).await;
+    cluster.bootstrap(2, &[2]).await;
+    let destroy = v1::DestroyGroupRequest { epoch: 0, group_id: 2, cluster_id: "c".into() };
+    cluster.store(2).destroy_group(destroy).await.unwrap();
+    cluster.bootstrap(3, &[2]).await;
+    let all = [created(1), KnownGroup { revision: 1, destroyed: true, ..created(2) }, created(3)];
+    eventually("the other node has the records", || async {
+        cluster.store(1).identity().known_groups == all
+    })
+    .await;
+    cluster.stop().await;
+}
