@@ -145,8 +145,10 @@ impl Admin {
         let (cluster_id, is_new) = choose_cluster_id(&members, init.cluster_id.as_deref())?;
         progress(InitProgress::ClusterId { cluster_id: cluster_id.clone(), is_new });
         let mut census = if is_new { None } else { Some(self.census().await?) };
-        // An interrupted call may have left some of these nodes empty, and they join now.
-        census.iter_mut().for_each(|census| census.empty.retain(|id| !ids.contains(id)));
+        // An interrupted call may have left some of these nodes empty, but it creates no group before all have joined.
+        if let Some(census) = census.as_mut().filter(|census| census.has_no_groups()) {
+            census.empty.retain(|id| !ids.contains(id));
+        }
         let missing =
             census.as_ref().map_or(Ok(layout.clone()), |census| Admin::to_bootstrap(census, &layout))?;
         self.join_all_nodes(&cluster_id, &members).await?;

@@ -30,6 +30,11 @@ impl Census {
         self.report.groups.iter().find(|group| group.group_id == id)
     }
 
+    /// Whether no node that answers has a replica, or the record of a group.
+    pub fn has_no_groups(&self) -> bool {
+        self.report.groups.is_empty() && self.known.records.is_empty()
+    }
+
     /// Checks that a bootstrap with these members cannot put an empty group in the place of one that has data.
     pub fn check_bootstrap(&self, wanted: &GroupPlacement) -> Result<(), Error> {
         let id = wanted.group_id;

@@ -135,6 +135,15 @@ async fn a_minority_creates_nothing_although_it_can_miss_no_group() {
 }
 
 #[tokio::test]
+async fn a_repeated_initialization_adds_no_group_while_most_disks_are_empty() {
+    let (world, nodes) = World::start(3, 1);
+    world.cluster_ids.lock().insert(3, "old".to_owned());
+    let client = Client::connect(nodes.iter().map(|node| node.address.as_str())).await.unwrap();
+    let error = client.admin().cluster_init(ClusterInit::new(2, 3), |_| {}).await.unwrap_err();
+    assert!(error.is_definite() && error.message().contains("silent or empty (n1 n2)"), "{error}");
+}
+
+#[tokio::test]
 async fn nodes_are_addressed_by_id_or_by_address() {
     let (_world, nodes) = World::start(3, 1);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
