@@ -49,6 +49,8 @@ const MERGED_BYTES_MAX: usize = 256 << 10;
 const IN_FLIGHT_BEFORE_MERGE: u32 = 2;
 /// A frame is overdue after this part of the time until its deadline. The group then stops sparing others.
 const OVERDUE_PART: u32 = 4;
+/// Limits the frames that wait after their deadline, which admission no longer counts.
+const LATE_BYTES_MAX: usize = 2 << 20;
 
 /// Packed writes of one caller. The service has checked them.
 pub struct WriteFrame {
@@ -76,8 +78,9 @@ impl Waiting {
         self.count >= DIRECT_OPS_MIN || self.ops.len() >= DIRECT_BYTES_MIN
     }
 
-    fn is_expiry(&self) -> bool {
-        packed::ops(&self.ops).flatten().next().is_some_and(|op| op.kind == Kind::Expire)
+    fn renews_or_expires(&self) -> bool {
+        let kinds = [Kind::UpdateTtl, Kind::UpdateLease, Kind::KeepAlive, Kind::Expire];
+        packed::ops(&self.ops).flatten().any(|op| kinds.contains(&op.kind))
     }
 }
 
@@ -115,15 +118,25 @@ impl Queue {
         self.paused > 0 || self.in_flight_bytes >= self.window.bytes()
     }
 
-    /// Takes the waiting frames whose deadline has passed. An expiry keeps its place, or a long backlog would stop all TTLs.
+    /// Takes the waiting frames whose deadline has passed. Renewals and expiries keep their places, or a long backlog would
+    /// end the locks of live holders, or none at all.
     fn take_expired(&mut self, now: Instant) -> VecDeque<Waiting> {
-        let is_late = |frame: &Waiting| frame.deadline <= now && !frame.is_expiry();
+        let is_late = |frame: &Waiting| frame.deadline <= now;
         if !self.waiting.iter().any(is_late) || planted::has(Mistake::ExpiredWriteKept) {
             return VecDeque::new();
         }
-        let late;
-        (late, self.waiting) = self.waiting.drain(..).partition(is_late);
-        late
+        let mut kept_bytes = 0;
+        let mut is_kept = |frame: &Waiting| {
+            if !frame.renews_or_expires() {
+                return false;
+            }
+            // Once there is no room, no later expiry is kept either. It would overtake the renewal that was dropped.
+            kept_bytes += frame.ops.len() + size_of::<Waiting>();
+            kept_bytes <= LATE_BYTES_MAX
+        };
+        let dropped;
+        (dropped, self.waiting) = self.waiting.drain(..).partition(|frame| is_late(frame) && !is_kept(frame));
+        dropped
     }
 }
 
@@ -181,7 +194,7 @@ impl Proposals {
         self.advance(queue);
     }
 
-    /// Answers the frames whose deadline has passed; returns how many. Those that still wait are never proposed.
+    /// Answers the frames whose deadline has passed; returns how many. Those that are dropped fail definitely.
     pub fn expire(&self, now: Instant) -> usize {
         let unproposed = self.queue.lock().take_expired(now);
         for frame in &unproposed {
@@ -552,13 +565,20 @@ mod tests {
     }
 
     #[test]
-    fn an_expiry_keeps_its_place_behind_a_backlog_that_outlasts_its_deadline() {
-        let (mut queue, mut ops) = (Queue { paused: 1, ..Queue::default() }, Vec::new());
-        Op::new(Kind::Expire, b"", b"").pack(&mut ops);
-        queue.push(waiting(1, 10));
-        queue.push(Waiting { ops: ops.into(), ..waiting(1, 0) });
-        assert_eq!(queue.take_expired(clock::now()).len(), 1);
-        assert!(queue.waiting[0].is_expiry());
+    fn renewals_and_expiries_keep_their_order_behind_a_backlog_that_outlasts_their_deadlines() {
+        let kept = |frames: &[(Kind, usize)]| {
+            let mut queue = Queue { paused: 1, ..Queue::default() };
+            for (number, (kind, bytes)) in (0..).zip(frames) {
+                let mut ops = Vec::new();
+                Op::new(*kind, b"key", &vec![0; *bytes]).pack(&mut ops);
+                queue.push(Waiting { ops: ops.into(), ..waiting(number, 0) });
+            }
+            queue.take_expired(clock::now());
+            Vec::from_iter(queue.waiting.iter().map(|frame| frame.count))
+        };
+        let kinds = [Kind::Put, Kind::UpdateLease, Kind::KeepAlive, Kind::UpdateTtl, Kind::Expire];
+        assert_eq!(kept(&kinds.map(|kind| (kind, 0))), [1, 2, 3, 4]);
+        assert_eq!(kept(&[(Kind::KeepAlive, 0), (Kind::KeepAlive, LATE_BYTES_MAX), (Kind::Expire, 0)]), [0]);
     }
 
     /// Frames with these keys and numbers of operations keep their order, and share entries if and only if they may.
