@@ -38,7 +38,7 @@ fn a_follower_that_rests_before_its_sync_is_found() {
 
 #[test]
 fn a_replica_that_is_parked_in_a_checkpoint_is_found() {
-    let mut setup = parking_soon();
+    let mut setup = Setup { checks_ages: false, ..parking_soon() };
     // Only the script begins a checkpoint of its entry.
     setup.group.small_checkpoint_interval = Duration::MAX;
     finds_with(&setup, Mistake::ParkedInCheckpoint, async |play: Play| {

@@ -368,6 +368,8 @@ fn replicas_compare_after_a_snapshot_and_after_writes_but_not_while_idle() {
         cluster.network.repair();
         eventually("n3 has compared", || async { group(cluster, 3).status_now().compared_index > 0 }).await;
     });
+    // Those checks would keep the replicas awake.
+    setup.checks_ages = false;
     setup.group.compare_interval = Some(Duration::from_millis(50));
     setup.group.park_after = Some(Duration::from_millis(20));
     holds(&setup, async |play: Play| {

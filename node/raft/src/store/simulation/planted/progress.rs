@@ -615,7 +615,7 @@ fn a_demoted_voter_that_never_campaigns_is_found() {
 /// A replica that stops soon after its start does not end its node, because it would do so after every start.
 #[test]
 fn a_breakdown_after_a_wake_that_is_taken_for_one_at_the_start_is_found() {
-    let mut setup = Setup::script();
+    let mut setup = Setup { checks_ages: false, ..Setup::script() };
     setup.group.park_after = Some(Duration::from_millis(20));
     finds_with(&setup, Mistake::RunCountedFromWake, async |play: Play| {
         let (cluster, began) = (&play.cluster, clock::now());
