@@ -126,9 +126,14 @@ async fn grant_is_found_without_a_working_watch() {
 async fn waiter_asks_again_for_a_grant_from_before_its_request() {
     let (world, nodes) = World::start(1, 1);
     nodes[0].script_watches(dtkv_fake_node::WatchScript::Mute);
-    let (_holder, waits) = queue(&world, &nodes).await;
-    world.owners.lock().bring_back_grant(1, "l");
-    assert!(waits.await.unwrap().is_some());
+    // The waiter must outlive the count, or its unlock may be counted too.
+    let (holder, waiter) = (lock(&nodes).await, lock(&nodes).await);
+    holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
+    let grant = async {
+        until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
+        world.owners.lock().bring_back_grant(1, "l");
+    };
+    assert!(tokio::join!(waiter.try_lock(LONG, LONG), grant).0.unwrap().is_some());
     assert_eq!(nodes[0].seen().iter().filter(|frame| !frame.read).count(), 3, "the waiter has asked twice");
 }
 
