@@ -130,13 +130,15 @@ pub enum FindingKind {
     ShardsOutdated,
     /// A restore has begun, and not all of its groups and keyspaces are there.
     RestoreUnfinished,
+    /// The replicas of a group that answer have lost their state and their log.
+    DataLost,
 }
 
 impl FindingKind {
     /// Whether the groups of such a finding cannot commit.
     pub fn stops_groups(self) -> bool {
         use FindingKind::*;
-        matches!(self, NoQuorum | QuorumWentBack | NoSoundReplica | NoLeader | NoProgress)
+        matches!(self, NoQuorum | QuorumWentBack | NoSoundReplica | NoLeader | NoProgress | DataLost)
     }
 
     /// Whether the detail differs from group to group, although the cause is the same.

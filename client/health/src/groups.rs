@@ -115,8 +115,10 @@ impl Group<'_> {
 
     fn missing_quorum(&self) -> Option<Fault> {
         let lacking = |kind, shortfall: Option<String>| Some(Fault::new(kind, [], shortfall?));
-        lacking(NoQuorum, self.shortfall(|node| self.runs(node)))
-            .or_else(|| lacking(QuorumWentBack, self.shortfall(|node| self.votes(node))))
+        let fault = lacking(NoQuorum, self.shortfall(|node| self.runs(node)))
+            .or_else(|| lacking(QuorumWentBack, self.shortfall(|node| self.votes(node))))?;
+        // Neither a revival nor an accepted loss could continue from such replicas.
+        Some(if self.info.has_lost_all_data() { Fault::new(DataLost, [], "") } else { fault })
     }
 
     fn only_damage(&self) -> Option<Fault> {

@@ -1,7 +1,7 @@
 //! The nodes and groups of a cluster, merged from the answers of all nodes.
 
 use dtkv_contract::keyspace::CATALOG_GROUP;
-use dtkv_contract::v1::{GroupStatus, IdentityResponse, NodeAddress, Role, Shard};
+use dtkv_contract::v1::{GroupStatus, IdentityResponse, Integrity, NodeAddress, Role, Shard};
 use dtkv_text::error::Error;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,6 +46,23 @@ impl GroupInfo {
         self.replicas.iter().find_map(|replica| replica.shard.as_ref())
     }
 
+    /// Whether the replicas that answer have gone back to before the first leader, so that nothing is left to continue
+    /// with. They know no voters then, or only the first ones.
+    pub fn has_lost_all_data(&self) -> bool {
+        let is_empty = |replica: &GroupStatus| {
+            // A restored or revived group has keys before its first entry.
+            let has_seed = replica.origin.is_some() && !replica.voters.is_empty() && !is_damaged(replica);
+            replica.last_term == 0 && replica.failure.is_empty() && !has_seed
+        };
+        self.replicas.iter().any(|replica| replica.gone_back) && self.replicas.iter().all(is_empty)
+    }
+
+    /// Whether every replica that answers is damaged or has lost writes, so that a backup may have more than all of them.
+    pub fn has_no_intact_replica(&self) -> bool {
+        let is_intact = |replica: &GroupStatus| !replica.gone_back && !is_damaged(replica);
+        self.has_lost_all_data() || !self.replicas.is_empty() && !self.replicas.iter().any(is_intact)
+    }
+
     /// For people: `g7`, `shard 3 of carts (g1000001003)` or `the catalog (g1000000000)`.
     pub fn name(&self) -> String {
         match (self.group_id, self.shard()) {
@@ -54,6 +71,10 @@ impl GroupInfo {
             (id, _) => format!("g{id}"),
         }
     }
+}
+
+fn is_damaged(replica: &GroupStatus) -> bool {
+    replica.integrity() == Integrity::Damaged
 }
 
 /// All groups of the cluster, and the nodes that did not answer.
@@ -144,6 +165,32 @@ mod tests {
         let [leader, new] = [(1, Role::Leader, &[1, 2][..]), (2, Role::Learner, &[])]
             .map(|(node, role, voters)| status(node, role, 1, 0, voters));
         assert_eq!(merged(&[leader, new]).voters, [1, 2]);
+    }
+
+    #[test]
+    fn a_group_is_only_given_up_if_no_replica_has_anything_better() {
+        let intact = GroupStatus { last_term: 2, ..status(2, Role::Follower, 2, 0, &[1, 2]) };
+        let shorter = GroupStatus { gone_back: true, ..intact.clone() };
+        let damaged = GroupStatus { integrity: Integrity::Damaged.into(), ..intact.clone() };
+        let unopened = GroupStatus { node_id: 2, failure: "why".into(), ..GroupStatus::default() };
+        let empty = GroupStatus { node_id: 1, gone_back: true, ..GroupStatus::default() };
+        let restored = GroupStatus { origin: Some(Default::default()), voters: vec![1], ..empty.clone() };
+        let without_seed = GroupStatus { integrity: Integrity::Damaged.into(), ..restored.clone() };
+        let new = status(2, Role::Learner, 0, 0, &[]);
+        for (replicas, expected) in [
+            (vec![empty.clone()], (true, true)),
+            (vec![empty.clone(), new.clone()], (true, true)),
+            (vec![without_seed], (true, true)),
+            (vec![restored], (false, true)),
+            (vec![empty.clone(), shorter], (false, true)),
+            (vec![damaged], (false, true)),
+            (vec![empty.clone(), intact], (false, false)),
+            (vec![empty, unopened], (false, false)),
+            (vec![new], (false, false)),
+        ] {
+            let group = merged(&replicas);
+            assert_eq!((group.has_lost_all_data(), group.has_no_intact_replica()), expected, "{replicas:?}");
+        }
     }
 
     #[test]

@@ -251,7 +251,7 @@ fn a_starved_follower_is_a_finding_although_it_lacks_nothing_yet() {
 #[test]
 fn replicas_that_went_back_make_no_quorum() {
     let mut cluster = Cluster::new();
-    cluster.replica(1, 2).gone_back = true;
+    (cluster.replica(1, 2).gone_back, cluster.replica(1, 2).last_term) = (true, 1);
     cluster.health(2).replicas_gone_back = 1;
     let gone_back = (ReplicaWentBack, "n2 has a disk that went back in time, and does not vote in g1.");
     cluster.check(true, &[gone_back]);
@@ -260,6 +260,21 @@ fn replicas_that_went_back_make_no_quorum() {
         false,
         &[(QuorumWentBack, "g1 cannot serve, because disks went back"), (NodeDown, "n3"), gone_back],
     );
+}
+
+#[test]
+fn a_group_that_has_lost_all_data_is_to_be_replaced() {
+    // A replica with a seed still knows the first voters.
+    for voters in [vec![], vec![1]] {
+        let mut cluster = Cluster::new();
+        cluster.replicas.retain(|status| status.group_id != 1 || status.node_id == 1);
+        *cluster.replica(1, 1) =
+            GroupStatus { group_id: 1, node_id: 1, gone_back: true, voters, ..Default::default() };
+        let health = assess(&cluster.reports());
+        let stopping: Vec<_> = health.findings.iter().filter(|it| it.kind.stops_groups()).collect();
+        assert_eq!((stopping.len(), stopping[0].kind, &stopping[0].groups), (1, DataLost, &vec![1]));
+        assert!(stopping[0].advice.contains("`dtkv group destroy`") && !health.groups[&1].can_commit);
+    }
 }
 
 #[test]

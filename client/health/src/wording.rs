@@ -64,16 +64,24 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         QuorumWentBack => error(
             format!("{groups} cannot serve, because disks went back in time and too few other replicas are running"),
             "bring back the nodes that are away. If no majority is left, `dtkv cluster accept-loss` continues with the \
-             newest data that remains",
+             newest data that remains. To restore a backup instead, see `dtkv group destroy --help`",
         )
         .group(format!(
             "no quorum: {detail} voters answer and have not gone back in time; bring back the others, or see dtkv \
              cluster accept-loss --help"
         )),
+        DataLost => error(
+            format!("{groups} cannot serve, because the replicas that answer have lost all their data"),
+            "bring back any node that is away. If no other replica is left, run `dtkv group destroy`, and then restore a \
+             backup with `dtkv backup restore`. Without a backup, begin empty: with `dtkv group create`, for a shard \
+             with `dtkv keyspace repair --accept-loss NAME`, and for the catalog with `dtkv keyspace repair`. What a \
+             damaged table has left readable stays in `dtkv set-aside`",
+        )
+        .group("all data is lost; if no node is away, see dtkv group destroy --help"),
         NoSoundReplica => error(
             format!("{groups} cannot serve, because every running replica is damaged"),
             "bring back any node that is away. If no sound replica is left, choose the state to keep with \
-             `dtkv group repair`",
+             `dtkv group repair`. If that fails, or to restore a backup instead, see `dtkv group destroy --help`",
         )
         .group("no sound replica answers; if none is left, choose a state with dtkv group repair"),
         NoLeader if detail.is_empty() => error(

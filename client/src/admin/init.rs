@@ -419,7 +419,8 @@ impl Admin {
     ///
     /// # Errors
     /// `OutcomeUnknown` if a node does not answer: only its replica remains. Repeat the call when the node is back.
-    /// `InvalidArgument` for the catalog, and for a shard unless it has outlived its keyspace or its majority.
+    /// `InvalidArgument` for the catalog or a shard with an intact replica, unless the shard has outlived its keyspace or
+    /// its majority.
     pub async fn group_destroy(&self, group_id: u32) -> Result<usize, Error> {
         self.check_group_destroy(group_id).await?;
         let nodes: Vec<_> = self.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();

@@ -121,14 +121,16 @@ impl Admin {
         Ok(())
     }
 
-    /// Checks that a shard may be destroyed by itself. That holds if it has lost its majority for good, is only on older
+    /// Checks that a shard may be destroyed by itself. That holds if it cannot continue without a loss, is only on older
     /// copies of disks, or has lost its name to another keyspace, as it does if a restore creates it after a destroy. Any
-    /// other unlisted shard may belong to a keyspace in use, which a repair brings back.
+    /// other unlisted shard may belong to a keyspace in use, which a repair brings back. The catalog may only be
+    /// destroyed if it has no intact replica, because it can be revived from any other.
     pub(super) async fn check_left_over(&self, group_id: u32) -> Result<(), Error> {
         let groups = self.clone().with_shards().groups().await?.groups;
-        let group = groups.iter().find(|group| group.group_id == group_id && group_id != CATALOG_GROUP);
+        let group = groups.iter().find(|group| group.group_id == group_id);
+        let group = group.filter(|group| group_id != CATALOG_GROUP || group.has_no_intact_replica());
         if let Some(group) = group
-            && self.has_lost_majority(group).await?
+            && self.cannot_continue(group).await?
         {
             return Ok(());
         }
@@ -152,17 +154,17 @@ impl Admin {
         }
         Err(Error::invalid(format!(
             "the group ids from {CATALOG_GROUP} belong to keyspaces; a single shard can only be destroyed once half of its \
-             voters are lost for good, and all other nodes answer; see dtkv keyspace destroy --help"
+             voters are lost for good or it has no intact replica, and all other nodes answer; see dtkv keyspace destroy --help"
         )))
     }
 
-    /// Whether so many voters are gone for good that the group can never have a quorum again, or no replica knows any.
-    /// A silent node may have a newer configuration.
-    async fn has_lost_majority(&self, group: &GroupInfo) -> Result<bool, Error> {
+    /// Whether so many voters are gone for good that the group can never have a quorum again, no replica knows any, or
+    /// none is intact. A silent node may have a newer configuration.
+    async fn cannot_continue(&self, group: &GroupInfo) -> Result<bool, Error> {
         let is_gone = |node: &NodeInfo| node.tombstone || self.lost.contains(&node.address.node_id);
         let (gone, others): (Vec<_>, Vec<_>) = self.nodes().await?.into_iter().partition(is_gone);
         let lost = gone.iter().filter(|node| group.voters.contains(&node.address.node_id)).count();
-        Ok(2 * lost >= group.voters.len()
+        Ok((2 * lost >= group.voters.len() || group.has_no_intact_replica())
             && others.iter().all(|node| node.identity.is_ok())
             && !group.replicas.iter().any(|replica| replica.ready))
     }

@@ -128,7 +128,13 @@ without any replica is given up, so that dtkv status no longer misses it.
 
 It destroys numbered groups, shards that have lost their majority for good, and shards that the
 catalog does not list because another keyspace has taken the name of theirs; dtkv keyspace repair
-names those. It refuses the catalog and all other shards: use dtkv keyspace destroy.
+names those. It also destroys a shard or the catalog if all nodes answer, and every replica is
+damaged or has lost writes. It refuses all others: use dtkv keyspace destroy.
+
+To replace a group that has lost its data, destroy it, and then restore it with dtkv backup restore
+and --groups or --keyspaces. Without a backup, begin empty with dtkv group create, or for a shard
+with dtkv keyspace repair --accept-loss. dtkv keyspace repair rebuilds the catalog. The states that
+nodes have set aside stay.
 
 With --lost, it refuses while those nodes may have the last copy of another group, and names it.
 

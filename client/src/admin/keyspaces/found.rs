@@ -43,6 +43,13 @@ impl Catalog {
         if self.group().is_none() && self.is_known() && !again {
             return Ok(self);
         }
+        if self.group().is_some_and(|group| group.has_lost_all_data()) {
+            self.check_all_answer(MAY_HAVE_IT)?;
+            return Err(refused(format!(
+                "the replicas of the catalog have lost all their data; remove them with dtkv group destroy \
+                 {CATALOG_GROUP}, and then rebuild it with dtkv keyspace repair"
+            )));
+        }
         // A replica has no voters for a moment, or after a crash in that moment.
         if self.group().is_none_or(|group| group.voters.is_empty() && group.replicas.iter().all(is_empty)) {
             self.check_all_answer(MAY_HAVE_IT)?;

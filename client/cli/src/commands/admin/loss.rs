@@ -30,8 +30,13 @@ pub async fn accept(
     let silent: Vec<u64> = silent.map(|node| node.address.node_id).collect();
     let mut calls = BTreeMap::new();
     let mut plan = BTreeMap::new();
-    for group in admin.groups().await?.groups {
-        if only.is_empty() || only.contains(&group.group_id) {
+    let mut emptied = Vec::new();
+    let mut groups = admin.groups().await?.groups;
+    groups.retain(|group| only.is_empty() || only.contains(&group.group_id));
+    for group in groups {
+        if group.has_lost_all_data() {
+            emptied.push(nothing_is_left(&group));
+        } else {
             let chosen = choose(&group, without, &silent).map_err(|why| {
                 CommandError::refused(format!("g{}: {why}; nothing was changed", group.group_id))
             })?;
@@ -45,6 +50,10 @@ pub async fn accept(
             plan.extend((!chosen.is_empty()).then_some((group.group_id, chosen)));
         }
     }
+    if calls.is_empty() && !emptied.is_empty() {
+        return Err(CommandError::refused(emptied.join("\n")).then("Nothing was changed."));
+    }
+    emptied.iter().for_each(|advice| eprintln!("dtkv: note: {advice}"));
     if confirm.is_some() {
         // This is always a human decision, even if an operator manages the cluster.
         let epochs = known.into_iter().filter_map(|node| node.identity.ok());
@@ -76,6 +85,15 @@ pub async fn accept(
         json!({ "accepted": confirm.is_some(), "groups": groups }),
     ))?;
     Ok(Exit::Done)
+}
+
+/// What to do about a group that has lost all its data.
+pub(super) fn nothing_is_left(group: &GroupInfo) -> String {
+    format!(
+        "{} has no data left to continue with. Bring back any node that is away. If no other replica is left, destroy \
+         the group, and restore a backup or begin empty; see dtkv group destroy --help",
+        group.name()
+    )
 }
 
 /// The replicas that must vote again so that the group has a majority. They are as few as possible, so the next leader

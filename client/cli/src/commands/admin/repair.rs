@@ -1,6 +1,7 @@
 //! `dtkv group repair`: gives all replicas of a group the state of the one that the user has chosen.
 
 use super::confirm::confirm;
+use super::loss::nothing_is_left;
 use super::patient;
 use super::report::Confirmation;
 use crate::args::RepairArgs;
@@ -21,7 +22,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, CommandError> {
     let RepairArgs { id, from, wait, yes } = args;
-    let members = MembersTable::from(find_group(context, id).await?);
+    let group = find_group(context, id).await?;
+    if group.has_lost_all_data() {
+        return Err(CommandError::refused(nothing_is_left(&group)).then("Nothing was changed."));
+    }
+    let members = MembersTable::from(group);
     let (others, absent) = targets(&members.group, from)?;
     let step = match others[..] {
         [] => format!("This accepts the state of n{from} as it is."),

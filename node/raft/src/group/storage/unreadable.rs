@@ -109,7 +109,7 @@ fn cut_ops(engine: &Engine, id: GroupId, from: u64) -> io::Result<[WriteOp; 3]> 
         group = %id,
         from,
         "the replica has lost entries to a damaged table, and does not vote until it has caught up; dtkv status shows \
-         whether it can"
+         whether it can, and what to do if not"
     );
     let range = (disk_format::log_key(id, from).to_vec(), disk_format::group_log_range(id).1);
     Ok([
