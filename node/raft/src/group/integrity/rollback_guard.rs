@@ -131,6 +131,11 @@ impl Group {
         self.0.rollback_guard.has_gone_back()
     }
 
+    /// Whether a damaged table has cost the replica entries, and it knows no leader that has them.
+    pub(in crate::group) fn lacks_source_of_entries(&self) -> bool {
+        self.0.rollback_guard.has_lost_entries.load(Ordering::SeqCst) && !self.has_leader()
+    }
+
     /// Whether the replica has gone back and committed other entries than its group. It must be replaced.
     pub fn is_contradicted(&self) -> bool {
         self.0.rollback_guard.is_contradicted.load(Ordering::SeqCst)

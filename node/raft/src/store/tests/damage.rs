@@ -193,3 +193,20 @@ async fn the_last_copy_keeps_what_it_cannot_use_and_serves_once_the_loss_is_acce
     assert_eq!(cluster.get(leader, 1, "k00", Consistency::Linearizable).await, Ok(Some(value(1, 0))));
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_last_copy_that_has_lost_everything_leaves_its_node_ready_and_its_keys_set_aside() {
+    let mut cluster = filled(&[1], &[1, 2]).await;
+    // The first block has the first entry, and with it the voters.
+    kill_and_flip(&mut cluster, 1, "db", "<g1:0>").await;
+    cluster.revive(1).await;
+    let (store, status) = (cluster.store(1), cluster.status(1, 1));
+    assert!(status.gone_back && status.voters.is_empty() && status.last_term == 0, "{status:?}");
+    assert_has_all_keys(&cluster, 1, 2).await;
+    eventually("the node is ready", || async { store.is_ready() }).await;
+    assert!(cluster.get(1, 1, "k19", Consistency::Linearizable).await.is_err());
+    let request = v1::DestroyGroupRequest { cluster_id: "c".into(), group_id: 1, ..Default::default() };
+    assert!(store.destroy_group(request).await.unwrap().destroyed);
+    assert!(store.list_set_aside().await.unwrap().states[0].bytes > 2_000);
+    cluster.stop().await;
+}
