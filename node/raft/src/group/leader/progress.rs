@@ -135,6 +135,11 @@ impl Group {
         self.at_last_check(|memory| memory.stall.until(memory.checked_at))
     }
 
+    /// That wait, if it is long enough to keep owners from renewing their TTLs.
+    pub(in crate::group) fn slow_commit(&self) -> Option<Duration> {
+        Some(self.commit_wait()).filter(|wait| *wait > self.0.options.stall_max() / 2)
+    }
+
     /// How long its entries take to be applied, as of the last check. A slow disk makes progress, but too late for callers.
     pub(in crate::group) fn commit_time(&self) -> Duration {
         self.at_last_check(|memory| memory.commit_time.at(memory.checked_at))
@@ -160,7 +165,8 @@ impl Group {
             false => self.0.peers.can_work(node) || planted::has(Mistake::HangingDisksCounted),
         };
         let members = self.0.raft.server_metrics().borrow_watched().membership_config.clone();
-        self.commit_wait() > self.0.options.stall_max() / 2
+        let is_unexplained = |wait| !self.at_last_check(|memory| memory.unexplained(wait)).is_zero();
+        self.slow_commit().is_some_and(is_unexplained)
             || reached_by_quorum(members.membership(), |node| works(node).then_some(())).is_none()
     }
 

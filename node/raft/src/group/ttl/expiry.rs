@@ -136,6 +136,9 @@ impl Group {
         };
         self.0.replica.note_quorum(Some(quorum));
         let outages = self.0.replica.outages();
+        if let (Quorum::Heard(_), Some(wait)) = (quorum, self.slow_commit()) {
+            outages.note_slow_commit(wait, clock::now());
+        }
         let is_calm = matches!(quorum, Quorum::Heard(_)) && outages.delay(clock::now()).is_zero();
         if is_calm && self.is_parked() && next >= CHECK_INTERVAL_IDLE {
             outages.rest(CHECK_INTERVAL_IDLE - CHECK_INTERVAL_MAX);

@@ -51,7 +51,7 @@ struct Record {
     is_out: bool,
     /// For each recent outage within a term: its length, and until when it delays expiries.
     delays: Vec<(Duration, Instant)>,
-    /// Likewise, the grace after the last outage that ended with a new term.
+    /// Likewise, the grace after a slow commit, or after the last outage that ended with a new term.
     grace: (Duration, Instant),
     /// How much of such outages was taken back from the clock, and until when it delays expiries if it returns.
     taken_back: Duration,
@@ -78,7 +78,11 @@ impl Record {
     }
 
     fn delay(&self, now: Instant) -> Duration {
-        self.sum_of_delays(now).max(if now < self.grace.1 { self.grace.0 } else { Duration::ZERO })
+        self.sum_of_delays(now).max(self.grace_at(now))
+    }
+
+    fn grace_at(&self, now: Instant) -> Duration {
+        if now < self.grace.1 { self.grace.0 } else { Duration::ZERO }
     }
 
     /// The length of an outage that has not ended yet; zero if there is none.
@@ -147,6 +151,14 @@ impl Outages {
                 let silence = if record.is_out { Duration::ZERO } else { silence };
                 record.note_work(now.checked_sub(silence).unwrap_or(now), now);
             }
+        }
+    }
+
+    /// The next commit has been on a narrow link for this long, and renewals wait behind it. Unlike outages, such waits do
+    /// not add up, or no TTL would end while the link is busy.
+    pub fn note_slow_commit(&self, wait: Duration, now: Instant) {
+        if let Some(record) = &mut *self.0.lock() {
+            record.grace = (wait.max(record.grace_at(now)), now + DELAYED_FOR);
         }
     }
 
@@ -464,6 +476,28 @@ mod tests {
         assert_eq!(replica.expired_ms(), 18_000);
         let _planted = Mistake::ShortOutageCounted.plant();
         assert_eq!(after_outage().expired_ms(), 8_000);
+    }
+
+    #[test]
+    fn slow_commits_delay_expiries_by_the_longest_of_them() {
+        let (mut leader, mut other) = (Replica::new(), Replica::new());
+        let commit = |replica: &mut Replica, took_ms: u32| {
+            for wait in (1..=took_ms / 100).map(|steps| steps * STEP) {
+                replica.pass(100, Quorum::Heard(wait));
+                replica.outages.note_slow_commit(wait, replica.now);
+            }
+        };
+        leader.pass(5_000, WORKS);
+        commit(&mut leader, 30_000);
+        assert_eq!(leader.expired_ms(), 5_000);
+        (0..20).for_each(|_| commit(&mut leader, 3_000));
+        assert_eq!(leader.expired_ms(), 65_000);
+
+        other.pass(95_000, WORKS);
+        other.apply(&leader.propose());
+        assert_eq!(other.expired_ms(), 65_000);
+        leader.pass(10_000, WORKS);
+        assert_eq!(leader.expired_ms(), 105_000);
     }
 
     #[test]
