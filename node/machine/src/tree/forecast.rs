@@ -46,6 +46,16 @@ impl Tree {
         if stays_small && !planted::has(Mistake::ReserveNotUsed) { Demand::Reserve } else { Demand::Growth }
     }
 
+    /// Whether these operations may end a TTL, or keep one from ending. Any write may renew the node that it names, which
+    /// matters once half of its TTL has passed: until then, its owner has the time for another attempt.
+    pub fn decides_ttl(&self, ops: &[u8], clock_ms: u64) -> bool {
+        let ttl_of = |key| self.slab[self.find(key)?].ttl.as_deref();
+        single_ops(ops).any(|op| match op.kind {
+            Kind::UpdateTtl | Kind::TryLock | Kind::UpdateLease | Kind::KeepAlive | Kind::Expire => true,
+            _ => ttl_of(op.key).is_some_and(|ttl| ttl.remaining_ms(clock_ms) <= ttl.ttl_ms / 2),
+        })
+    }
+
     /// Size of what the gets in these transactions return, unless other callers write larger values first.
     pub fn bytes_read_by(&self, ops: &[u8]) -> usize {
         let mut written: HashMap<&[u8], usize> = HashMap::new();
@@ -113,6 +123,33 @@ mod tests {
         let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1, format: 0 };
         tree.apply(at, &ops, &mut Vec::new()).unwrap();
         assert_eq!(tree.bytes_of_missing_parents(&ops), 0);
+    }
+
+    #[test]
+    fn renewals_of_every_kind_decide_whether_a_ttl_ends() {
+        let put =
+            |key| Op { ttl_ms: Some(1_000), session: Some(([1; 16], 0)), ..Op::new(Kind::Put, key, b"v") };
+        let mut tree = Tree::new();
+        let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 0, format: 0 };
+        tree.apply(at, &pack(&[put(b"mine")]), &mut Vec::new()).unwrap();
+        let again = pack(&[put(b"new"), put(b"mine")]);
+        let mut txn = Vec::new();
+        Txn { compares: Vec::new(), then_ops: b"", else_ops: &again }.pack(&mut txn);
+        let cases = [
+            (Op::new(Kind::TryLock, b"lock", &[0; 8]), [true, true]),
+            (Op::new(Kind::KeepAlive, b"", b""), [true, true]),
+            (put(b"mine"), [false, true]),
+            (Op::new(Kind::Batch, b"", &again), [false, true]),
+            (Op::new(Kind::Txn, b"", &txn), [false, true]),
+            (put(b"new"), [false, false]),
+        ];
+        for (op, expected) in cases {
+            assert_eq!(
+                [499, 500].map(|clock_ms| tree.decides_ttl(&pack(&[op]), clock_ms)),
+                expected,
+                "{op:?}"
+            );
+        }
     }
 
     #[test]

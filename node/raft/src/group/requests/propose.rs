@@ -77,11 +77,6 @@ impl Waiting {
     fn is_large(&self) -> bool {
         self.count >= DIRECT_OPS_MIN || self.ops.len() >= DIRECT_BYTES_MIN
     }
-
-    fn renews_or_expires(&self) -> bool {
-        let kinds = [Kind::UpdateTtl, Kind::UpdateLease, Kind::KeepAlive, Kind::Expire];
-        packed::ops(&self.ops).flatten().any(|op| kinds.contains(&op.kind))
-    }
 }
 
 #[derive(Default)]
@@ -118,16 +113,16 @@ impl Queue {
         self.paused > 0 || self.in_flight_bytes >= self.window.bytes()
     }
 
-    /// Takes the waiting frames whose deadline has passed. Renewals and expiries keep their places, or a long backlog would
-    /// end the locks of live holders, or none at all.
-    fn take_expired(&mut self, now: Instant) -> VecDeque<Waiting> {
+    /// Takes the waiting frames whose deadline has passed. Those whose operations decide whether a TTL ends keep their places,
+    /// or a long backlog would end the TTLs of live owners, or none at all.
+    fn take_expired(&mut self, now: Instant, decides_ttl: impl Fn(&[u8]) -> bool) -> VecDeque<Waiting> {
         let is_late = |frame: &Waiting| frame.deadline <= now;
         if !self.waiting.iter().any(is_late) || planted::has(Mistake::ExpiredWriteKept) {
             return VecDeque::new();
         }
         let mut kept_bytes = 0;
         let mut is_kept = |frame: &Waiting| {
-            if !frame.renews_or_expires() {
+            if !decides_ttl(&frame.ops) {
                 return false;
             }
             // Once there is no room, no later expiry is kept either. It would overtake the renewal that was dropped.
@@ -196,7 +191,7 @@ impl Proposals {
 
     /// Answers the frames whose deadline has passed; returns how many. Those that are dropped fail definitely.
     pub fn expire(&self, now: Instant) -> usize {
-        let unproposed = self.queue.lock().take_expired(now);
+        let unproposed = self.queue.lock().take_expired(now, |ops| self.replica.decides_ttl(ops));
         for frame in &unproposed {
             let message = format!(
                 "{} did not commit earlier writes before the deadline of this one; try again, and see dtkv status",
@@ -507,6 +502,7 @@ mod tests {
     use dtkv_contract::packed::Op;
     use dtkv_contract::packed::scope::Scope;
     use dtkv_node_machine::machine::Repeat;
+    use dtkv_node_machine::tree::Tree;
     use proptest::prelude::*;
 
     fn waiting(count: u32, bytes: usize) -> Waiting {
@@ -555,7 +551,7 @@ mod tests {
             (0..3).for_each(|_| queue.push(waiting(1, Window::default().bytes())));
             let now = clock::now();
             queue.push(Waiting { deadline: now + Duration::from_secs(1), ..waiting(7, 10) });
-            queue.take_expired(now);
+            queue.take_expired(now, |_| false);
             assert_eq!(queue.ready.len(), 1);
             queue.waiting.iter().map(|frame| frame.count).collect::<Vec<_>>()
         };
@@ -573,7 +569,7 @@ mod tests {
                 Op::new(*kind, b"key", &vec![0; *bytes]).pack(&mut ops);
                 queue.push(Waiting { ops: ops.into(), ..waiting(number, 0) });
             }
-            queue.take_expired(clock::now());
+            queue.take_expired(clock::now(), |ops| Tree::new().decides_ttl(ops, 0));
             Vec::from_iter(queue.waiting.iter().map(|frame| frame.count))
         };
         let kinds = [Kind::Put, Kind::UpdateLease, Kind::KeepAlive, Kind::UpdateTtl, Kind::Expire];

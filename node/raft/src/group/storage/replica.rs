@@ -407,6 +407,12 @@ impl Replica {
         due.unwrap_or_default()
     }
 
+    /// Whether these operations may end a TTL, or keep one from ending.
+    pub fn decides_ttl(&self, ops: &[u8]) -> bool {
+        let clock_ms = self.clock_ms();
+        self.state().is_ok_and(|state| state.machine.tree.decides_ttl(ops, clock_ms))
+    }
+
     /// The nodes for one log entry whose TTL has not started.
     pub fn not_started(&self) -> Vec<Due> {
         self.state().map(|state| state.machine.tree.not_started(self.expiry_pace.nodes())).unwrap_or_default()
