@@ -1,5 +1,6 @@
 //! The HTTP/2 connections: one for each node, created on first use and shared by all calls.
 
+mod dial;
 mod renewal;
 
 use crate::connection::{ClusterId, Connection};
@@ -8,8 +9,10 @@ use crate::error::Error;
 use crate::v1::admin_client::AdminClient;
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
+use dial::Dial;
 use dtkv_credentials::connect::{Connector, Refusal, WANTS_TLS};
 use dtkv_credentials::{Credentials, Files};
+use dtkv_host::wire::Transfers;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::net::IpAddr;
@@ -23,8 +26,7 @@ const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// With the default of 16 KiB, a node would send the answer to a frame of gets in several pieces.
 const HTTP2_FRAME_BYTES_MAX: u32 = 256 << 10;
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+const TRANSFER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The answer to a frame of reads can contain many large values.
 const REPLY_BYTES_MAX: usize = 1 << 30;
 
@@ -55,6 +57,8 @@ struct Open {
     /// The credentials when it was made.
     credentials: Arc<Credentials>,
     since: Instant,
+    /// Includes those on connections that this one has replaced.
+    transfers: Transfers,
 }
 
 impl Channels {
@@ -68,17 +72,26 @@ impl Channels {
         if let Some(open) = open.get(address) {
             return Ok(open.connection.clone());
         }
-        let channel = self.channel(address)?;
-        Ok(open.entry(address.clone()).or_insert(self.opened(channel)).connection.clone())
+        let transfers = Transfers::default();
+        let channel = self.dial(self.connector(address), transfers.clone()).lazily(self.endpoint(address)?);
+        Ok(open.entry(address.clone()).or_insert(self.opened(channel, transfers)).connection.clone())
+    }
+
+    /// Whether a slow transfer moves on the connection to an address. Then the node is not silent, even if answers are late.
+    pub fn is_transferring(&self, address: &Address) -> bool {
+        self.open.lock().get(address).is_some_and(|open| open.transfers.are_moving())
+    }
+
+    /// Resolves when no slow transfer moves on the connection to an address.
+    pub async fn after_transfers(&self, address: &Address) {
+        while self.is_transferring(address) {
+            tokio::time::sleep(TRANSFER_CHECK_INTERVAL).await;
+        }
     }
 
     /// A new channel, which adds no metadata.
     pub fn channel(&self, address: &Address) -> Result<Channel, Error> {
-        let endpoint = self.endpoint(address)?;
-        Ok(match self.connector(address) {
-            Some(connector) => endpoint.connect_with_connector_lazy(connector),
-            None => dtkv_host::network::connect_lazily(&endpoint),
-        })
+        Ok(self.dial(self.connector(address), Transfers::default()).lazily(self.endpoint(address)?))
     }
 
     /// A new channel that shows no certificate.
@@ -89,7 +102,7 @@ impl Channels {
         let files = Files { ca: self.credentials().files().ca.clone(), ..Files::default() };
         let trust = Credentials::new(files).map_err(|problem| Error::invalid(problem.0))?;
         let connector = Connector::new(host(address), move || trust.client_config());
-        Ok(self.endpoint(address)?.connect_with_connector_lazy(connector))
+        Ok(self.dial(Some(connector), Transfers::default()).lazily(self.endpoint(address)?))
     }
 
     /// Fails if a token for this address would cross the network in plaintext.
@@ -114,7 +127,11 @@ impl Channels {
         self.reach.keyring.current()
     }
 
-    fn opened(&self, channel: Channel) -> Open {
+    fn dial(&self, tls: Option<Connector>, transfers: Transfers) -> Dial {
+        Dial { tls, timeout: self.connect_timeout, transfers }
+    }
+
+    fn opened(&self, channel: Channel, transfers: Transfers) -> Open {
         let (cluster, keyring) = (self.cluster.clone(), self.reach.keyring.clone());
         Open {
             credentials: keyring.current(),
@@ -126,6 +143,7 @@ impl Channels {
                 replaced: CancellationToken::new(),
             },
             since: Instant::now(),
+            transfers,
         }
     }
 
@@ -155,14 +173,9 @@ impl Channels {
             self.check_private(address)?;
         }
         Ok(endpoint
-            .connect_timeout(self.connect_timeout)
-            .tcp_nodelay(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_frame_size(HTTP2_FRAME_BYTES_MAX)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .keep_alive_while_idle(true))
+            .max_frame_size(HTTP2_FRAME_BYTES_MAX))
     }
 }
 

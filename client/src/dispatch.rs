@@ -363,7 +363,7 @@ impl Shared {
             if !pipe.silent(now).is_empty() {
                 self.dispatch.silence.notify_one();
             }
-            for (lane, frame) in pipe.take_expired(now) {
+            for (lane, frame) in pipe.take_expired(now, || self.channels.is_transferring(&pipe.way.address)) {
                 let error = frame.expired_unanswered(lane.kind, &pipe.way.address);
                 self.leave(&pipe, &lane);
                 self.finish(&lane, frame, |_, frame| frame.fail(&error));

@@ -6,6 +6,7 @@
 
 pub mod network;
 pub mod thread;
+pub mod wire;
 
 use std::cell::Cell;
 use std::io;

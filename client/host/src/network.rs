@@ -6,6 +6,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -76,14 +77,6 @@ pub async fn connect(endpoint: &Endpoint) -> Result<Channel, Error> {
     }
 }
 
-/// Like [`Endpoint::connect_lazy`].
-pub fn connect_lazily(endpoint: &Endpoint) -> Channel {
-    match is_simulated() {
-        true => endpoint.connect_with_connector_lazy(service_fn(dial)),
-        false => endpoint.connect_lazy(),
-    }
-}
-
 /// Like [`Endpoint::connect`], over the stream that `open` returns.
 ///
 /// # Errors
@@ -103,16 +96,40 @@ where
     endpoint.connect_with_connector(connector).await
 }
 
+/// Like [`Endpoint::connect_lazy`], over the streams that `open` returns.
+pub fn connect_lazily_over<S, F>(
+    endpoint: &Endpoint,
+    mut open: impl FnMut(Uri) -> F + Send + 'static,
+) -> Channel
+where
+    S: Duplex + 'static,
+    F: Future<Output = Result<S, BoxError>> + Send + 'static,
+{
+    endpoint.connect_with_connector_lazy(service_fn(move |uri| {
+        let opening = open(uri);
+        async move { opening.await.map(TokioIo::new) }
+    }))
+}
+
 /// Opens a connection, which sends small writes at once.
 ///
 /// # Errors
 /// When the address cannot be reached.
 pub async fn open(uri: Uri) -> Result<Box<dyn Duplex>, BoxError> {
+    open_within(uri, None).await
+}
+
+/// Like [`open`]. The addresses of a name share the timeout; a simulation ignores it.
+///
+/// # Errors
+/// When the address cannot be reached in time.
+pub async fn open_within(uri: Uri, timeout: Option<Duration>) -> Result<Box<dyn Duplex>, BoxError> {
     if is_simulated() {
         return Ok(dial(uri).await?.into_inner());
     }
     let mut tcp = HttpConnector::new();
     tcp.set_nodelay(true);
+    tcp.set_connect_timeout(timeout);
     Ok(Box::new(tcp.oneshot(uri).await?.into_inner()))
 }
 

@@ -43,12 +43,10 @@ impl Channels {
     /// If the node does not accept a new connection, the old one stays until the next round.
     async fn renew(&self, address: Address) {
         let Ok(endpoint) = self.endpoint(&address) else { return };
-        let connected = match self.connector(&address) {
-            Some(connector) => endpoint.connect_with_connector(connector).await,
-            None => endpoint.connect().await,
-        };
+        let transfers = self.open.lock().get(&address).map(|old| old.transfers.clone()).unwrap_or_default();
+        let connected = self.dial(self.connector(&address), transfers.clone()).now(endpoint).await;
         if let Ok(channel) = connected
-            && let Some(old) = self.open.lock().insert(address, self.opened(channel))
+            && let Some(old) = self.open.lock().insert(address, self.opened(channel, transfers))
         {
             old.connection.replaced.cancel();
         }

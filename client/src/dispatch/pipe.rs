@@ -118,15 +118,20 @@ impl Pipe {
     }
 
     /// Takes the sent frames whose deadline has passed. Closes the stream if the node has not responded since one of
-    /// them was sent, see [`SILENCE_MAX`].
-    pub fn take_expired(&self, now: Instant) -> Vec<(Arc<Lane>, Frame)> {
+    /// them was sent, see [`SILENCE_MAX`], unless they have waited behind a transfer.
+    pub fn take_expired(
+        &self,
+        now: Instant,
+        is_transferring: impl FnOnce() -> bool,
+    ) -> Vec<(Arc<Lane>, Frame)> {
         let mut state = self.state.lock();
         let expired: Vec<u64> =
             state.sent.iter().filter_map(|(&id, sent)| (sent.frame.deadline <= now).then_some(id)).collect();
         let last_answer = state.last_answer;
         let expired: Vec<Sent> = expired.into_iter().filter_map(|id| state.sent.remove(&id)).collect();
         self.sent_frames.store(state.sent.len(), Ordering::Relaxed);
-        if last_answer + SILENCE_MAX <= now && expired.iter().any(|sent| sent.at >= last_answer) {
+        let is_silent = last_answer + SILENCE_MAX <= now && expired.iter().any(|sent| sent.at >= last_answer);
+        if is_silent && !is_transferring() {
             state.is_stalled = true;
             self.owner.notify_one();
         }

@@ -2,7 +2,7 @@
 //!
 //! The client asks the other nodes for the leader, with backoff. As long as they name the silent node, or no
 //! leader, the requests stay there, so a slow leader gets none of them twice. But if the node does not answer questions
-//! either, they take a detour.
+//! either, they take a detour. A node is not silent while a slow transfer moves on its connection.
 
 use super::Shared;
 use super::lane::{Lane, of_kind};
@@ -48,7 +48,11 @@ impl Shared {
     fn silent(&self) -> Vec<Silent> {
         let now = Instant::now();
         let pipes = self.every_pipe().into_iter().map(|pipe| (pipe.silent(now), pipe));
-        pipes.filter(|(lanes, _)| !lanes.is_empty()).map(|(lanes, pipe)| (pipe, lanes)).collect()
+        let waiting = pipes.filter(|(lanes, _)| !lanes.is_empty());
+        waiting
+            .filter(|(_, pipe)| !self.channels.is_transferring(&pipe.way.address))
+            .map(|(lanes, pipe)| (pipe, lanes))
+            .collect()
     }
 
     /// Asks who leads the groups of silent nodes, and moves those with another leader. This includes groups without
@@ -105,6 +109,7 @@ impl Shared {
         let (begun, silent) = (Instant::now(), FxHashSet::from_iter([asked.clone()]));
         sleep(SILENCE_MAX).await;
         loop {
+            self.channels.after_transfers(asked).await;
             if wanted == Wanted::AnyReplica {
                 while !is_hung(&self.channels, asked).await {
                     sleep(SILENCE_MAX).await;

@@ -29,7 +29,7 @@ impl Shared {
         loop {
             attempt += 1;
             let until = deadline.min(Instant::now() + ANY_NODE_ATTEMPT * attempt);
-            let error = match self.ask_one_node(until, &call).await {
+            let error = match self.ask_one_node(until, deadline, &call).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error.of_read(),
             };
@@ -41,10 +41,11 @@ impl Shared {
         }
     }
 
-    /// One attempt of [`Shared::ask_any_node`].
+    /// One attempt of [`Shared::ask_any_node`]. While a slow transfer moves, it may last beyond `until`.
     pub async fn ask_one_node<T, F>(
         &self,
         until: Instant,
+        deadline: Instant,
         call: impl Fn(Way, Duration) -> F,
     ) -> Result<T, Error>
     where
@@ -58,11 +59,15 @@ impl Shared {
                 tokio::time::sleep(SILENCE_MAX).await;
             }
         };
+        let given_up = async {
+            let _ = tokio::time::timeout_at(until, hung).await;
+            let _ = tokio::time::timeout_at(deadline, self.channels.after_transfers(&address)).await;
+        };
         let way = Way { address: address.clone(), is_relayed: true };
         let outcome = tokio::select! {
             biased;
             outcome = call(way, until.saturating_duration_since(begun)) => outcome,
-            _ = tokio::time::timeout_at(until, hung) => {
+            () = given_up => {
                 let message = format!("{address} did not answer within {} ms", begun.elapsed().as_millis());
                 Err(Error::did_not_happen(Reason::Timeout, message))
             }

@@ -211,7 +211,7 @@ impl Resolver {
         // After a failure a node's copy must do, because the catalog may have no quorum.
         let fresh = take(&mut self.state.lock().wants_fresh) && attempt == 0;
         let until = Instant::now() + ATTEMPT_MAX;
-        let found = self.shared.ask_one_node(until, |way, left| self.ask(way, left, fresh)).await?;
+        let found = self.shared.ask_one_node(until, until, |way, left| self.ask(way, left, fresh)).await?;
         if !found.is_valid() || found.name != *self.name || found.kind != i32::from(Kind::Tree) {
             let name = &self.name;
             return Err(Error::invalid(format!(

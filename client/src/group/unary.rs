@@ -21,6 +21,8 @@ use tonic::{Request, Response, Status};
 
 /// A relay waits for a leader until the timeout of the call, although another relay may reach one.
 const RELAYED_ATTEMPT_MAX: Duration = Duration::from_secs(2);
+/// An attempt gets another second for so many bytes of its request. The narrowest supported link carries a little more.
+const REQUEST_BYTES_PER_SECOND: usize = 100_000;
 
 /// The gRPC stub for a unary call.
 pub(crate) type Kv = KvClient<Connection>;
@@ -29,7 +31,10 @@ pub(crate) type Kv = KvClient<Connection>;
 #[derive(Clone)]
 pub(crate) struct Attempt {
     way: Way,
+    /// The time for a small request.
     left: Duration,
+    /// Of the whole call.
+    deadline: Instant,
     /// The name of the keyspace, or the stamp of the shard.
     metadata: Option<(&'static str, AsciiMetadataValue)>,
     /// Writes: the client, and the number if writes are numbered.
@@ -38,9 +43,11 @@ pub(crate) struct Attempt {
 
 impl Attempt {
     /// Creates a request with the remaining time as its timeout.
-    pub fn wrap<T>(&self, message: T) -> Request<T> {
+    pub fn wrap<T: prost::Message>(&self, message: T) -> Request<T> {
+        let upload = Duration::from_secs((message.encoded_len() / REQUEST_BYTES_PER_SECOND) as u64);
+        let left = self.deadline.saturating_duration_since(Instant::now());
         let mut request = self.way.request(message);
-        request.set_timeout(self.left);
+        request.set_timeout(left.min(self.left + upload));
         if let Some((name, value)) = self.metadata.clone() {
             request.metadata_mut().insert(name, value);
         }
@@ -139,7 +146,8 @@ impl Group {
         if let metadata @ Some(_) = &self.keyspace_metadata()? {
             let (shared, call) = (self.handle.shared(), &call);
             let ask = |way: Way, left| async move {
-                let attempt = Attempt { way: way.clone(), left, metadata: metadata.clone(), session: None };
+                let attempt =
+                    Attempt { way: way.clone(), left, deadline, metadata: metadata.clone(), session: None };
                 let response = call(shared.channels.kv(&way.address)?, attempt).await;
                 response.map(Response::into_inner).map_err(|status| call_error(&way.address, &status))
             };
@@ -225,7 +233,7 @@ impl Group {
         let left_max = if way.is_relayed && is_repeatable { RELAYED_ATTEMPT_MAX } else { Duration::MAX };
         let left = deadline.saturating_duration_since(begun).min(left_max);
         let metadata = self.stamp().map(|stamp| (SHARD_STAMP, stamp.value.into()));
-        let attempt = Attempt { way: way.clone(), left, metadata, session };
+        let attempt = Attempt { way: way.clone(), left, deadline, metadata, session };
         let outcome = tokio::select! {
             outcome = tokio::time::timeout_at(deadline, call(kv, attempt)) => outcome.ok(),
             () = shared.served_elsewhere(self.id(), wanted, address), if is_repeatable => None,

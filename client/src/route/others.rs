@@ -62,9 +62,10 @@ impl Router {
     }
 }
 
-/// Whether a node does not even answer a simple question. Otherwise it is only slow.
+/// Whether a node does not even answer a simple question, and no transfer explains that. Otherwise it is only slow.
 pub(crate) async fn is_hung(channels: &Channels, address: &Address) -> bool {
-    !matches!(timeout(ALIVE_MAX, ask_node(channels, address)).await, Ok(Ok(_)))
+    let answer = timeout(ALIVE_MAX, ask_node(channels, address)).await;
+    !matches!(answer, Ok(Ok(_))) && !channels.is_transferring(address)
 }
 
 #[cfg(test)]

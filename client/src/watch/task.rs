@@ -490,6 +490,9 @@ impl Task {
 
     fn tick(&mut self, now: Instant) {
         for address in self.links.silent(now) {
+            if self.shared.channels.is_transferring(&address) {
+                continue;
+            }
             tracing::debug!(node = %address, "no response on a stream of watches; moving them");
             self.move_all(&address);
         }

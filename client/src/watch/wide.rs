@@ -154,12 +154,18 @@ impl Watch {
                 return Ok(());
             }
             let patience = Duration::from_millis(2 * u64::from(response.progress_interval_ms.max(100)));
-            let Some(next) =
-                replaced.run_until_cancelled(timeout(patience, next(&address, &mut stream))).await
-            else {
-                return Ok(());
+            let silence = async {
+                sleep(patience).await;
+                shared.channels.after_transfers(&address).await;
             };
-            let next = next.unwrap_or_else(|_| Err(lost(&address)));
+            let answer = async {
+                tokio::select! {
+                    biased;
+                    next = next(&address, &mut stream) => next,
+                    () = silence => Err(lost(&address)),
+                }
+            };
+            let Some(next) = replaced.run_until_cancelled(answer).await else { return Ok(()) };
             response = next.inspect_err(|_| shared.router.pass_over(&address))?;
             self.failures = 0;
         }

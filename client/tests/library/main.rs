@@ -10,6 +10,7 @@ mod keyspaces;
 mod layers;
 mod load;
 mod locks;
+mod narrow;
 mod once;
 mod owners;
 mod silence;

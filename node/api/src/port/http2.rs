@@ -8,6 +8,7 @@ use super::cork::Corked;
 use super::gate::Gate;
 use super::intake::Intake;
 use crate::admission::arriving::window_bytes;
+use dtkv_host::wire::{KeepAlive, PING_WAIT_MAX, Wire};
 use dtkv_node_net::accept::Connection;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -29,8 +30,8 @@ use tokio::task::unconstrained;
 /// Not less on a small node: h2 derives from it how many small frames may wait, and closes the connection beyond that.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+const KEEP_ALIVE: KeepAlive =
+    KeepAlive { interval: Duration::from_secs(20), timeout: Duration::from_secs(10) };
 /// A client may cancel all its calls at once, and at least this many. If it resets more streams than that before the node
 /// has looked at them, it is treated as an attacker: its connection is closed.
 const RESET_STREAMS_MIN: usize = 256;
@@ -60,7 +61,8 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Calls {
 /// Serves the connection until it ends. After `closing`, it takes no more calls, and ends with the last one.
 pub(super) async fn serve(gate: Gate, connection: Connection, closing: impl Future) {
     let options = &gate.service.0.options;
-    let (calls, stream) = (Calls::default(), cork(connection, options.streams_per_connection_max));
+    let wire = Wire::of_node(connection, KEEP_ALIVE);
+    let (calls, stream) = (Calls::default(), cork(wire, options.streams_per_connection_max));
     let answer = service_fn(|request: hyper::Request<Incoming>| {
         let (is_light, response) = gate.answer(request);
         calls.0.lock().is_light = is_light;
@@ -128,8 +130,8 @@ fn builder(calls: Calls, inflight_bytes_max: usize, streams_max: u32) -> Builder
         .max_pending_accept_reset_streams(resets_max(streams_max))
         // `intake` bounds the memory of these resets.
         .max_local_error_reset_streams(None)
-        .keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+        .keep_alive_interval(KEEP_ALIVE.interval)
+        .keep_alive_timeout(PING_WAIT_MAX);
     builder
 }
 
