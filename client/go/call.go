@@ -21,6 +21,8 @@ const (
 	attemptMin, attemptMax = 500 * time.Millisecond, 3 * time.Second
 	firstResponseTimeout   = 5 * time.Second
 	requestBytesMax        = 5 << 20
+	// After a timeout, attempts get a second for so many bytes. That leaves room at 1 Mbit/s.
+	requestBytesPerSecond = 80_000
 )
 
 // target is a keyspace if it is named, and a group otherwise.
@@ -51,7 +53,8 @@ func (r route) headers() metadata.MD {
 
 // call sends a request until the store answers. numbered is its session, or nil if it is harmless to repeat.
 func (r route) call(ctx context.Context, o op, method string, request, response proto.Message, numbered *pb.Session) error {
-	if size := proto.Size(request); size > requestBytesMax {
+	size := proto.Size(request)
+	if size > requestBytesMax {
 		return o.error(ErrInvalidArgument, fmt.Sprintf("the request has %d bytes, the limit is 5 MiB, and 1 MiB for a value", size))
 	}
 	if ctx.Err() != nil {
@@ -81,7 +84,8 @@ func (r route) call(ctx context.Context, o op, method string, request, response 
 			return last
 		}
 		if time.Since(began) >= patience {
-			patience += patience / 2 // A large message on a slow network must get through in the end.
+			// A large message on a slow network must get through in the end.
+			patience = max(patience+patience/2, attemptMin+time.Duration(size/requestBytesPerSecond)*time.Second)
 		}
 		if !sleep(ctx, e.retryAfter+backoff(failures)) {
 			last.cause = whyDone(ctx)

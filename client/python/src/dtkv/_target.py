@@ -26,7 +26,9 @@ Streamed = TypeVar(
     "Streamed", bound=pb.WatchStateResponse | pb.WatchEventsResponse | pb.WatchKeyspaceResponse
 )
 
-ATTEMPT_SECONDS_MIN, ATTEMPT_SECONDS, ATTEMPT_SECONDS_MAX = 0.5, 3.0, 12.0
+ATTEMPT_SECONDS_MIN, ATTEMPT_SECONDS, ATTEMPT_SECONDS_MAX = 0.5, 3.0, 48.0
+# After a timeout, attempts get a second for so many bytes. That leaves room at 1 Mbit/s.
+REQUEST_BYTES_PER_SECOND = 80_000
 # A group forgets an idle client after an hour, and would then apply a retry again.
 TIMEOUT_SECONDS_MAX = 1800
 
@@ -133,7 +135,8 @@ class Target:
                 if not (last and failure.timed_out and left < limit):
                     last = failure
                 if failure.timed_out:
-                    limit = min(limit * 2, ATTEMPT_SECONDS_MAX)
+                    upload = ATTEMPT_SECONDS_MIN + request.ByteSize() // REQUEST_BYTES_PER_SECOND
+                    limit = max(min(limit * 2, ATTEMPT_SECONDS_MAX), upload)
                 await asyncio.sleep(min(next(backoff) + failure.retry_after, deadline - time.monotonic()))
         raise last.as_error(unknown) if last else DidNotHappen("TIMEOUT", "no time was left to send it", True)
 

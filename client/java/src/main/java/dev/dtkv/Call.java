@@ -3,6 +3,7 @@ package dev.dtkv;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import com.google.protobuf.MessageLite;
 import dev.dtkv.v1.Code;
 import dev.dtkv.v1.Failure;
 import dev.dtkv.v1.Failure.Reason;
@@ -18,6 +19,8 @@ import java.util.function.Function;
 final class Call {
   private static final long ATTEMPT_MS_MIN = 1_000;
   private static final long ATTEMPT_MS_MAX = 3_000;
+  /** After a timeout, attempts get a millisecond for so many bytes. That leaves room at 1 Mbit/s. */
+  private static final int REQUEST_BYTES_PER_MS = 80;
 
   private final Connection connection;
   private final Map<String, String> headers;
@@ -139,7 +142,8 @@ final class Call {
       }
       if (hasTimedOut) {
         // A large request on a slow network must get through in the end.
-        patience += patience / 2;
+        int bytes = request.apply(isUnknown) instanceof MessageLite message ? message.getSerializedSize() : 0;
+        patience = Math.max(patience + patience / 2, ATTEMPT_MS_MIN + bytes / REQUEST_BYTES_PER_MS);
       }
       long pause = Tasks.backoff(failures++) + failure.getRetryAfterMs();
       Tasks.after(Math.min(pause, deadline - Tasks.now()), this::start);

@@ -8,7 +8,6 @@ import java.net.URI;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 
@@ -85,12 +84,11 @@ final class Connection {
   }
 
   private void open(URI address, Credentials credentials) throws IOException {
+    // No pings: they would wait behind a large request, and cut it. Calls and watches have timeouts of their own.
     var channel = Grpc.newChannelBuilder(address.getAuthority(), credentials.transport(addresses))
         .executor(Tasks.POOL)
         .userAgent("dtkv-java")
         .maxInboundMessageSize(RESPONSE_BYTES_MAX)
-        .keepAliveTime(10, TimeUnit.SECONDS)
-        .keepAliveTimeout(5, TimeUnit.SECONDS)
         .build();
     // Calls and watches on earlier channels run to their end.
     channels.forEach(ManagedChannel::shutdown);
