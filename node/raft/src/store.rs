@@ -394,7 +394,7 @@ impl Store {
 
     async fn start_group(&self, descriptor: &pb::Descriptor) -> io::Result<Group> {
         let id = GroupId(descriptor.group_id);
-        self.drop_unreadable_state(id).await?;
+        self.drop_unreadable_state(descriptor).await?;
         self.plant_seed(descriptor).await?;
         let group = Group::start(GroupParts {
             id,

@@ -4,12 +4,13 @@ use crate::group::Group;
 use crate::group::integrity::set_aside::{self, SetAside};
 use crate::group::storage::replica::read_back;
 use crate::group::storage::unreadable;
-use crate::store::{Inner, Store};
+use crate::store::{Inner, Store, first_index};
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::storage_v1 as pb;
 use std::io;
 use std::sync::Weak;
 use std::time::Duration;
@@ -69,12 +70,17 @@ pub(super) async fn read_back(store: Weak<Inner>) {
 
 impl Store {
     /// To be called before a replica is opened.
-    pub(super) async fn drop_unreadable_state(&self, id: GroupId) -> io::Result<()> {
+    pub(super) async fn drop_unreadable_state(&self, descriptor: &pb::Descriptor) -> io::Result<()> {
+        let id = GroupId(descriptor.group_id);
         let (engine, files) = (self.0.engine.clone(), self.0.set_aside.clone());
         if !unreadable::lacks_progress(&engine, id)? {
             return Ok(());
         }
-        let dropped = dtkv_host::thread::spawn_blocking(move || unreadable::drop_state(&engine, &files, id));
+        let empty_seed =
+            Some(first_index::of(descriptor)).filter(|index| *index > 0 && descriptor.seed.is_some());
+        let dropped = dtkv_host::thread::spawn_blocking(move || {
+            unreadable::drop_state(&engine, &files, id, empty_seed)
+        });
         dropped.await.map_err(io::Error::other)?
     }
 

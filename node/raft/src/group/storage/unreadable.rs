@@ -36,19 +36,20 @@ pub fn lacks_progress(engine: &Engine, id: GroupId) -> io::Result<bool> {
 }
 
 /// Deletes a stored state that lacks its progress record. One in the log's database takes its place, if there is one.
+/// `empty_seed` is the index before the first entry, if the replica begins again from a seed without records.
 ///
 /// # Errors
 /// When the engine fails, or the records cannot be set aside.
-pub fn drop_state(engine: &Engine, files: &SetAside, id: GroupId) -> io::Result<()> {
+pub fn drop_state(engine: &Engine, files: &SetAside, id: GroupId, empty_seed: Option<u64>) -> io::Result<()> {
     if Database::Log.progress(engine, id)?.is_none() {
-        give_up_state(engine, files, id)?;
+        give_up_state(engine, files, id, empty_seed)?;
     }
     // Last, so that the next start does all this again after a crash.
     let mark = engine.write_state_blocking([delete_state_op(id)])?;
     dtkv_host::thread::block_on(engine.settle(mark))
 }
 
-fn give_up_state(engine: &Engine, files: &SetAside, id: GroupId) -> io::Result<()> {
+fn give_up_state(engine: &Engine, files: &SetAside, id: GroupId, empty_seed: Option<u64>) -> io::Result<()> {
     let (from, to) = disk_format::epochs_after(id, 0);
     let state = engine.scan(Family::State, &from, &to).map(|item| {
         let (key, record) = item?;
@@ -58,7 +59,9 @@ fn give_up_state(engine: &Engine, files: &SetAside, id: GroupId) -> io::Result<(
     let reason = "a damaged table had the progress record of the state";
     set_aside(engine, files, (id, 0), reason, state.chain(entries_from(engine, id, 0)))?;
     let mut ops = vec![delete_op(id, GroupKind::Verdict)];
-    if engine.get(Family::Meta, &meta_key(id, GroupKind::LogMeta))?.is_some() {
+    let record = engine.get(Family::Meta, &meta_key(id, GroupKind::LogMeta))?;
+    let log: Option<LogMeta> = record.map(|bytes| disk_format::decode_record(&bytes)).transpose()?;
+    if log.is_some_and(|log| log.purged.map(|id| id.index) != empty_seed) {
         ops.push(delete_op(id, GroupKind::LogMeta));
         ops.extend(cut_ops(engine, id, 0)?);
     }

@@ -3,6 +3,7 @@
 use super::harness::{Cluster, Options};
 use crate::group::Group;
 use dtkv_checker::wait::eventually;
+use dtkv_contract::first_index::beginning_at;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::disk_format::FORMAT_VERSION;
 use dtkv_node_base::ids::GroupId;
@@ -151,6 +152,25 @@ async fn a_replica_without_progress_and_with_a_purged_log_begins_again() {
     cluster.revive(3).await;
     assert!(replica(&cluster, 3, 1).has_gone_back());
     assert_votes_again(&cluster, 3, 1).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_without_progress_applies_a_log_again_that_begins_at_its_first_index() {
+    let mut cluster = filled(&[1], &[]).await;
+    let request = cluster.bootstrap_request(1, &[1], &beginning_at("layout".into(), 1 << 40));
+    cluster.store(1).bootstrap(request).await.unwrap();
+    let leader = cluster.leader(1).await;
+    for key in 0..KEYS {
+        cluster.put(leader, 1, &format!("k{key:02}"), &value(1, key)).await.unwrap();
+    }
+    store_applied(&cluster, 1).await;
+    cluster.kill(1).await;
+    cluster.flip_bit(1, "state", "<g1:0>");
+    cluster.revive(1).await;
+    assert!(cluster.store(1).list_set_aside().await.unwrap().states[0].reason.contains("progress record"));
+    assert!(!replica(&cluster, 1, 1).has_gone_back());
+    assert_has_all_keys(&cluster, 1, 1).await;
     cluster.stop().await;
 }
 
