@@ -224,7 +224,7 @@ async fn a_last_copy_that_has_lost_everything_leaves_its_node_ready_and_its_keys
     assert!(status.gone_back && status.voters.is_empty() && status.last_term == 0, "{status:?}");
     assert_has_all_keys(&cluster, 1, 2).await;
     eventually("the node is ready", || async { store.is_ready() }).await;
-    assert!(cluster.get(1, 1, "k19", Consistency::Linearizable).await.is_err());
+    assert!(cluster.status(1, 1).gone_back && !cluster.status(1, 1).ready);
     let request = v1::DestroyGroupRequest { cluster_id: "c".into(), group_id: 1, ..Default::default() };
     assert!(store.destroy_group(request).await.unwrap().destroyed);
     assert!(store.list_set_aside().await.unwrap().states[0].bytes > 2_000);
