@@ -69,6 +69,7 @@ pub struct Admin {
     pin: Option<Duration>,
     lists_shards: bool,
     lost: Arc<[u64]>,
+    given_up: Arc<[GiveUp]>,
 }
 
 impl Admin {
@@ -81,6 +82,7 @@ impl Admin {
             pin: None,
             lists_shards: false,
             lost: Arc::new([]),
+            given_up: Arc::new([]),
         }
     }
 
@@ -126,6 +128,13 @@ impl Admin {
     #[must_use]
     pub fn with_lost(mut self, nodes: impl IntoIterator<Item = u64>) -> Admin {
         self.lost = nodes.into_iter().collect();
+        self
+    }
+
+    /// Lets [`Admin::group_destroy`] delete what is left of these shards, or of the catalog, if no replica is intact.
+    #[must_use]
+    pub fn with_given_up(mut self, groups: &[GiveUp]) -> Admin {
+        self.given_up = groups.into();
         self
     }
 

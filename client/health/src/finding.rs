@@ -130,7 +130,7 @@ pub enum FindingKind {
     ShardsOutdated,
     /// A restore has begun, and not all of its groups and keyspaces are there.
     RestoreUnfinished,
-    /// The replicas of a group that answer have lost their state and their log.
+    /// All nodes answer, and the replicas of a group have lost their state and their log.
     DataLost,
 }
 

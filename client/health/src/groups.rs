@@ -117,8 +117,13 @@ impl Group<'_> {
         let lacking = |kind, shortfall: Option<String>| Some(Fault::new(kind, [], shortfall?));
         let fault = lacking(NoQuorum, self.shortfall(|node| self.runs(node)))
             .or_else(|| lacking(QuorumWentBack, self.shortfall(|node| self.votes(node))))?;
-        // Neither a revival nor an accepted loss could continue from such replicas.
-        Some(if self.info.has_lost_all_data() { Fault::new(DataLost, [], "") } else { fault })
+        // Neither a revival nor an accepted loss could continue from such replicas. But a silent node may have the data.
+        let have_all_answered = self.reports.nodes.values().all(|it| matches!(it, NodeReport::Answered(_)));
+        Some(if have_all_answered && self.info.has_lost_all_data() {
+            Fault::new(DataLost, [], "")
+        } else {
+            fault
+        })
     }
 
     fn only_damage(&self) -> Option<Fault> {

@@ -274,6 +274,8 @@ fn a_group_that_has_lost_all_data_is_to_be_replaced() {
         let stopping: Vec<_> = health.findings.iter().filter(|it| it.kind.stops_groups()).collect();
         assert_eq!((stopping.len(), stopping[0].kind, &stopping[0].groups), (1, DataLost, &vec![1]));
         assert!(stopping[0].advice.contains("`dtkv group destroy`") && !health.groups[&1].can_commit);
+        cluster.kill(3);
+        assert!(assess(&cluster.reports()).findings.iter().all(|it| it.kind != DataLost));
     }
 }
 

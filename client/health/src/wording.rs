@@ -71,13 +71,13 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
              cluster accept-loss --help"
         )),
         DataLost => error(
-            format!("{groups} cannot serve, because the replicas that answer have lost all their data"),
-            "bring back any node that is away. If no other replica is left, run `dtkv group destroy`, and then restore a \
+            format!("{groups} cannot serve, because all replicas have lost their data"),
+            "run `dtkv group destroy`, and then restore a \
              backup with `dtkv backup restore`. Without a backup, begin empty: with `dtkv group create`, for a shard \
              with `dtkv keyspace repair --accept-loss NAME`, and for the catalog with `dtkv keyspace repair`. What a \
              damaged table has left readable stays in `dtkv set-aside`",
         )
-        .group("all data is lost; if no node is away, see dtkv group destroy --help"),
+        .group("all data is lost; see dtkv group destroy --help"),
         NoSoundReplica => error(
             format!("{groups} cannot serve, because every running replica is damaged"),
             "bring back any node that is away. If no sound replica is left, choose the state to keep with \

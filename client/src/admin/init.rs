@@ -420,7 +420,7 @@ impl Admin {
     /// # Errors
     /// `OutcomeUnknown` if a node does not answer: only its replica remains. Repeat the call when the node is back.
     /// `InvalidArgument` for the catalog or a shard with an intact replica, unless the shard has outlived its keyspace or
-    /// its majority.
+    /// its majority; and for one that has a part of its data, without [`Admin::with_given_up`].
     pub async fn group_destroy(&self, group_id: u32) -> Result<usize, Error> {
         self.check_group_destroy(group_id).await?;
         let nodes: Vec<_> = self.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();
@@ -441,7 +441,7 @@ impl Admin {
         match answers.into_iter().find_map(Result::err) {
             Some(error) if has_begun => Err(error.after(format!(
                 "{} of group {group_id} destroyed, but a node may still have one; repeat this when it is back or \
-                 removed for good",
+                 removed for good, unless you want to keep the data that it may bring",
                 crate::text::count(destroyed, "replica")
             ))),
             Some(error) => Err(error),

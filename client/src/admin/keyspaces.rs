@@ -11,7 +11,7 @@ mod repair;
 pub use catalog::Catalog;
 pub use create::NewKeyspace;
 
-use super::{Admin, NodeInfo};
+use super::{Admin, GiveUp, NodeInfo};
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, check_name, numbers_of};
 use crate::retry::{self, Next};
@@ -21,6 +21,7 @@ use crate::v1::{IdentityResponse, Keyspace, ListKeyspacesResponse};
 use dtkv_health::{GroupInfo, is_outdated_shard, shards_of, unlisted};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 impl Admin {
@@ -126,11 +127,12 @@ impl Admin {
     /// other unlisted shard may belong to a keyspace in use, which a repair brings back. The catalog may only be
     /// destroyed if it has no intact replica, because it can be revived from any other.
     pub(super) async fn check_left_over(&self, group_id: u32) -> Result<(), Error> {
-        let groups = self.clone().with_shards().groups().await?.groups;
+        let (report, hosts) = self.clone().with_shards().groups_and_hosts().await?;
+        let groups = report.groups;
         let group = groups.iter().find(|group| group.group_id == group_id);
         let group = group.filter(|group| group_id != CATALOG_GROUP || group.has_no_intact_replica());
         if let Some(group) = group
-            && self.cannot_continue(group).await?
+            && self.cannot_continue(group, &hosts).await?
         {
             return Ok(());
         }
@@ -152,6 +154,17 @@ impl Admin {
                  then destroy its keyspace"
             )));
         }
+        if let Some(group) = group
+            && group.has_no_intact_replica()
+            && !group.has_lost_all_data()
+            && !self.given_up.contains(&GiveUp::Group(group_id))
+        {
+            return Err(Error::invalid(format!(
+                "{} still has data, which dtkv group repair or dtkv cluster accept-loss may keep; to delete that too, \
+                 add --give-up {group_id}",
+                group.name()
+            )));
+        }
         Err(Error::invalid(format!(
             "the group ids from {CATALOG_GROUP} belong to keyspaces; a single shard can only be destroyed once half of its \
              voters are lost for good or it has no intact replica, and all other nodes answer; see dtkv keyspace destroy --help"
@@ -159,14 +172,22 @@ impl Admin {
     }
 
     /// Whether so many voters are gone for good that the group can never have a quorum again, no replica knows any, or
-    /// none is intact. A silent node may have a newer configuration.
-    async fn cannot_continue(&self, group: &GroupInfo) -> Result<bool, Error> {
+    /// none is intact. `hosts` have reported their replicas; any other node may have a better one, even if it answers by now.
+    /// Replicas that still have a part of the data count only if the caller has given the group up.
+    async fn cannot_continue(&self, group: &GroupInfo, hosts: &BTreeSet<u64>) -> Result<bool, Error> {
         let is_gone = |node: &NodeInfo| node.tombstone || self.lost.contains(&node.address.node_id);
         let (gone, others): (Vec<_>, Vec<_>) = self.nodes().await?.into_iter().partition(is_gone);
+        let has_reported = |node: &NodeInfo| {
+            node.identity.as_ref().is_ok_and(|it| hosts.contains(&it.node_id) || it.cluster_id.is_empty())
+        };
+        if !others.iter().all(has_reported) || group.replicas.iter().any(|replica| replica.ready) {
+            return Ok(false);
+        }
         let lost = gone.iter().filter(|node| group.voters.contains(&node.address.node_id)).count();
-        Ok((2 * lost >= group.voters.len() || group.has_no_intact_replica())
-            && others.iter().all(|node| node.identity.is_ok())
-            && !group.replicas.iter().any(|replica| replica.ready))
+        if 2 * lost >= group.voters.len() || group.has_lost_all_data() {
+            return Ok(true);
+        }
+        Ok(group.has_no_intact_replica() && self.given_up.contains(&GiveUp::Group(group.group_id)))
     }
 }
 

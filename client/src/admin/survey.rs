@@ -25,6 +25,11 @@ impl Admin {
     /// # Errors
     /// `DidNotHappen` if no node answers.
     pub async fn groups(&self) -> Result<GroupsReport, Error> {
+        Ok(self.groups_and_hosts().await?.0)
+    }
+
+    /// The same, with the nodes that have reported their replicas.
+    pub(super) async fn groups_and_hosts(&self) -> Result<(GroupsReport, BTreeSet<u64>), Error> {
         let round = self.ask_all(|node| async move { node.list_groups().await }).await?;
         for (address, answer) in &round.answers {
             self.shared().router.absorb(address, &[], &answer.groups);
@@ -34,7 +39,7 @@ impl Admin {
         let groups = merge_groups(round.answers.into_values().flat_map(|answer| answer.groups), &here);
         let is_partial = can_hide(&groups, unreachable);
         let unreachable = round.failures.into_iter().map(|(address, error)| (address.to_string(), error));
-        Ok(GroupsReport { is_partial, unreachable: unreachable.collect(), groups })
+        Ok((GroupsReport { is_partial, unreachable: unreachable.collect(), groups }, here))
     }
 }
 

@@ -471,7 +471,7 @@ impl Group {
         let patience = 5 * Duration::from_millis(self.0.options.election_timeout_max_ms);
         let is_alone = || self.0.contact.is_orphaned(patience) && !self.was_group_leaderless(patience);
         // Left over from an attempt to create a group or to add a learner, unless it replaces a voter that the disk has lost.
-        // Or a damaged table has emptied the last copy, which waits for a person.
+        // Or a damaged table has emptied it and no leader refills it, so it may wait for a person.
         let is_unused = || {
             self.0.contact.age() > patience
                 && self.member_nodes().is_empty()

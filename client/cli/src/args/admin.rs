@@ -129,7 +129,8 @@ without any replica is given up, so that dtkv status no longer misses it.
 It destroys numbered groups, shards that have lost their majority for good, and shards that the
 catalog does not list because another keyspace has taken the name of theirs; dtkv keyspace repair
 names those. It also destroys a shard or the catalog if all nodes answer, and every replica is
-damaged or has lost writes. It refuses all others: use dtkv keyspace destroy.
+damaged or has lost writes; while any data is left, that needs --give-up with its id. It refuses all
+others: use dtkv keyspace destroy.
 
 To replace a group that has lost its data, destroy it, and then restore it with dtkv backup restore
 and --groups or --keyspaces. Without a backup, begin empty with dtkv group create, or for a shard
@@ -150,8 +151,8 @@ Examples:
         /// First remove these nodes for good, because their data is gone; all others must answer
         #[arg(long, value_delimiter = ',', value_name = "NODE")]
         lost: Vec<u64>,
-        /// Ids of other groups that may be lost with these nodes; unknown: those that no other node has a record of
-        #[arg(long, value_delimiter = ',', value_name = "GROUP", requires = "lost")]
+        /// Ids of groups whose remaining data may be lost; unknown: those that only the lost nodes have a record of
+        #[arg(long, value_delimiter = ',', value_name = "GROUP")]
         give_up: Vec<GiveUp>,
         /// Also under an operator, for a group that was restored by hand, with an id above spec.groups.count
         #[arg(long)]

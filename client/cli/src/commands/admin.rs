@@ -322,6 +322,7 @@ async fn destroy(
     let is_missing =
         id < CATALOG_GROUP && admin.endangered_by(&[]).await?.missing.iter().any(|it| it.0 == id);
     let admin = if is_shard || is_missing || despite_operator { overruling(context).await? } else { admin };
+    let admin = admin.with_given_up(given_up);
     let replicas = if lost.is_empty() {
         admin.group_destroy(id).await?
     } else {
