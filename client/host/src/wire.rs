@@ -21,9 +21,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// The timeout for hyper. It ends a connection whose peer keeps sending, but never answers a ping.
 pub const PING_WAIT_MAX: Duration = Duration::from_secs(600);
-/// A receipt stands for at least so many bytes, ...
-const STEP_BYTES: usize = 16 << 10;
-/// ... which have taken at least so long. A fast link needs none.
+/// A receipt stands for at least a packet, because many connections may share a narrow link, ...
+const STEP_BYTES: usize = 1 << 10;
+/// ... and for at least this time. A fast link needs none.
 const STEP_TIME: Duration = Duration::from_millis(250);
 /// A transfer counts as moving for so long after a step. That covers a lost packet on a long link.
 const STEP_AGE_MAX: Duration = Duration::from_secs(3);

@@ -118,7 +118,8 @@ impl Shared {
             } else {
                 self.router.ask_others(&self.channels, &silent, begun.elapsed()).await;
             }
-            if self.router.way_elsewhere(group, wanted, asked).is_some() {
+            let has_other_way = self.router.way_elsewhere(group, wanted, asked).is_some();
+            if has_other_way && !self.channels.is_transferring(asked) {
                 return;
             }
             sleep(CHECK_INTERVAL).await;
