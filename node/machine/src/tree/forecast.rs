@@ -46,12 +46,13 @@ impl Tree {
         if stays_small && !planted::has(Mistake::ReserveNotUsed) { Demand::Reserve } else { Demand::Growth }
     }
 
-    /// Whether these operations may end a TTL, or keep one from ending. Any write may renew the node that it names, which
-    /// matters once half of its TTL has passed: until then, its owner has the time for another attempt.
+    /// Whether these operations may end a TTL, or keep one from ending. A small write may renew the node that it names,
+    /// which matters once half of its TTL has passed: until then, its owner has the time for another attempt.
     pub fn decides_ttl(&self, ops: &[u8], clock_ms: u64) -> bool {
         let ttl_of = |key| self.slab[self.find(key)?].ttl.as_deref();
         single_ops(ops).any(|op| match op.kind {
             Kind::UpdateTtl | Kind::TryLock | Kind::UpdateLease | Kind::KeepAlive | Kind::Expire => true,
+            _ if op.value.len() > REGISTRATION_BYTES_MAX => false,
             _ => ttl_of(op.key).is_some_and(|ttl| ttl.remaining_ms(clock_ms) <= ttl.ttl_ms / 2),
         })
     }
@@ -142,6 +143,7 @@ mod tests {
             (Op::new(Kind::Batch, b"", &again), [false, true]),
             (Op::new(Kind::Txn, b"", &txn), [false, true]),
             (put(b"new"), [false, false]),
+            (Op { value: &[0; REGISTRATION_BYTES_MAX + 1], ..put(b"mine") }, [false, false]),
         ];
         for (op, expected) in cases {
             assert_eq!(

@@ -77,6 +77,10 @@ impl Waiting {
     fn is_large(&self) -> bool {
         self.count >= DIRECT_OPS_MIN || self.ops.len() >= DIRECT_BYTES_MIN
     }
+
+    fn is_expiry(&self) -> bool {
+        packed::ops(&self.ops).flatten().next().is_some_and(|op| op.kind == Kind::Expire)
+    }
 }
 
 #[derive(Default)]
@@ -92,6 +96,7 @@ struct Queue {
     /// How many callers are waking the group or let it rest. Frames wait for them.
     paused: u32,
     closed: bool,
+    dropped_renewal_at: Option<Instant>,
 }
 
 impl Queue {
@@ -121,16 +126,22 @@ impl Queue {
             return VecDeque::new();
         }
         let mut kept_bytes = 0;
-        let mut is_kept = |frame: &Waiting| {
-            if !decides_ttl(&frame.ops) {
-                return false;
+        let mut is_dropped = |frame: &Waiting| {
+            if !is_late(frame) {
+                // It would overtake a renewal that found no room.
+                return kept_bytes > LATE_BYTES_MAX && frame.is_expiry();
             }
-            // Once there is no room, no later expiry is kept either. It would overtake the renewal that was dropped.
+            if !decides_ttl(&frame.ops) {
+                return true;
+            }
             kept_bytes += frame.ops.len() + size_of::<Waiting>();
-            kept_bytes <= LATE_BYTES_MAX
+            kept_bytes > LATE_BYTES_MAX
         };
         let dropped;
-        (dropped, self.waiting) = self.waiting.drain(..).partition(|frame| is_late(frame) && !is_kept(frame));
+        (dropped, self.waiting) = self.waiting.drain(..).partition(|frame| is_dropped(frame));
+        if kept_bytes > LATE_BYTES_MAX {
+            self.dropped_renewal_at = Some(now);
+        }
         dropped
     }
 }
@@ -200,6 +211,11 @@ impl Proposals {
             frame.reply.send(Err(Failure::new(Reason::Timeout, message)));
         }
         unproposed.len() + self.deadlines.expire(now, self.group)
+    }
+
+    /// When a late renewal last found no room to wait.
+    pub fn dropped_renewal_at(&self) -> Option<Instant> {
+        self.queue.lock().dropped_renewal_at
     }
 
     /// Number of proposals in flight and waiting frames.
@@ -575,6 +591,21 @@ mod tests {
         let kinds = [Kind::Put, Kind::UpdateLease, Kind::KeepAlive, Kind::UpdateTtl, Kind::Expire];
         assert_eq!(kept(&kinds.map(|kind| (kind, 0))), [1, 2, 3, 4]);
         assert_eq!(kept(&[(Kind::KeepAlive, 0), (Kind::KeepAlive, LATE_BYTES_MAX), (Kind::Expire, 0)]), [0]);
+    }
+
+    #[test]
+    fn a_renewal_that_finds_no_room_is_noted_and_takes_later_expiries_along() {
+        let (mut queue, now) = (Queue { paused: 1, ..Queue::default() }, clock::now());
+        let frames = [(Kind::KeepAlive, LATE_BYTES_MAX, 0), (Kind::Expire, 0, 5), (Kind::Put, 0, 5)];
+        for (number, (kind, bytes, seconds)) in (0..).zip(frames) {
+            let mut ops = Vec::new();
+            Op::new(kind, b"key", &vec![0; bytes]).pack(&mut ops);
+            let deadline = now + Duration::from_secs(seconds);
+            queue.push(Waiting { ops: ops.into(), deadline, ..waiting(number, 0) });
+        }
+        let dropped = queue.take_expired(now, |_| true);
+        assert_eq!(Vec::from_iter(dropped.iter().map(|frame| frame.count)), [0, 1]);
+        assert_eq!(queue.dropped_renewal_at, Some(now));
     }
 
     /// Frames with these keys and numbers of operations keep their order, and share entries if and only if they may.

@@ -19,7 +19,7 @@
 
 use crate::group::requests::propose::WriteFrame;
 use crate::group::requests::reply::FrameResult;
-use crate::group::ttl::outage::{CHECK_INTERVAL_MAX, Quorum};
+use crate::group::ttl::outage::{CHECK_INTERVAL_MAX, DELAYED_FOR, Quorum};
 use crate::group::{Group, Inner};
 use bytes::Bytes;
 use dtkv_contract::packed::expiry::Expired;
@@ -130,7 +130,7 @@ impl Group {
         let contact = &self.0.contact;
         let is_led = self.has_leader() && self.0.replica.applied_term() == self.term();
         let (quorum, next) = match contact.silence() {
-            _ if !contact.reaches_quorum() || self.commits_nothing() => (Quorum::Lost, left / 4),
+            _ if !contact.reaches_quorum() || self.refuses_renewals() => (Quorum::Lost, left / 4),
             Some(silence) if is_led => (Quorum::Heard(silence.max(self.commit_wait())), left / 4),
             _ => (Quorum::Electing, Duration::ZERO),
         };
@@ -145,6 +145,12 @@ impl Group {
             return CHECK_INTERVAL_IDLE;
         }
         next.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
+    }
+
+    /// Whether owners cannot renew their TTLs although the nodes answer.
+    fn refuses_renewals(&self) -> bool {
+        let is_recent = |dropped: Instant| clock::now() < dropped + DELAYED_FOR;
+        self.commits_nothing() || self.0.proposals.dropped_renewal_at().is_some_and(is_recent)
     }
 
     /// Expires nodes as the leader; returns when to look again.
@@ -198,7 +204,7 @@ impl Group {
     /// with a clock that has kept running, and before the renewals that the outage has held up.
     async fn await_quorum(&self) -> Result<(), Failure> {
         self.check_quorum()?;
-        if self.commits_nothing() {
+        if self.refuses_renewals() {
             return Err(self.quorum_lost());
         }
         if self.0.contact.data_age().is_none_or(|age| age > CHECK_INTERVAL_MIN) {

@@ -21,7 +21,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(2);
 /// An election among a reachable majority is an outage only if it takes this long.
 const ELECTION_MAX: Duration = Duration::from_secs(2);
 /// An outage delays expiries until the group has worked for this long.
-const DELAYED_FOR: Duration = Duration::from_secs(10);
+pub const DELAYED_FOR: Duration = Duration::from_secs(10);
 /// Outages with less working time between them count as one.
 const APART_MIN: Duration = Duration::from_millis(100);
 /// Clients have backed off during an outage, so after a new term they get half its length in addition, up to this.
