@@ -71,6 +71,8 @@ struct Known {
     /// The work that was begun last, how often in a row, and when it may be repeated.
     attempts: Option<(Work, u32, Instant)>,
     is_working: bool,
+    /// The index after the end of the log, when the replica last refused entries because that was full.
+    refused_index: u64,
 }
 
 /// What a replica has to do next, the most urgent first.
@@ -126,6 +128,7 @@ impl Integrity {
             source: None,
             attempts: None,
             is_working: false,
+            refused_index: 0,
             verdict,
         };
         let kept_epoch = (replica.is_damaged() && replica.has_kept_tables()).then(|| replica.epoch());
@@ -148,11 +151,26 @@ impl Group {
     }
 
     /// Checks whether the replica has room for more entries. A damaged one purges nothing, and must not fill the disk of
-    /// all groups while it waits for a repair. It falls behind instead, and gets a snapshot in the end.
-    pub(super) fn check_log_room(&self) -> Result<(), Failure> {
-        let log = &self.0.log;
-        let is_full = || log.has_outgrown(self.0.options.log_bytes_max) && !log.has_disk_space();
-        self.0.replica.check_sound().or_else(|failure| if is_full() { Err(failure) } else { Ok(()) })
+    /// all groups while it waits for a repair. It falls behind instead, and asks for a snapshot.
+    pub(super) fn check_log_room(&self, append: &pb::AppendRequest) -> Result<(), Failure> {
+        let Some(failure) = self.0.replica.check_sound().err().filter(|_| self.is_log_full()) else {
+            return Ok(());
+        };
+        let next = self.0.log.last_index() + 1;
+        let is_repeated = std::mem::replace(&mut self.0.integrity.known.lock().refused_index, next) == next;
+        // The others have not committed them meanwhile, so the quorum needs this replica, and no snapshot has them.
+        let is_needed = is_repeated && append.leader_commit.is_none_or(|id| id.index < next);
+        if is_needed { Ok(()) } else { Err(failure) }
+    }
+
+    fn is_log_full(&self) -> bool {
+        self.0.log.has_outgrown(self.0.options.log_bytes_max) && !self.0.log.has_disk_space()
+    }
+
+    /// The first entry that the replica has refused, and still lacks and has no room for.
+    fn refused_index(&self) -> Option<u64> {
+        let index = self.0.integrity.known.lock().refused_index;
+        (index > self.0.log.last_index() && self.is_log_full()).then_some(index)
     }
 
     /// What the replica should do now, if anything. Wakes nothing.

@@ -306,7 +306,7 @@ impl Group {
                 Err(Failure::precondition(self.contradiction()))
             }
             Some(Body::Append(append)) if !append.entries.is_empty() => {
-                self.check_log_room().and_then(|()| self.room_for(append)).map(|claim| room = claim)
+                self.check_log_room(append).and_then(|()| self.room_for(append)).map(|claim| room = claim)
             }
             _ => Ok(()),
         };

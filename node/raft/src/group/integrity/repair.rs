@@ -131,8 +131,9 @@ impl Group {
         for node in sources {
             let (index_min, index_max) = self.0.replica.repairable_indexes().into_inner();
             let bytes_max = self.copy_bytes_max();
-            let request = Body::CopyRequest(pb::CopyRequest { index_min, index_max, is_chosen, bytes_max });
-            match self.ask(node, request, ASK_TIMEOUT).await {
+            let refused_index = self.refused_index().unwrap_or(0);
+            let request = pb::CopyRequest { index_min, index_max, is_chosen, bytes_max, refused_index };
+            match self.ask(node, Body::CopyRequest(request), ASK_TIMEOUT).await {
                 Ok(_) => {
                     self.0.integrity.known.lock().source = Some(node);
                     return Ok(());
@@ -148,6 +149,8 @@ impl Group {
     /// Begins to send the last checkpoint to a damaged replica.
     pub(super) async fn send_copy(&self, to: NodeId, request: pb::CopyRequest) -> Result<(), Failure> {
         let (id, replica) = (self.id(), &self.0.replica);
+        // A copy must not be newer than its log, and a group that writes little would keep these entries for good.
+        self.give_up_log(request.refused_index);
         match self.integrity().0 {
             Integrity::Damaged => return Err(Failure::precondition("its own state is damaged")),
             Integrity::Disputed if !request.is_chosen => {

@@ -5,7 +5,7 @@ use crate::group::consensus::types::LogId;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 /// A checkpoint of fewer bytes of commands can wait.
@@ -21,6 +21,8 @@ const BUSY_RATE_MIN: f64 = 16_000_000.0;
 pub struct Upkeep {
     last_checkpoint: Mutex<Instant>,
     is_purge_due: AtomicBool,
+    /// The log up to here is kept for nobody, because a member has no room for it.
+    unwanted_index: AtomicU64,
     written: Mutex<Written>,
     recovered: AtomicBool,
     recover_to: u64,
@@ -41,6 +43,7 @@ impl Upkeep {
         Upkeep {
             last_checkpoint: Mutex::new(now),
             is_purge_due: AtomicBool::new(false),
+            unwanted_index: AtomicU64::new(0),
             written: Mutex::new(Written { applied: 0, rate: 0.0, at: now }),
             recovered: AtomicBool::new(recover_to == 0),
             recover_to,
@@ -140,7 +143,8 @@ impl Group {
         let bytes_max = if keeps_tail { self.0.options.log_bytes_max } else { 0 };
         let purgeable = |upto: u64, keep: u64| self.0.log.purgeable(upto.min(needed), keep.min(bytes_max));
         let upto = purgeable(settled.saturating_sub(ENTRIES_KEPT), log_tail_bytes)
-            .max(purgeable(settled, log_tail_bytes.max(ENTRIES_KEPT_BYTES_MAX)));
+            .max(purgeable(settled, log_tail_bytes.max(ENTRIES_KEPT_BYTES_MAX)))
+            .max(settled.min(self.0.upkeep.unwanted_index.load(Ordering::Relaxed)));
         let is_due = upto > self.0.raft.metrics().borrow_watched().purged.map_or(0, |id| id.index());
         self.0.upkeep.is_purge_due.store(is_due, Ordering::Relaxed);
         self.0.catch_up.give_up(if is_due { upto } else { 0 });
@@ -148,6 +152,11 @@ impl Group {
             // If openraft is busy, the next upkeep asks again.
             let _ = tokio::task::unconstrained(self.raft().trigger().purge_log(upto)).now_or_never();
         }
+    }
+
+    /// Purges the log up to this index as soon as a checkpoint covers it. A member that lacks it then gets a snapshot.
+    pub(in crate::group) fn give_up_log(&self, index: u64) {
+        self.0.upkeep.unwanted_index.fetch_max(index, Ordering::Relaxed);
     }
 
     /// openraft puts a purge off until its next attempt to reach a lost follower, and forgets it when it rests.

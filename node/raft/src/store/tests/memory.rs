@@ -10,7 +10,10 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::SnapshotHeader;
 use dtkv_node_base::planted::{Mistake, Plot, Spot};
+use dtkv_node_engine::DiskSize;
 use dtkv_node_net::transport::Inbound;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 const VALUE_BYTES: usize = 32 << 10;
 const LIMIT_BYTES: u64 = 2 << 20;
@@ -127,6 +130,54 @@ fn a_follower_that_is_overrun_unloads_its_replica_until_the_group_has_shrunk() {
         wait_applied(&cluster, 3).await;
         cluster.store(3).memory().look();
         assert!(cluster.store(3).memory().state().used_bytes > LIMIT_BYTES);
+        cluster.stop().await;
+    });
+}
+
+/// n3 is unloaded, and its log has outgrown its limit on a disk that is not low, but has less than twice its reserve.
+async fn with_full_log() -> Cluster {
+    let free = Arc::new(AtomicU64::new(1 << 30));
+    let seen = free.clone();
+    let probe = move |_: &_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: 1 << 30 });
+    let cluster = with_small_follower(Options::small_log().with_disk(3, Arc::new(probe))).await;
+    fill(&cluster, 1, TOO_MANY).await;
+    wait_applied(&cluster, 3).await;
+    for _ in 0..5 {
+        fill(&cluster, 1, 1).await;
+        wait_applied(&cluster, 3).await;
+    }
+    assert!(is_unloaded(&cluster, 3, 1));
+    free.store(100 << 20, Ordering::Relaxed);
+    cluster.store(3).0.engine.look_at_space();
+    cluster
+}
+
+#[test]
+fn an_unloaded_replica_with_a_full_log_gets_a_snapshot_of_a_quiet_group() {
+    run(async {
+        let cluster = with_full_log().await;
+        let before = cluster.snapshots_installed(3);
+        eventually("n3 falls behind", || async {
+            cluster.put(1, 1, "small", "v").await.unwrap();
+            cluster.status(3, 1).last_index + 2 < cluster.status(1, 1).last_index
+                || cluster.snapshots_installed(3) > before
+        })
+        .await;
+        empty(&cluster, 1).await;
+        cluster.wait_equal(1, &[1, 2, 3]).await;
+        eventually("a snapshot", || async { cluster.snapshots_installed(3) > before }).await;
+        eventually("growth after a removal", || async { admit(&cluster, "new") }).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn an_unloaded_replica_with_a_full_log_takes_what_cannot_be_committed_without_it() {
+    run(async {
+        let mut cluster = with_full_log().await;
+        cluster.kill(2).await;
+        empty(&cluster, 1).await;
+        cluster.wait_equal(1, &[1, 3]).await;
         cluster.stop().await;
     });
 }
