@@ -17,6 +17,8 @@ const FORBIDDEN: [&str; 6] = [
 ];
 /// Only a record that was removed from that group may cause this one.
 const WRONG_RECORDS: &str = "the replica keeps its old state";
+/// Likewise, if it was removed from a snapshot between its check and its installation. That stops the replica.
+const WRONG_SNAPSHOT: [&str; 3] = ["has stopped by itself", "when Write Snapshot", "were written"];
 const RESIGNATION: &str = "the leader resigns";
 
 pub(crate) fn capture_log() {
@@ -60,7 +62,10 @@ impl Subscriber for Log {
         if line.contains(RESIGNATION) {
             super::with(|trace| trace.resignations.push((super::running(), line.clone())));
         }
-        if FORBIDDEN.iter().any(|text| line.contains(text)) {
+        if WRONG_SNAPSHOT.iter().all(|text| line.contains(text)) && names_damaged_group(&line) {
+            // The replica needs a restart of its node, and must then continue from its old state.
+            super::abort();
+        } else if FORBIDDEN.iter().any(|text| line.contains(text)) {
             super::violation("replicas keep running", line);
         } else if line.contains(WRONG_RECORDS) && !names_damaged_group(&line) {
             super::violation("a snapshot is stored as it was sent", line);
