@@ -116,6 +116,8 @@ impl Inbound for StoreInbound {
             }
             // Memory is no reason to refuse: the snapshot may be smaller than the state, and is loaded only if it fits.
             match group.is_damaged() {
+                // It applies no removal, so only a new state frees its disk. Nothing has to be set aside.
+                true if group.unloaded_bytes().is_some() => {}
                 true => store.check_disk_space().map_err(|failure| group.note_repair_failure(failure))?,
                 false if planted::has(Mistake::FullNodeRefusesSnapshot) => store.check_space()?,
                 // Likewise for the disk, which is checked for each chunk.

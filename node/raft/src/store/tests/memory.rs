@@ -134,12 +134,17 @@ fn a_follower_that_is_overrun_unloads_its_replica_until_the_group_has_shrunk() {
     });
 }
 
-/// n3 is unloaded, and its log has outgrown its limit on a disk that is not low, but has less than twice its reserve.
-async fn with_full_log() -> Cluster {
+/// With this much free, a disk is not low, but has no space for more log than usual ...
+const TIGHT_BYTES: u64 = 100 << 20;
+/// ... and with this much, it stops growth.
+const LOW_BYTES: u64 = 40 << 20;
+
+/// n3 is unloaded with a log of more than 128 KiB. Then its disk fills.
+async fn with_unloaded_follower(options: Options, free_bytes: u64) -> Cluster {
     let free = Arc::new(AtomicU64::new(1 << 30));
     let seen = free.clone();
     let probe = move |_: &_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: 1 << 30 });
-    let cluster = with_small_follower(Options::small_log().with_disk(3, Arc::new(probe))).await;
+    let cluster = with_small_follower(options.with_disk(3, Arc::new(probe))).await;
     fill(&cluster, 1, TOO_MANY).await;
     wait_applied(&cluster, 3).await;
     for _ in 0..5 {
@@ -147,7 +152,7 @@ async fn with_full_log() -> Cluster {
         wait_applied(&cluster, 3).await;
     }
     assert!(is_unloaded(&cluster, 3, 1));
-    free.store(100 << 20, Ordering::Relaxed);
+    free.store(free_bytes, Ordering::Relaxed);
     cluster.store(3).0.engine.look_at_space();
     cluster
 }
@@ -155,7 +160,7 @@ async fn with_full_log() -> Cluster {
 #[test]
 fn an_unloaded_replica_with_a_full_log_gets_a_snapshot_of_a_quiet_group() {
     run(async {
-        let cluster = with_full_log().await;
+        let cluster = with_unloaded_follower(Options::small_log(), TIGHT_BYTES).await;
         let before = cluster.snapshots_installed(3);
         eventually("n3 falls behind", || async {
             cluster.put(1, 1, "small", "v").await.unwrap();
@@ -174,10 +179,22 @@ fn an_unloaded_replica_with_a_full_log_gets_a_snapshot_of_a_quiet_group() {
 #[test]
 fn an_unloaded_replica_with_a_full_log_takes_what_cannot_be_committed_without_it() {
     run(async {
-        let mut cluster = with_full_log().await;
+        let mut cluster = with_unloaded_follower(Options::small_log(), TIGHT_BYTES).await;
         cluster.kill(2).await;
         empty(&cluster, 1).await;
         cluster.wait_equal(1, &[1, 3]).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn an_unloaded_replica_on_a_low_disk_takes_the_copy_that_frees_it() {
+    run(async {
+        let cluster = with_unloaded_follower(Options::keeps_a_tail(), LOW_BYTES).await;
+        assert!(cluster.store(3).0.engine.is_disk_low());
+        empty(&cluster, 1).await;
+        cluster.wait_equal(1, &[1, 2, 3]).await;
+        assert!(!is_unloaded(&cluster, 3, 1));
         cluster.stop().await;
     });
 }
