@@ -363,9 +363,13 @@ impl Shared {
             if !pipe.silent(now).is_empty() {
                 self.dispatch.silence.notify_one();
             }
-            for (lane, frame) in pipe.take_expired(now, || self.channels.is_transferring(&pipe.way.address)) {
+            let is_transferring = self.channels.is_transferring(&pipe.way.address);
+            for (lane, frame) in pipe.take_expired(now, is_transferring) {
                 let error = frame.expired_unanswered(lane.kind, &pipe.way.address);
-                self.leave(&pipe, &lane);
+                // A detour would send the next frames over the same narrow link, and then over another.
+                if !is_transferring {
+                    self.leave(&pipe, &lane);
+                }
                 self.finish(&lane, frame, |_, frame| frame.fail(&error));
             }
         }

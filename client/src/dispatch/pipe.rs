@@ -61,6 +61,18 @@ struct State {
     answered: FxHashMap<(u32, LaneKind), Instant>,
     /// Since when the node has taken no frame although there are some, and the next id at that time.
     stuck: (Instant, u64),
+    /// The highest id that the node has answered. So it has read all frames up to that one.
+    read_up_to: u64,
+    /// By group and kind: the last frame of a lane that has expired in a slow transfer, and may still occupy the link.
+    /// The lane sends no other meanwhile. Otherwise callers that give up would fill the buffers until no frame is in time.
+    overdue: FxHashMap<(u32, LaneKind), u64>,
+}
+
+impl State {
+    fn next_lane(&mut self) -> Option<Arc<Lane>> {
+        let at = self.ready.iter().position(|lane| !self.overdue.contains_key(&(lane.group, lane.kind)))?;
+        self.ready.remove(at)
+    }
 }
 
 struct Sent {
@@ -82,6 +94,8 @@ impl Pipe {
             last_answer: Instant::now(),
             answered: FxHashMap::default(),
             stuck: (Instant::now(), 0),
+            read_up_to: 0,
+            overdue: FxHashMap::default(),
         };
         Pipe {
             way,
@@ -119,29 +133,40 @@ impl Pipe {
 
     /// Takes the sent frames whose deadline has passed. Closes the stream if the node has not responded since one of
     /// them was sent, see [`SILENCE_MAX`], unless they have waited behind a transfer.
-    pub fn take_expired(
-        &self,
-        now: Instant,
-        is_transferring: impl FnOnce() -> bool,
-    ) -> Vec<(Arc<Lane>, Frame)> {
+    pub fn take_expired(&self, now: Instant, is_transferring: bool) -> Vec<(Arc<Lane>, Frame)> {
         let mut state = self.state.lock();
-        let expired: Vec<u64> =
-            state.sent.iter().filter_map(|(&id, sent)| (sent.frame.deadline <= now).then_some(id)).collect();
-        let last_answer = state.last_answer;
-        let expired: Vec<Sent> = expired.into_iter().filter_map(|id| state.sent.remove(&id)).collect();
+        let expired: Vec<(u64, Sent)> = state.sent.extract_if(|_, sent| sent.frame.deadline <= now).collect();
         self.sent_frames.store(state.sent.len(), Ordering::Relaxed);
-        let is_silent = last_answer + SILENCE_MAX <= now && expired.iter().any(|sent| sent.at >= last_answer);
-        if is_silent && !is_transferring() {
-            state.is_stalled = true;
-            self.owner.notify_one();
+        let (last_answer, read_up_to) = (state.last_answer, state.read_up_to);
+        if is_transferring {
+            for (id, Sent { lane, .. }) in expired.iter().filter(|(id, _)| *id > read_up_to) {
+                let last = state.overdue.entry((lane.group, lane.kind)).or_default();
+                *last = (*last).max(*id);
+            }
+        } else {
+            self.end_overdue(&mut state, u64::MAX);
+            if last_answer + SILENCE_MAX <= now && expired.iter().any(|(_, sent)| sent.at >= last_answer) {
+                state.is_stalled = true;
+                self.owner.notify_one();
+            }
         }
-        expired.into_iter().map(|sent| (sent.lane, sent.frame)).collect()
+        expired.into_iter().map(|(_, sent)| (sent.lane, sent.frame)).collect()
+    }
+
+    /// The frames up to this id occupy the link no more.
+    fn end_overdue(&self, state: &mut State, id: u64) {
+        if !state.overdue.is_empty() {
+            state.overdue.retain(|_, last| *last > id);
+            self.sender.wake();
+        }
     }
 
     fn take_answered(&self, id: u64) -> Option<Sent> {
         let now = Instant::now();
         let mut state = self.state.lock();
         state.last_answer = now;
+        state.read_up_to = state.read_up_to.max(id);
+        self.end_overdue(&mut state, id);
         let sent = state.sent.remove(&id)?;
         state.answered.insert((sent.lane.group, sent.lane.kind), now);
         self.sent_frames.store(state.sent.len(), Ordering::Relaxed);
@@ -209,6 +234,7 @@ impl Pipe {
         let mut state = self.state.lock();
         state.stream += 1;
         state.is_stalled = false;
+        state.overdue.clear();
         state.stuck = (Instant::now(), state.next_id);
         state.stream
     }
@@ -420,7 +446,7 @@ impl Outgoing {
                 if !state.is_open {
                     return NextFrame::NotYet;
                 }
-                match state.ready.pop_front() {
+                match state.next_lane() {
                     Some(lane) => lane,
                     None => return NextFrame::NotYet,
                 }

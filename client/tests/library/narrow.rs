@@ -1,6 +1,6 @@
 //! A node behind a narrow link.
 
-use dtkv_client::Client;
+use dtkv_client::{Client, Group};
 use dtkv_fake_node::World;
 use std::io;
 use std::time::Duration;
@@ -20,12 +20,11 @@ async fn relay(client: TcpStream, node: String) -> io::Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn an_answer_that_takes_longer_than_a_ping_may_wait_arrives_and_is_asked_for_once() {
-    let (_world, nodes) = World::start(1, 1);
-    let (address, value) = (nodes[0].address.clone(), vec![7; 240_000]);
-    let direct = Client::builder().connect([address.as_str()]).await.unwrap();
-    direct.group(1).put("large", value.clone()).await.unwrap();
+/// Writes the key `large`, and returns its group behind a narrow link.
+async fn behind_narrow_link(node: &str, value: &[u8]) -> Group {
+    let address = node.to_owned();
+    let direct = Client::builder().connect([node]).await.unwrap();
+    direct.group(1).put("large", value.to_vec()).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let narrow = listener.local_addr().unwrap().to_string();
     let builder = Client::builder().request_timeout(Duration::from_secs(30));
@@ -35,7 +34,32 @@ async fn an_answer_that_takes_longer_than_a_ping_may_wait_arrives_and_is_asked_f
             tokio::spawn(relay(client, address.clone()));
         }
     });
-    let group = builder.connect([nodes[0].address.as_str()]).await.unwrap().group(1);
+    builder.connect([node]).await.unwrap().group(1)
+}
+
+#[tokio::test]
+async fn callers_that_give_up_add_nothing_to_a_link_that_still_carries_their_calls() {
+    let (_world, nodes) = World::start(1, 1);
+    let group = behind_narrow_link(&nodes[0].address, &vec![7; 160_000]).await;
+    let before = nodes[0].seen().len();
+    for timeout in [1_500, 200, 200] {
+        group.clone().with_timeout(Duration::from_millis(timeout)).get("large").await.unwrap_err();
+    }
+    // Another lane needs no search for the leader, whose answer would wait behind the large one.
+    let arrives = crate::until("the write", || nodes[0].seen().len() > before + 1);
+    let (written, ()) = tokio::join!(group.put("small", "1"), async {
+        tokio::time::timeout(Duration::from_secs(1), arrives).await.expect("it is sent at once");
+    });
+    written.unwrap();
+    assert!(group.get("small").await.unwrap().is_some());
+    assert_eq!(nodes[0].seen().len(), before + 3, "{:?}", nodes[0].seen());
+}
+
+#[tokio::test]
+async fn an_answer_that_takes_longer_than_a_ping_may_wait_arrives_and_is_asked_for_once() {
+    let (_world, nodes) = World::start(1, 1);
+    let value = vec![7; 240_000];
+    let group = behind_narrow_link(&nodes[0].address, &value).await;
     let before = nodes[0].seen().len();
     let impatient = async {
         crate::until("the first read", || nodes[0].seen().len() > before).await;
