@@ -45,8 +45,10 @@ pub(crate) struct Records {
     /// Whether small disks are still to be filled or emptied.
     is_filling: Cell<bool>,
     pub disturbed: Cell<Disturbed>,
-    /// The size of the large requests that wait for their answers.
+    /// The size of the large requests that wait for their answers, times the links that each has to cross.
     pub requested_bytes: Cell<u64>,
+    /// What narrow links need to carry the bytes that are owed now.
+    pub backlog: Cell<Ms>,
     /// Calls that have been answered and checked.
     pub operations: Cell<u64>,
     /// By group: the first and last time of each period in which it was seen to have no quorum.
@@ -70,6 +72,7 @@ impl Records {
             is_filling: Cell::default(),
             disturbed: Cell::default(),
             requested_bytes: Cell::default(),
+            backlog: Cell::default(),
             operations: Cell::default(),
             outages: RefCell::default(),
             probes: RefCell::default(),
@@ -81,6 +84,15 @@ impl Records {
             locks: RefCell::default(),
             accounts: RefCell::default(),
         })
+    }
+
+    /// Counts requests as owed while they wait. They cross a link to the leader, and then one to each other replica.
+    async fn owing<T>(&self, bytes: usize, replicas: usize, requests: impl Future<Output = T>) -> T {
+        let owed = (bytes * replicas) as u64;
+        self.requested_bytes.update(|all| all + owed);
+        let answers = requests.await;
+        self.requested_bytes.update(|all| all - owed);
+        answers
     }
 
     /// Checks everything, after the last call.
@@ -119,6 +131,11 @@ impl Program {
 
     fn place(&self, group: u32) -> Place {
         Place::new(&self.client, self.setup().keyspace.as_ref(), group)
+    }
+
+    /// For one attempt of a probe. It waits for the backlog of narrow links, because a late answer counts.
+    fn probed(&self, group: u32) -> Place {
+        self.place(group).waiting_longer(self.records.backlog.get())
     }
 
     fn first_group(&self) -> Place {

@@ -25,10 +25,11 @@ impl Owed {
         let setup = &cluster.records.setup;
         self.links = setup.links;
         if let Some(rate) = self.links.bytes_per_second.into_iter().chain(lowest_rate_of_faults()).min() {
-            let lacking: u64 = setup.groups().map(|group| lacking_bytes(cluster, replicas, group)).sum();
-            // A request crosses a link to the leader, and then one to each follower.
-            let requested = cluster.records.requested_bytes.get() * setup.configs.len() as u64;
-            self.history.push((time::tick(), CROSSINGS_MAX * (lacking + requested) * 1_000 / rate));
+            // Groups that no rule watches use the same links.
+            let lacking = replicas.groups().into_iter().map(|group| lacking_bytes(cluster, replicas, group));
+            let time = (lacking.sum::<u64>() + cluster.records.requested_bytes.get()) * 1_000 / rate;
+            self.history.push((time::tick(), CROSSINGS_MAX * time));
+            cluster.records.backlog.set(if self.links.bytes_per_second.is_some() { time } else { 0 });
         }
     }
 

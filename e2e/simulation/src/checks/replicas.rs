@@ -17,7 +17,7 @@ use dtkv_node_engine::databases::Databases;
 use dtkv_node_raft::group::Group;
 use dtkv_node_raft::store::Store;
 use rustc_hash::FxHashMap;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// A digest reads the whole state, so only every so many looks take one.
@@ -79,6 +79,11 @@ impl Replicas {
                 }
             });
         }
+    }
+
+    /// All groups that have a replica.
+    pub(super) fn groups(&self) -> BTreeSet<u32> {
+        self.last.keys().map(|(group, _)| *group).collect()
     }
 
     fn check(&mut self, node: ProcessId, machine: &Machine, store: &Store, group: &Group) {

@@ -18,11 +18,11 @@ const EMPTIED_WITHIN: Ms = 60_000;
 pub(super) async fn run(program: Program, group: u32) {
     let group = program.place(group);
     time::sleep(FAULTS_BEGIN).await;
-    fill(&group, LAST_FILL_BEGINS / 2).await;
+    fill(&program, &group, LAST_FILL_BEGINS / 2).await;
     time::sleep(rand::random_range(0..20_000)).await;
     let _ = tokio::time::timeout(time::ms(EMPTIED_WITHIN), empty(&group)).await;
     time::sleep(LAST_FILL_BEGINS.saturating_sub(time::now())).await;
-    fill(&group, FAULTS_END).await;
+    fill(&program, &group, FAULTS_END).await;
     time::sleep(FAULTS_END.saturating_sub(time::now())).await;
     let limit = EMPTIED_WITHIN + program.setup().links.allowance(program.setup().disk_bytes());
     let is_emptied = tokio::time::timeout(time::ms(limit), empty(&group)).await.is_ok();
@@ -30,10 +30,11 @@ pub(super) async fn run(program: Program, group: u32) {
     program.records.is_filling.set(false);
 }
 
-async fn fill(group: &Place, until: Ms) {
+async fn fill(program: &Program, group: &Place, until: Ms) {
     let at_once = pick(&mut rand::rng(), &[2, 4, 16]);
     while time::now() < until {
-        let results = join_all((0..at_once).map(|_| put(group))).await;
+        let writes = join_all((0..at_once).map(|_| put(group)));
+        let results = program.records.owing(at_once * VALUE_BYTES, VOTERS.len(), writes).await;
         let is_refused = |result: &Result<(), String>| result.as_ref().is_err_and(|it| it.contains("full"));
         // The client has repeated each of them until its timeout.
         if results.iter().all(is_refused) {

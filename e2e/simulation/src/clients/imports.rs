@@ -77,9 +77,8 @@ pub(super) async fn write_at_once(
     let key = |number: usize| format!("{directory}.{number}");
     let value = vec![b'x'; bytes / keys - key(keys).len()];
     let options = PutOptions { create_parents: true, ..PutOptions::default() };
-    records.requested_bytes.update(|all| all + bytes as u64);
-    let written = group.batch_put_with((0..keys).map(|number| (key(number), &value)), options).await;
-    records.requested_bytes.update(|all| all - bytes as u64);
+    let batch = group.batch_put_with((0..keys).map(|number| (key(number), &value)), options);
+    let written = records.owing(bytes, setup.configs.len(), batch).await;
     let written = program.answered("a large batch", written);
     time::sleep(lasts).await;
     group.remove_with(&directory, RemoveOptions { recursive: true, ..RemoveOptions::default() }).await?;

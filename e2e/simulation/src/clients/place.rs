@@ -7,15 +7,18 @@ use std::rc::Rc;
 use tonic::Request;
 
 use super::registers;
-use crate::time;
+use crate::time::{self, Ms};
 
 /// The directory above the partitions with the registers.
 pub(super) const WIDE: &str = "wide";
+/// Of plain requests. It is also the default of the Rust client.
+const TIMEOUT: Ms = 5_000;
 
 #[derive(Clone)]
 pub(super) struct Place {
     group: Group,
     id: u32,
+    plain_timeout: Ms,
     /// Of a shard: one for the registers, and one for all other keys.
     partitions: Option<Rc<[String; 2]>>,
 }
@@ -31,7 +34,7 @@ impl Deref for Place {
 impl Place {
     pub fn new(client: &Client, keyspace: Option<&Keyspace>, id: u32) -> Place {
         let Some(keyspace) = keyspace.filter(|keyspace| keyspace.group_ids().contains(&id)) else {
-            return Place { group: client.group(id), id, partitions: None };
+            return Place { group: client.group(id), id, plain_timeout: TIMEOUT, partitions: None };
         };
         let is_here = |key: &String| keyspace.shard_of(key.as_bytes()) == Some(id - keyspace.group_id(0));
         let partition = |above| {
@@ -40,8 +43,15 @@ impl Place {
         Place {
             group: client.keyspace(&keyspace.name),
             id,
+            plain_timeout: TIMEOUT,
             partitions: Some(Rc::new([WIDE, "other"].map(partition))),
         }
+    }
+
+    /// Gives all calls this much more than the default timeout.
+    pub fn waiting_longer(self, more: Ms) -> Place {
+        let timeout = TIMEOUT + more;
+        Place { group: self.group.with_timeout(time::ms(timeout)), plain_timeout: timeout, ..self }
     }
 
     /// The id of the group that has its keys.
@@ -65,7 +75,7 @@ impl Place {
     /// A plain request, as clients in other languages send it. The message gets its `group_id`.
     pub fn plain<T>(&self, message: impl FnOnce(u32) -> T) -> Request<T> {
         let mut request = Request::new(message(self.group.id()));
-        request.set_timeout(time::ms(5_000));
+        request.set_timeout(time::ms(self.plain_timeout));
         request.metadata_mut().insert(metadata::FORWARD, metadata::FORWARD_ON.parse().expect("ASCII"));
         if let Some(name) = self.keyspace_name() {
             request.metadata_mut().insert(metadata::KEYSPACE, name.parse().expect("ASCII"));

@@ -55,7 +55,7 @@ pub(crate) fn begin(program: &Program, group: u32, node: ProcessId) {
 
 /// Creates a key with a value of this size, if any, and removes it.
 async fn write(program: &Program, group: u32, bytes: Option<usize>) -> Result<(), Error> {
-    let group = program.place(group);
+    let group = program.probed(group);
     if let Some(bytes) = bytes {
         group.put(group.key(KEY), vec![b'v'; bytes]).await?;
     }
@@ -93,8 +93,8 @@ async fn probe_node(program: Program, group_id: u32, node: ProcessId) {
     let (probes, mut kv) = (&program.records.probes, program.plain[node - 1].clone());
     if !probes.borrow().of_nodes.contains_key(&(group_id, node)) {
         probes.borrow_mut().of_nodes.insert((group_id, node), time::now());
-        let group = program.place(group_id);
         let request = || {
+            let group = program.probed(group_id);
             group.plain(|group_id| v1::RemoveRequest {
                 group_id,
                 key: group.key(KEY).into(),

@@ -43,7 +43,7 @@ async fn watched(program: &Program, group: &Place, what: &'static str, probe: im
 }
 
 async fn read(program: &Program, group: &Place) {
-    while program.answered("a read of the quiet group", group.get(KEY).await).is_err() {
+    while program.answered("a read of the quiet group", program.probed(group.id()).get(KEY).await).is_err() {
         time::sleep(RETRY_AFTER).await;
     }
 }
@@ -65,7 +65,7 @@ async fn read_on(program: Program, group: Place, node: ProcessId) {
 /// Creates a temporary key, and waits until any replica has removed it. Stale reads do not help the leader with that.
 async fn expire(program: &Program, group: &Place) {
     let ttl = rand::random_range(1_000..4_000);
-    let written = group.put_temp(KEY, "v", time::ms(ttl)).await;
+    let written = program.probed(group.id()).put_temp(KEY, "v", time::ms(ttl)).await;
     let Ok(written) = noted("a temporary put in the quiet group", written) else { return };
     time::sleep(ttl).await;
     let is_gone = |answer: GetResponse| answer.index >= written.index && answer.code() == Code::NotFound;
@@ -84,6 +84,7 @@ async fn get(
     node: ProcessId,
     consistency: Consistency,
 ) -> Result<GetResponse, Error> {
+    let group = program.probed(group.id());
     let request =
         group.plain(|group_id| GetRequest { group_id, key: KEY.into(), consistency: consistency.into() });
     let answer = program.plain[node - 1].clone().get(request).await;
