@@ -7,6 +7,7 @@ use super::replicas::Replicas;
 use crate::cluster::Cluster;
 use crate::machine::network::{self, Effect, Links};
 use crate::time::{self, Ms};
+use dtkv_client::v1::Role;
 use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::ids::GroupId;
 
@@ -49,7 +50,9 @@ fn lowest_rate_of_faults() -> Option<u64> {
 /// What the running members of a group need to reach its newest log.
 fn lacking_bytes(cluster: &Cluster, replicas: &Replicas, group: u32) -> u64 {
     let running = || replicas.of(group).filter(|(node, _)| replicas.seen.contains(*node));
-    let Some((source, newest)) = running().max_by_key(|(_, it)| (it.term, it.last_index)) else { return 0 };
+    // The leader sends from its own log, which it keeps longer than a follower does.
+    let source = running().max_by_key(|(_, it)| (it.term, it.role() == Role::Leader, it.last_index));
+    let Some((source, newest)) = source else { return 0 };
     let members = [&newest.voters, &newest.outgoing_voters, &newest.learners];
     let is_member = |node| members.iter().any(|some| some.contains(&(node as u64)));
     let behind = running().filter(|(node, it)| is_member(*node) && it.last_index < newest.last_index);
