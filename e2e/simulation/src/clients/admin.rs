@@ -125,7 +125,14 @@ impl Program {
             self.bootstrap(id, voters, "first").await?;
             self.prepare(id).await
         };
-        try_join_all((1..).zip(&setup.layout).map(create)).await?;
+        // Beside the others, so that additions do not make the set-up longer.
+        let added = [
+            setup.quiet_group().map(|id| (id, quiet::VOTERS.to_vec())),
+            setup.lone_group().map(|(id, voter)| (id, vec![voter as u64])),
+            setup.filled_group().map(|id| (id, filling::VOTERS.to_vec())),
+        ];
+        let added = added.iter().flatten().map(|(id, voters)| self.bootstrap(*id, voters, "first"));
+        futures::try_join!(try_join_all((1..).zip(&setup.layout).map(create)), try_join_all(added))?;
         if let Some(keyspace) = &setup.keyspace {
             // No seed reaches the quota, but nodes add up the sizes of the shards for it.
             let new = NewKeyspace::new(&keyspace.name)
@@ -137,15 +144,6 @@ impl Program {
         }
         if setup.has_disasters {
             self.bootstrap(setup.recovered_group(), &[1, 2, 3], "first").await?;
-        }
-        if let Some(group) = setup.quiet_group() {
-            self.bootstrap(group, &quiet::VOTERS, "first").await?;
-        }
-        if let Some((group, voter)) = setup.lone_group() {
-            self.bootstrap(group, &[voter as u64], "first").await?;
-        }
-        if let Some(group) = setup.filled_group() {
-            self.bootstrap(group, &filling::VOTERS, "first").await?;
         }
         imports::add_ballast(self).await
     }
