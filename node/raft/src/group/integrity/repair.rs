@@ -149,8 +149,6 @@ impl Group {
     /// Begins to send the last checkpoint to a damaged replica.
     pub(super) async fn send_copy(&self, to: NodeId, request: pb::CopyRequest) -> Result<(), Failure> {
         let (id, replica) = (self.id(), &self.0.replica);
-        // A copy must not be newer than its log, and a group that writes little would keep these entries for good.
-        self.give_up_log(request.refused_index);
         match self.integrity().0 {
             Integrity::Damaged => return Err(Failure::precondition("its own state is damaged")),
             Integrity::Disputed if !request.is_chosen => {
@@ -166,6 +164,8 @@ impl Group {
             _ if self.0.transport.is_sending_snapshot(to, id) => return Ok(()),
             _ => {}
         }
+        // A copy must not be newer than its log, and a group that writes little would keep these entries for good.
+        self.give_up_log(request.refused_index);
         if replica.checkpointed().is_none_or(|id| id.index() < request.index_min) {
             replica.checkpoint_now().await.map_err(internal)?;
         }

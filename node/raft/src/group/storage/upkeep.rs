@@ -144,7 +144,7 @@ impl Group {
         let purgeable = |upto: u64, keep: u64| self.0.log.purgeable(upto.min(needed), keep.min(bytes_max));
         let upto = purgeable(settled.saturating_sub(ENTRIES_KEPT), log_tail_bytes)
             .max(purgeable(settled, log_tail_bytes.max(ENTRIES_KEPT_BYTES_MAX)))
-            .max(settled.min(self.0.upkeep.unwanted_index.load(Ordering::Relaxed)));
+            .max(settled.min(self.unwanted_index()));
         let is_due = upto > self.0.raft.metrics().borrow_watched().purged.map_or(0, |id| id.index());
         self.0.upkeep.is_purge_due.store(is_due, Ordering::Relaxed);
         self.0.catch_up.give_up(if is_due { upto } else { 0 });
@@ -157,6 +157,14 @@ impl Group {
     /// Purges the log up to this index as soon as a checkpoint covers it. A member that lacks it then gets a snapshot.
     pub(in crate::group) fn give_up_log(&self, index: u64) {
         self.0.upkeep.unwanted_index.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// Only a leader with a sound state can send that snapshot. The log of any other replica may yet be the only way to
+    /// complete a sound state.
+    fn unwanted_index(&self) -> u64 {
+        let index = self.0.upkeep.unwanted_index.load(Ordering::Relaxed);
+        let can_send = || self.is_leader() && !self.is_damaged() && !self.0.replica.is_disputed();
+        if index > 0 && can_send() { index } else { 0 }
     }
 
     /// openraft puts a purge off until its next attempt to reach a lost follower, and forgets it when it rests.

@@ -8,7 +8,8 @@ use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{Consistency, Integrity};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
-use dtkv_node_base::peer_v1::SnapshotHeader;
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::peer_v1::{CopyRequest, Lane, Message, SnapshotHeader};
 use dtkv_node_base::planted::{Mistake, Plot, Spot};
 use dtkv_node_engine::DiskSize;
 use dtkv_node_net::transport::Inbound;
@@ -172,6 +173,40 @@ fn an_unloaded_replica_with_a_full_log_gets_a_snapshot_of_a_quiet_group() {
         cluster.wait_equal(1, &[1, 2, 3]).await;
         eventually("a snapshot", || async { cluster.snapshots_installed(3) > before }).await;
         eventually("growth after a removal", || async { admit(&cluster, "new") }).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn only_a_leader_whose_state_would_fit_gives_up_its_log() {
+    run(async {
+        let cluster = Cluster::start(2, Options::keeps_a_tail()).await;
+        cluster.disable_balancing().await;
+        let mut asked = Vec::new();
+        for (group_id, asks_leader, bytes_max) in
+            [(1, true, 1), (2, false, LIMIT_BYTES), (3, true, LIMIT_BYTES)]
+        {
+            cluster.bootstrap(group_id, &[1, 2]).await;
+            let leader = cluster.leader(group_id).await;
+            cluster.put(leader, group_id, "key", "value").await.unwrap();
+            cluster.wait_equal(group_id, &[1, 2]).await;
+            let node = if asks_leader { leader } else { 3 - leader };
+            let group = cluster.store(node).group(GroupId(group_id)).unwrap();
+            let request = CopyRequest { bytes_max: Some(bytes_max), refused_index: 2, ..Default::default() };
+            let body = Some(Body::CopyRequest(request));
+            let message = Message { group_id, generation: group.generation(), call: 0, body };
+            let timeout = std::time::Duration::from_secs(10);
+            cluster
+                .transport(3 - node)
+                .call_within(timeout, NodeId(node), Lane::Control, message)
+                .await
+                .unwrap_err();
+            group.store_applied().await.unwrap();
+            asked.push(group);
+        }
+        let purged = || Vec::from_iter(asked.iter().map(|group| group.status_now().purged_index));
+        eventually("the last one purges", || async { purged()[2] > 0 }).await;
+        assert_eq!(purged(), [0, 0, 2]);
         cluster.stop().await;
     });
 }
