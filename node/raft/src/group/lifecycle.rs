@@ -283,7 +283,7 @@ impl Group {
             return;
         }
         if let Some(question @ (Body::CommittedQuery(_) | Body::ReadIndexQuery(_))) = &message.body {
-            return self.answer_index(question, message.call, reply);
+            return self.answer_index(from, question.clone(), message.call, reply);
         }
         if let Some(Body::EntryQuery(index)) = message.body {
             return self.answer_entry(index, message.call, reply);

@@ -171,7 +171,9 @@ impl NetworkClient {
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let result = append_result(sent, reply)?;
         self.known_log.note(reply.committed_index);
-        if result.is_ok() && !reply.gone_back {
+        if reply.gone_back {
+            self.network.quorum.note_gone_back(self.target);
+        } else if result.is_ok() {
             self.network.quorum.note(self.target, sent.term, sent.at, sent.told.max(reply.committed_index));
         }
         Ok(result)

@@ -2,7 +2,7 @@
 //! has caught up.
 //!
 //! It may have forgotten entries that it acknowledged and votes that it gave. So it refuses every message, and asks the
-//! leader for the index of the group. The leader answers once a quorum has confirmed it, which cannot include this replica.
+//! leader for the end of its log. The leader answers once a quorum has confirmed it, which cannot include this replica.
 //! So it is the newest leader, and has everything. The replica accepts the log of this leader alone, and counts again
 //! when it has applied all that the leader had then. If its own log contradicts the leader's (`lineage`), it never does.
 //!
@@ -264,7 +264,7 @@ impl Group {
             return Some(source);
         }
         let (leader, own) = (NodeId(found.vote.node_id), self.last_committed());
-        let committed = self.ask_index(leader, Body::CommittedQuery(true)).await.ok()?.index;
+        let confirmed = self.ask_index(leader, Body::CommittedQuery(false)).await.ok()?.index;
         if !self.fits_log_of(leader, own).await? {
             // So that its own last writes are among those that are set aside.
             self.0.replica.checkpoint_now().await.ok()?;
@@ -275,7 +275,7 @@ impl Group {
             return None;
         }
         // Not only what is committed: the leader may still count what this replica acknowledged and lost.
-        let source = Source { index: found.index.max(committed), ..found };
+        let source = Source { index: found.index.max(confirmed), ..found };
         rollback_guard
             .in_era(era, |recovery| (recovery.source, recovery.pause) = (Some(source), PAUSE_MIN))?;
         Some(source)

@@ -74,6 +74,7 @@ impl Group {
             is_lost: peers.is_lost(node),
             is_mute: peers.is_mute(node),
             can_work: peers.can_work(node),
+            gone_back_at: self.0.quorum.gone_back_at(node),
             silence: transport.last_contact(node),
             finds_us_mute: peers.finds_us_mute(node),
             reaches_instead: callers.get(&node).cloned(),

@@ -23,6 +23,8 @@ pub struct QuorumClock {
     accepted: Mutex<BTreeMap<NodeId, Accepted>>,
     /// For each replica: when its lane last moved while requests of this group waited on it.
     carried: Mutex<BTreeMap<NodeId, Instant>>,
+    /// For each replica: when it last reported that it has gone back in time.
+    gone_back: Mutex<BTreeMap<NodeId, Instant>>,
     /// The replicas whose answer to a heartbeat is awaited, once for each heartbeat.
     asked: Mutex<Vec<NodeId>>,
     /// The last term in which this leader offered its leadership to another node.
@@ -63,6 +65,7 @@ impl QuorumClock {
             me,
             accepted: Mutex::default(),
             carried: Mutex::default(),
+            gone_back: Mutex::default(),
             asked: Mutex::default(),
             offered_term: AtomicU64::new(0),
             offered_at: Mutex::default(),
@@ -157,6 +160,17 @@ impl QuorumClock {
     /// When the lane to `node` last moved while requests waited on it.
     pub fn carried_at(&self, node: NodeId) -> Option<Instant> {
         self.carried.lock().get(&node).copied()
+    }
+
+    /// The replica on `node` has reported that it has gone back, so it gives no votes.
+    pub fn note_gone_back(&self, node: NodeId) {
+        self.gone_back.lock().insert(node, clock::now());
+    }
+
+    /// When the replica on `node` last reported that; None if it has confirmed this leader since.
+    pub fn gone_back_at(&self, node: NodeId) -> Option<Instant> {
+        let reported = self.gone_back.lock().get(&node).copied()?;
+        self.accepted.lock().get(&node).is_none_or(|last| last.sent < reported).then_some(reported)
     }
 
     /// The replica on `node` may have lost what it was sent.

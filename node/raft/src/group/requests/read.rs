@@ -52,6 +52,14 @@ struct Queue {
     unconfirmed_since: Option<Instant>,
 }
 
+/// What a round waits for, once a quorum has confirmed the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Awaits {
+    /// Until the leader has applied everything that is committed. A new leader must commit an entry for that.
+    Apply,
+    Nothing,
+}
+
 /// Times that reads depend on.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
@@ -165,6 +173,11 @@ impl Reads {
         receive.await.unwrap_or_else(|_| Err(Failure::stopping(self.group))).map(|()| None)
     }
 
+    /// Waits until a quorum has confirmed this leader. It may not have committed anything, so this permits no read.
+    pub(super) async fn confirm_leader(&self, deadline: Instant) -> Result<(), Failure> {
+        self.round_unless_resigned(deadline, Awaits::Nothing).await
+    }
+
     /// Whether no read waits for a quorum.
     pub fn is_idle(&self) -> bool {
         !self.queue.lock().is_round_running
@@ -228,7 +241,8 @@ impl Reads {
                 std::mem::take(&mut queue.waiting)
             };
             let deadline = waiting.iter().map(|(deadline, _)| *deadline).max();
-            let granted = self.round_unless_resigned(deadline.unwrap_or(now + self.patience.rounds)).await;
+            let deadline = deadline.unwrap_or(now + self.patience.rounds);
+            let granted = self.round_unless_resigned(deadline, Awaits::Apply).await;
             for (_, grant) in waiting {
                 grant(granted.clone());
             }
@@ -241,19 +255,19 @@ impl Reads {
     }
 
     /// A leader may have resigned because openraft hangs, and then the round would never end.
-    async fn round_unless_resigned(&self, deadline: Instant) -> Result<(), Failure> {
+    async fn round_unless_resigned(&self, deadline: Instant, awaits: Awaits) -> Result<(), Failure> {
         let resignation = self.quorum.next_resignation();
         if !self.contact.has_resigned() {
             tokio::select! {
                 biased;
-                granted = self.round(deadline) => return granted,
+                granted = self.round(deadline, awaits) => return granted,
                 () = resignation => {}
             }
         }
         Err(Failure::not_leader(self.group, None))
     }
 
-    async fn round(&self, deadline: Instant) -> Result<(), Failure> {
+    async fn round(&self, deadline: Instant, awaits: Awaits) -> Result<(), Failure> {
         self.metrics.read_rounds.inc();
         if planted::has(Mistake::ReadWithoutQuorum) {
             return Ok(());
@@ -263,9 +277,15 @@ impl Reads {
             let time_left = self.patience.rounds.saturating_sub(began.elapsed()).max(self.patience.round);
             let question = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(time_left);
             let raft = self.raft.get();
+            let asking = async {
+                match awaits {
+                    Awaits::Apply => raft.ensure_linearizable(question).await,
+                    Awaits::Nothing => Ok(raft.get_read_linearizer(question).await?.read_log_id()),
+                }
+            };
             let round = tokio::select! {
                 biased;
-                round = tokio::time::timeout_at(deadline.into(), raft.ensure_linearizable(question)) => round,
+                round = tokio::time::timeout_at(deadline.into(), asking) => round,
                 never = self.repeat_heartbeats(&raft) => match never {},
             };
             let read_log_id = match round.map_err(|_| self.unconfirmed())? {
@@ -281,7 +301,9 @@ impl Reads {
             let term = read_log_id.log_id().committed_leader_id().term;
             // openraft may count answers that confirm nothing: see `quorum_clock`.
             if self.led_at(term).is_some_and(|at| at >= began) {
-                self.confirmed_term.store(term, Ordering::Release);
+                if awaits == Awaits::Apply {
+                    self.confirmed_term.store(term, Ordering::Release);
+                }
                 return Ok(());
             }
         }

@@ -196,20 +196,34 @@ impl Group {
         Ok(self.applied_index())
     }
 
+    /// Returns the end of the leader's log to a replica that has gone back, after a quorum has confirmed the leader. It
+    /// waits for no commit, because that replica may be the only one that can take entries.
+    async fn confirm_log(&self, asker: NodeId) -> Result<u64, Failure> {
+        self.touch();
+        self.0.quorum.note_gone_back(asker);
+        self.check_quorum()?;
+        let last_index = self.0.log.last_index();
+        self.0.reads.confirm_leader(clock::now() + ANSWER_TIMEOUT).await?;
+        Ok(last_index)
+    }
+
+    async fn confirm_read_index(&self) -> Result<pb::ReadIndex, Failure> {
+        let index = self.confirm_committed().await?;
+        let term = self.0.reads.share();
+        let has_ttls = self.0.replica.state()?.machine.tree.next_deadline().is_some();
+        let clock_ms = has_ttls.then(|| self.0.replica.clock_ms());
+        Ok(pb::ReadIndex { index, term, clock_ms })
+    }
+
     /// Answers [`Group::ask_index`].
-    pub(in crate::group) fn answer_index(&self, question: &Body, call: u64, reply: ReplySender) {
-        let (group, is_for_reads) = (self.clone(), matches!(question, Body::ReadIndexQuery(_)));
+    pub(in crate::group) fn answer_index(&self, from: NodeId, question: Body, call: u64, reply: ReplySender) {
+        let group = self.clone();
         tokio::spawn(async move {
-            let replica = &group.0.replica;
-            let answer = group.confirm_committed().await.and_then(|index| {
-                if !is_for_reads {
-                    return Ok(Body::Committed(index));
-                }
-                let term = group.0.reads.share();
-                let has_ttls = replica.state()?.machine.tree.next_deadline().is_some();
-                let clock_ms = has_ttls.then(|| replica.clock_ms());
-                Ok(Body::ReadIndex(pb::ReadIndex { index, term, clock_ms }))
-            });
+            let answer = match question {
+                Body::ReadIndexQuery(_) => group.confirm_read_index().await.map(Body::ReadIndex),
+                Body::CommittedQuery(false) => group.confirm_log(from).await.map(Body::Committed),
+                _ => group.confirm_committed().await.map(Body::Committed),
+            };
             let body = answer.unwrap_or_else(|failure| Body::Refused(failure.message));
             reply.send(pb::Message { call, ..group.message_of(body) });
         });

@@ -50,6 +50,8 @@ pub struct Member {
     pub is_mute: bool,
     /// Whether it can store entries, and the leader or a node that the leader reaches can reach it.
     pub can_work: bool,
+    /// When it last reported that it has gone back in time; None if it has caught up since.
+    pub gone_back_at: Option<Instant>,
     /// Time since anything arrived from it, even a late answer; None if nothing ever did.
     pub silence: Option<Duration>,
     /// Whether it has reported that the leader answers none of its calls.

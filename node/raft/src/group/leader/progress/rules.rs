@@ -184,8 +184,15 @@ fn could_one_lead(seen: &Observation, is_cut_off: impl Fn(&Member) -> bool) -> b
 /// Whether the other voters that `count` are a working majority. If they need the leader, it would only be elected again,
 /// because it has the longest log.
 fn could_others_commit(seen: &Observation, count: impl Fn(&Member) -> bool) -> bool {
-    seen.is_quorum(|voter| voter.node != seen.me && voter.can_work && count(voter))
-        || planted::has(Mistake::ResignsInVain)
+    seen.is_quorum(|voter| {
+        voter.node != seen.me && voter.can_work && gives_votes(seen, voter) && count(voter)
+    }) || planted::has(Mistake::ResignsInVain)
+}
+
+/// A voter that has gone back gives none until it has caught up, and would have to begin again under the next leader. An
+/// old report proves nothing, because a leader that hangs gets no new ones.
+fn gives_votes(seen: &Observation, voter: &Member) -> bool {
+    voter.gone_back_at.is_none_or(|at| seen.now > at + seen.silence_max)
 }
 
 /// Until a voter has its snapshot, it cannot help to commit, and the next leader would send it again. But the leader may

@@ -116,12 +116,14 @@ fn a_leader_stays_while_no_other_could_commit() {
     assert_remedies(&[
         (&[EntryWaits, Down(3)], RETRIES),
         (&[EntryWaits, DiskHangsOn(3)], RETRIES),
+        (&[EntryWaits, GoneBack(3, END)], RETRIES),
         (&[EntryWaits, Voters(&[&[1]])], RETRIES),
         (&[EntryWaits, Learner(4), Down(3)], RETRIES),
         (&[JOINT, EntryWaits, Down(5)], RETRIES),
         (&[DiskBusy(101), Down(3)], &[]),
         // Here the others could.
         (&[EntryWaits, Lost(3)], RETRIES_AND_RESIGNS),
+        (&[EntryWaits, GoneBack(3, 40)], &[(26, Retry), (251, Resign(NoCommits))]),
         (&[FIVE, EntryWaits, Down(5)], RETRIES_AND_RESIGNS),
     ]);
 }

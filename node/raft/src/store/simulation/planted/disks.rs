@@ -209,6 +209,28 @@ fn a_follower_catches_up_under_the_leader_that_it_had_acknowledged_more_to() {
     });
 }
 
+/// n3 votes and answers heartbeats, but takes no entries, as if its disk were full.
+#[test]
+fn an_older_copy_catches_up_with_a_new_leader_that_cannot_commit_without_it() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        let copy = play.copy_disk(2).await;
+        cluster.lead(1).await;
+        cluster.network.catch(|_, to, message| match &message.body {
+            Some(Body::Append(append)) if to == 3 && !append.entries.is_empty() => Fate::Lose,
+            _ => Fate::Pass,
+        });
+        cluster.put_among(&[1, 2], "key", b"kept").await;
+        cluster.crash(1).await;
+        play.restore_disk(2, &copy).await;
+        eventually("n2 knows of its loss", || async { has_gone_back(cluster, 2) }).await;
+        play.restart(1).await;
+        wait_counted(cluster, 2).await;
+        play.expect("key", "kept").await;
+        cluster.network.caught();
+    });
+}
+
 #[test]
 fn a_replica_that_was_removed_before_the_copy_and_added_after_it_is_created_again() {
     holds(async |play: Play| {
@@ -253,7 +275,11 @@ fn a_replica_from_after_the_copy_is_created_again_and_new_groups_need_not_wait()
         };
         let (first, second) = (bootstrap(1).await, bootstrap(4).await);
         eventually("the new group serves", || async { first.is_ready() && second.is_ready() }).await;
+        // Until then, n4 has nothing to lose.
+        eventually("n1 has an entry", || async { first.status_now().last_term > 0 }).await;
         play.restore_disk(4, &copy).await;
+        let store = cluster.store(4).expect("it runs");
+        eventually("n4 knows of its loss", || async { store.may_have_lost_replicas() }).await;
         let again = bootstrap(4).await;
         // On a busy machine it may have caught up by now.
         let has_log = || again.status_now().last_index > 0;

@@ -49,6 +49,8 @@ pub enum Fact {
     /// A group with TTLs has an outage.
     TtlOutage,
     DiskHangsOn(u64),
+    /// It reports that it has gone back, until this ms.
+    GoneBack(u64, u64),
     /// No node reaches it.
     Down(u64),
     /// The leader has lost it, but another node reaches it.
@@ -165,6 +167,7 @@ impl Story {
             Fact::DiskBusy(busy) => seen.disk_hangs = Duration::from_millis(busy) > STALL_MAX,
             Fact::TtlOutage => seen.has_ttl_outage = true,
             Fact::DiskHangsOn(node) => member(seen, node).can_work = false,
+            Fact::GoneBack(node, end) => member(seen, node).gone_back_at = Some(self.at(ms.min(end))),
             Fact::Down(node) => lose(seen, node).can_work = false,
             Fact::Lost(node) => lose(seen, node).can_work = true,
             Fact::Mute(node) => lose(seen, node).is_mute = true,
@@ -194,6 +197,7 @@ fn voter(node: NodeId) -> Member {
         is_lost: false,
         is_mute: false,
         can_work: true,
+        gone_back_at: None,
         silence: Some(Duration::ZERO),
         finds_us_mute: false,
         reaches_instead: None,
