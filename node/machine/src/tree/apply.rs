@@ -4,9 +4,13 @@
 //! An operation ignores flags that it does not know, except a TTL, which it refuses with
 //! `CLIENT_REQ_ERROR`.
 
+mod lock;
+mod remove;
+mod temp;
+mod txn;
+
 use super::ahead::Lookahead;
 use super::allowance::Allowance;
-use super::lock::LockResult;
 use super::node::{Body, NewNode, Node};
 use super::write_target::WriteTarget;
 use super::{ApplyContext, ClientId, Tree};
@@ -16,6 +20,7 @@ use dtkv_contract::operation::option::{EXPECT_INDEX, GUARD, SESSION, TTL};
 use dtkv_contract::packed::{self, Kind, Malformed, Op, pack_batch_result, pack_refusal};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::disk_format::FORMAT_EMPTY_VALUES;
+use lock::LockResult;
 
 /// What a compare-and-set expects at its key.
 enum Expect<'a> {

@@ -5,9 +5,9 @@
 //! holder's entry is removed, for whatever reason, the same log entry grants the lock to the next client.
 //! Every grant in the group gets a higher fencing token than the one before.
 
-use super::node::NewNode;
-use super::slab::Slot;
-use super::{ApplyContext, ClientId, EventKind, Tree, Ttl};
+use crate::tree::node::NewNode;
+use crate::tree::slab::Slot;
+use crate::tree::{ApplyContext, ClientId, EventKind, Tree, Ttl};
 use dtkv_contract::limits::{check_lock_key, check_lock_times};
 use dtkv_contract::packed::Op;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
@@ -16,7 +16,7 @@ use dtkv_node_base::disk_format::{FORMAT_ANNOTATIONS, FORMAT_RULES_IN_ENTRY};
 use dtkv_node_base::planted::{self, Mistake};
 
 /// The result code, and the fencing token of the caller's grant; 0 if the caller does not hold the lock.
-pub(super) type LockResult = (Code, u64);
+pub(in crate::tree) type LockResult = (Code, u64);
 
 impl Tree {
     /// Fencing token of the lock's holder; 0 if the lock is free or the key names no lock.
@@ -26,7 +26,7 @@ impl Tree {
     }
 
     /// Whether the guard of a write matches the current holder of the lock.
-    pub(super) fn passes(&self, (token, lock): (u64, &[u8])) -> bool {
+    pub(in crate::tree) fn passes(&self, (token, lock): (u64, &[u8])) -> bool {
         token != 0 && self.lock_token(lock) == token || planted::has(Mistake::FencingIgnored)
     }
 
@@ -35,7 +35,7 @@ impl Tree {
         self.ttls.queues.range(from..).next().filter(|(of, _, _)| *of == lock).map(|(_, _, slot)| *slot)
     }
 
-    pub(super) fn try_lock(
+    pub(in crate::tree) fn try_lock(
         &mut self,
         at: ApplyContext,
         op: &Op<'_>,
@@ -132,7 +132,7 @@ impl Tree {
         self.set_ttl(slot, ttl);
     }
 
-    pub(super) fn unlock(
+    pub(in crate::tree) fn unlock(
         &mut self,
         at: ApplyContext,
         op: &Op<'_>,
@@ -145,7 +145,7 @@ impl Tree {
         if is_holder { Ok(Code::Success) } else { Err(Code::LockByOther) }
     }
 
-    pub(super) fn update_lease(
+    pub(in crate::tree) fn update_lease(
         &mut self,
         at: ApplyContext,
         op: &Op<'_>,
@@ -172,7 +172,7 @@ impl Tree {
 
     /// Removes an entry. If it held the lock, the next client gets the lock. The lock is removed if no
     /// client is waiting.
-    pub(super) fn leave_lock(&mut self, at: ApplyContext, entry: Slot) {
+    pub(in crate::tree) fn leave_lock(&mut self, at: ApplyContext, entry: Slot) {
         let lock = self.slab[entry].parent;
         let was_holder = self.holder(lock) == Some(entry);
         self.unlink(at, entry);

@@ -1,15 +1,15 @@
 //! Removes nodes, and directories with everything below them.
 
-use super::slab::Slot;
-use super::walk::Walk;
-use super::{ApplyContext, ClientId, Tree};
+use crate::tree::slab::Slot;
+use crate::tree::walk::Walk;
+use crate::tree::{ApplyContext, ClientId, Tree};
 use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;
 use dtkv_contract::v1::Code;
 use dtkv_node_base::work;
 
 /// The nodes below a directory.
-pub(super) enum Below {
+pub(in crate::tree) enum Below {
     /// All of them, in breadth-first order.
     Few(Vec<Slot>),
     /// Only those with a TTL, because there are too many to visit them now.
@@ -17,7 +17,7 @@ pub(super) enum Below {
 }
 
 impl Tree {
-    pub(super) fn remove(
+    pub(in crate::tree) fn remove(
         &mut self,
         at: ApplyContext,
         op: &Op<'_>,
@@ -65,7 +65,7 @@ impl Tree {
     }
 
     /// Removes a node and everything below it.
-    pub(super) fn remove_subtree(&mut self, at: ApplyContext, slot: Slot, below: Below) {
+    pub(in crate::tree) fn remove_subtree(&mut self, at: ApplyContext, slot: Slot, below: Below) {
         match below {
             Below::Few(all) => {
                 self.events.removed_below += all.len();
@@ -77,7 +77,7 @@ impl Tree {
         }
     }
 
-    pub(super) fn below(&self, dir: Slot) -> Below {
+    pub(in crate::tree) fn below(&self, dir: Slot) -> Below {
         let mut below = Vec::new();
         let mut next = Some(dir);
         let mut visited = 0;

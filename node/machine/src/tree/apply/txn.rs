@@ -1,8 +1,8 @@
 //! Transactions: evaluate the compares, then apply one of two lists of operations atomically.
 
-use super::node::{Body, Node};
-use super::ttl::annotation;
-use super::{ApplyContext, ClientId, ROOT, Tree};
+use crate::tree::node::{Body, Node};
+use crate::tree::ttl::annotation;
+use crate::tree::{ApplyContext, ClientId, ROOT, Tree};
 use dtkv_contract::limits::BATCH_BYTES_MAX;
 use dtkv_contract::operation::option::{GUARD, SESSION};
 use dtkv_contract::packed::txn::{Compare, Relation, Target, Txn, TxnResult};
@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 
 impl Tree {
     /// Applies a transaction whose guard the caller has checked.
-    pub(super) fn apply_txn(
+    pub(in crate::tree) fn apply_txn(
         &mut self,
         at: ApplyContext,
         op: &Op<'_>,

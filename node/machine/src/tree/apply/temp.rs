@@ -1,11 +1,11 @@
 //! Temporary nodes: create, renew and expire them.
 
-use super::ahead::LOOKED_UP_AT_ONCE;
-use super::apply::check_value;
-use super::node::NewNode;
-use super::slab::Slot;
-use super::write_target::WriteTarget;
-use super::{ApplyContext, ClientId, EventKind, Tree, Ttl};
+use super::check_value;
+use crate::tree::ahead::LOOKED_UP_AT_ONCE;
+use crate::tree::node::NewNode;
+use crate::tree::slab::Slot;
+use crate::tree::write_target::WriteTarget;
+use crate::tree::{ApplyContext, ClientId, EventKind, Tree, Ttl};
 use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;
 use dtkv_contract::packed::expiry::{Expired, expired};
@@ -13,7 +13,7 @@ use dtkv_contract::v1::Code;
 use dtkv_node_base::planted::{self, Mistake};
 
 impl Tree {
-    pub(super) fn put_temp(
+    pub(in crate::tree) fn put_temp(
         &mut self,
         at: ApplyContext,
         op: &Op<'_>,
@@ -38,7 +38,7 @@ impl Tree {
         }
     }
 
-    pub(super) fn make_temp_dir(
+    pub(in crate::tree) fn make_temp_dir(
         &mut self,
         at: ApplyContext,
         op: &Op<'_>,
@@ -59,7 +59,7 @@ impl Tree {
         }
     }
 
-    pub(super) fn update_ttl(
+    pub(in crate::tree) fn update_ttl(
         &mut self,
         at: ApplyContext,
         op: &Op<'_>,
@@ -82,7 +82,7 @@ impl Tree {
     }
 
     /// Removes the named nodes whose TTL has expired, and returns their number. Starts the TTL of those that wait for it.
-    pub(super) fn expire(&mut self, at: ApplyContext, op: &Op<'_>) -> Result<u32, Code> {
+    pub(in crate::tree) fn expire(&mut self, at: ApplyContext, op: &Op<'_>) -> Result<u32, Code> {
         let named = expired(op.value).map_err(|_| Code::ClientReqError)?;
         let mut removed = 0;
         self.removal = EventKind::Expire;
@@ -104,7 +104,7 @@ impl Tree {
     }
 
     /// Removes a node that has a TTL: a lock entry from its lock, a directory with everything below it.
-    pub(super) fn remove_expired(&mut self, at: ApplyContext, slot: Slot) {
+    pub(in crate::tree) fn remove_expired(&mut self, at: ApplyContext, slot: Slot) {
         if self.slab[slot].lock {
             return self.leave_lock(at, slot);
         }
