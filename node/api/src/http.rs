@@ -2,33 +2,24 @@
 //! rights, audit, limits and forwarding.
 //!
 //! Begin with `routes`: it lists every call with its parameters, and drives both the dispatch and the OpenAPI document.
-//! A handler gets an `exchange`, and returns a `reply` or a `problem`.
+//! Each of the `handlers` gets an `exchange`, and returns a `reply` or a `problem`.
 
-mod batch;
 mod body;
 mod browser;
-mod cluster;
 mod conditions;
 mod console;
-mod events;
 mod exchange;
+mod handlers;
 mod hang_up;
 mod health;
 mod input;
-mod keyspaces;
-mod locks;
 mod openapi;
-mod owners;
 mod parameters;
 mod problem;
 mod query;
-mod read;
 mod reply;
 mod routes;
-mod transfer;
 mod tree_node;
-mod txn;
-mod write_key;
 mod write_options;
 
 use crate::admission::Access;
@@ -42,6 +33,7 @@ use axum::response::IntoResponse;
 use body::Incoming;
 use dtkv_contract::cluster_id;
 use exchange::Exchange;
+use handlers::events;
 use reply::HttpResult;
 use std::sync::Arc;
 use tonic::body::Body;

@@ -1,8 +1,9 @@
 //! Callers of HTTP/1 that close their side of the connection. Some, like `nc`, still read the answer. Most have given up,
 //! and their request must not go on waiting for a leader.
 
+use super::handlers::events;
 use super::problem::ProblemDetails;
-use super::{events, routes};
+use super::routes;
 use axum::http::request::Parts;
 use axum::http::{Method, Version};
 use dtkv_contract::v1::failure::Reason;

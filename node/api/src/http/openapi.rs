@@ -1,6 +1,6 @@
 //! The OpenAPI document, made from the routes and the types that answer them.
 
-use super::events::Event;
+use super::handlers::events::Event;
 use super::health;
 use super::parameters::{FOR_KEYSPACES, FORMAT, Kind, Parameter, WATCH};
 use super::problem::ProblemDetails;

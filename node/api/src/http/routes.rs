@@ -2,11 +2,11 @@
 //! Each row for a group is also one for a keyspace.
 
 use super::exchange::Exchange;
+use super::handlers::transfer::{export, import};
+use super::handlers::{batch, cluster, keyspaces, locks, owners, read, txn, write_key};
 use super::parameters::*;
 use super::problem::ProblemDetails;
 use super::reply::HttpResult;
-use super::transfer::{export, import};
-use super::{batch, cluster, keyspaces, locks, owners, read, txn, write_key};
 use crate::monitoring::load;
 use crate::monitoring::overview;
 use axum::http::{Method, StatusCode};

@@ -1,16 +1,16 @@
 //! Locks. Unlike a gRPC call, a request can wait for its grant: the node keeps its place in the queue.
 
-use super::exchange::Exchange;
-use super::exchange::tokens::fits_header;
-use super::parameters::{AS_OWNER, HOLD, OWNER, WAIT};
-use super::problem::{ProblemDetails, accepted};
-use super::reply::{self, Headers, HttpResult};
-use super::tree_node::Node;
 use super::write_key::written;
-use super::write_options::Owner;
 use crate::calls::forward::may_retry;
 use crate::calls::scan::ScanRequest;
 use crate::calls::{self, Needs};
+use crate::http::exchange::Exchange;
+use crate::http::exchange::tokens::fits_header;
+use crate::http::parameters::{AS_OWNER, HOLD, OWNER, WAIT};
+use crate::http::problem::{ProblemDetails, accepted};
+use crate::http::reply::{self, Headers, HttpResult};
+use crate::http::tree_node::Node;
+use crate::http::write_options::Owner;
 use crate::service::TIMEOUT_MAX;
 use crate::watch::plain::StateWatch;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};

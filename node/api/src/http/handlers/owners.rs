@@ -1,13 +1,13 @@
 //! Everything that one owner has in a group.
 
-use super::exchange::Exchange;
-use super::parameters::KEYS_ONLY;
-use super::problem::{ProblemDetails, accepted};
 use super::read::limit;
-use super::reply::{self, Headers, HttpResult};
-use super::tree_node::Node;
-use super::write_options::Owner;
 use crate::calls;
+use crate::http::exchange::Exchange;
+use crate::http::parameters::KEYS_ONLY;
+use crate::http::problem::{ProblemDetails, accepted};
+use crate::http::reply::{self, Headers, HttpResult};
+use crate::http::tree_node::Node;
+use crate::http::write_options::Owner;
 use dtkv_contract::v1::{self, Code};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,9 +1,9 @@
 //! The calls that are not about keys.
 
-use super::exchange::Exchange;
-use super::parameters::NODE;
-use super::reply::{self, HttpResult};
 use crate::access::Right;
+use crate::http::exchange::Exchange;
+use crate::http::parameters::NODE;
+use crate::http::reply::{self, HttpResult};
 use dtkv_contract::v1;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
@@ -58,7 +58,7 @@ pub async fn who_am_i(exchange: Exchange) -> HttpResult {
     let v1::WhoAmIResponse { identity, mode, may_operate, not_after, owner_prefix, .. } =
         exchange.pass.describe();
     let expires_ms = (not_after > 0).then_some(not_after.saturating_mul(1_000));
-    let (owner_prefix, rights) = (super::tree_node::hex(&owner_prefix), exchange.pass.rights());
+    let (owner_prefix, rights) = (crate::http::tree_node::hex(&owner_prefix), exchange.pass.rights());
     Ok(reply::json(&Identity {
         may_act_for_owners: exchange.pass.may_act_for_owners(),
         identity,

@@ -6,11 +6,11 @@ mod apply;
 pub mod export;
 pub mod import;
 
-use super::exchange::Exchange;
-use super::parameters::{FILE_FORMAT, Parameter};
-use super::problem::{ProblemDetails, accepted};
 use crate::access::Need;
 use crate::calls;
+use crate::http::exchange::Exchange;
+use crate::http::parameters::{FILE_FORMAT, Parameter};
+use crate::http::problem::{ProblemDetails, accepted};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use dtkv_contract::Node;

@@ -1,12 +1,12 @@
 //! Watches as server-sent events. The id of an event is its cursor, which is valid on every node.
 
-use super::exchange::Exchange;
-use super::parameters::{
+use crate::http::exchange::Exchange;
+use crate::http::parameters::{
     AFTER, CONSISTENCY, COUNT, CURSOR, FROM, KEYS_ONLY, LAST_EVENT_ID, LIMIT, SEARCH, SKIP, TEMPORARY, WATCH,
 };
-use super::problem::ProblemDetails;
-use super::reply::{self, Headers, HttpResult};
-use super::tree_node::{self, Content, Place};
+use crate::http::problem::ProblemDetails;
+use crate::http::reply::{self, Headers, HttpResult};
+use crate::http::tree_node::{self, Content, Place};
 use crate::keyspace::{Address, WATCH_METHOD};
 use crate::watch::plain::{Responses, StateWatch};
 use axum::body::Body;

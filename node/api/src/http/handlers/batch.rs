@@ -1,12 +1,12 @@
 //! Many gets, puts or removes in one step.
 
-use super::exchange::Exchange;
-use super::input::{self, bounded};
-use super::parameters::{ALLOW_EMPTY, PARENTS};
-use super::problem::{ProblemDetails, accepted};
-use super::reply::{self, Headers, HttpResult};
-use super::tree_node::ItemResult;
 use crate::calls;
+use crate::http::exchange::Exchange;
+use crate::http::input::{self, bounded};
+use crate::http::parameters::{ALLOW_EMPTY, PARENTS};
+use crate::http::problem::{ProblemDetails, accepted};
+use crate::http::reply::{self, Headers, HttpResult};
+use crate::http::tree_node::ItemResult;
 use bytes::Bytes;
 use dtkv_contract::limits::BATCH_ITEMS_MAX;
 use dtkv_contract::v1::{self, Code};

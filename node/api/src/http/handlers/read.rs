@@ -1,16 +1,16 @@
 //! Reads a value, or a page of a directory.
 
-use super::conditions::Conditions;
 use super::events;
-use super::exchange::Exchange;
-use super::parameters::{
-    AFTER, COUNT, CURSOR, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH,
-};
-use super::problem::{ProblemDetails, accepted};
-use super::reply::{self, Headers, HttpResult};
-use super::tree_node::{self, Node};
 use crate::calls;
 use crate::calls::scan::{ScanRequest, ScanResponse};
+use crate::http::conditions::Conditions;
+use crate::http::exchange::Exchange;
+use crate::http::parameters::{
+    AFTER, COUNT, CURSOR, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH,
+};
+use crate::http::problem::{ProblemDetails, accepted};
+use crate::http::reply::{self, Headers, HttpResult};
+use crate::http::tree_node::{self, Node};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use dtkv_contract::v1::{self, Code};

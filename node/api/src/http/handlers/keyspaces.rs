@@ -1,7 +1,7 @@
 //! Shows keyspaces, as this node's copy of the catalog has them.
 
-use super::exchange::Exchange;
-use super::reply::{self, HttpResult};
+use crate::http::exchange::Exchange;
+use crate::http::reply::{self, HttpResult};
 use dtkv_contract::v1;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,13 +1,13 @@
 //! Transactions.
 
-use super::exchange::Exchange;
-use super::input::{self, bounded};
-use super::parameters::ALLOW_EMPTY;
-use super::problem::{ProblemDetails, accepted};
-use super::query::milliseconds;
-use super::reply::{self, Headers, HttpResult};
-use super::tree_node::ItemResult;
 use crate::calls;
+use crate::http::exchange::Exchange;
+use crate::http::input::{self, bounded};
+use crate::http::parameters::ALLOW_EMPTY;
+use crate::http::problem::{ProblemDetails, accepted};
+use crate::http::query::milliseconds;
+use crate::http::reply::{self, Headers, HttpResult};
+use crate::http::tree_node::ItemResult;
 use dtkv_contract::limits::BATCH_ITEMS_MAX;
 use dtkv_contract::v1::compare::Target;
 use dtkv_contract::v1::txn_op::Op;

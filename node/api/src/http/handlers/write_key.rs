@@ -1,12 +1,12 @@
 //! Writes of one key.
 
-use super::conditions::{Conditions, compare};
-use super::exchange::Exchange;
-use super::parameters::{ALLOW_EMPTY, DIR, OWNER, PARENTS, RECURSIVE, TTL};
-use super::problem::{ProblemDetails, accepted};
-use super::reply::{self, Headers, HttpResult};
-use super::write_options::Owner;
 use crate::calls;
+use crate::http::conditions::{Conditions, compare};
+use crate::http::exchange::Exchange;
+use crate::http::parameters::{ALLOW_EMPTY, DIR, OWNER, PARENTS, RECURSIVE, TTL};
+use crate::http::problem::{ProblemDetails, accepted};
+use crate::http::reply::{self, Headers, HttpResult};
+use crate::http::write_options::Owner;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use dtkv_contract::v1::compare::Relation;

@@ -1,0 +1,12 @@
+//! The handlers that the rows of `routes` name, by subject.
+
+pub(super) mod batch;
+pub(super) mod cluster;
+pub(super) mod events;
+pub(super) mod keyspaces;
+pub(super) mod locks;
+pub(super) mod owners;
+pub(super) mod read;
+pub(super) mod transfer;
+pub(super) mod txn;
+pub(super) mod write_key;
