@@ -3,11 +3,12 @@
 use crate::node::{Node, Service};
 use crate::{Rpc, failure, status};
 use dtkv_contract::limits;
+use dtkv_contract::metadata::SHARDS;
 use dtkv_contract::v1::admin_server::Admin;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::*;
 use std::sync::atomic::Ordering;
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 
 impl Node {
     fn note(&self, call: String) {
@@ -74,6 +75,11 @@ impl Admin for Service {
         found.map(Response::new).ok_or_else(|| status(failure(Reason::KeyspaceNotFound)))
     }
 
+    async fn list_keyspaces(&self, _: Request<ListKeyspacesRequest>) -> Rpc<ListKeyspacesResponse> {
+        let catalog = self.0.settings.lock().catalog.clone();
+        catalog.ok_or_else(|| Status::unimplemented("no catalog"))?.map(Response::new).map_err(status)
+    }
+
     async fn limits(&self, _: Request<LimitsRequest>) -> Rpc<LimitsResponse> {
         Ok(Response::new(LimitsResponse {
             key_bytes_max: limits::KEY_BYTES_MAX as u32,
@@ -83,10 +89,15 @@ impl Admin for Service {
         }))
     }
 
-    async fn list_groups(&self, _: Request<ListGroupsRequest>) -> Rpc<ListGroupsResponse> {
+    async fn list_groups(&self, request: Request<ListGroupsRequest>) -> Rpc<ListGroupsResponse> {
         self.0.listen().await;
         self.0.questions.fetch_add(1, Ordering::SeqCst);
-        Ok(Response::new(ListGroupsResponse { groups: self.0.groups() }))
+        if self.0.settings.lock().misses_surveys {
+            return Err(status(failure(Reason::Timeout)));
+        }
+        let mut groups = self.0.groups();
+        groups.retain(|group| !group.of_keyspaces || request.metadata().contains_key(SHARDS));
+        Ok(Response::new(ListGroupsResponse { groups }))
     }
 
     async fn group_status(&self, request: Request<GroupStatusRequest>) -> Rpc<GroupStatus> {

@@ -74,6 +74,10 @@ pub struct Settings {
     pub forwards_frames: bool,
     /// Replicas that it lists although it is no member of their groups.
     pub leftovers: Vec<GroupStatus>,
+    /// It fails the requests for its replicas, and answers all others.
+    pub misses_surveys: bool,
+    /// The answer to `ListKeyspaces`. Without one, the node does not know that call.
+    pub catalog: Option<Result<ListKeyspacesResponse, Failure>>,
     /// The node that wins an election right after this one has transferred leadership.
     pub next_leader: Option<u64>,
 }

@@ -6,6 +6,7 @@ mod admin;
 mod bench;
 mod certificates;
 mod credentials;
+mod destroy;
 mod integrity;
 mod keys;
 mod lock;
