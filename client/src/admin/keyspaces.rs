@@ -131,21 +131,28 @@ impl Admin {
         let groups = report.groups;
         let group = groups.iter().find(|group| group.group_id == group_id);
         let group = group.filter(|group| group_id != CATALOG_GROUP || group.has_no_intact_replica());
-        if let Some(group) = group
-            && self.cannot_continue(group, &hosts).await?
-        {
-            return Ok(());
+        let mut advice = None;
+        if let Some(group) = group {
+            match self.outlook(group, &hosts).await? {
+                Outlook::MayContinue => {}
+                Outlook::Lost => return Ok(()),
+                Outlook::PartlyLost if self.given_up.contains(&GiveUp::Group(group_id)) => return Ok(()),
+                Outlook::PartlyLost => advice = Some(still_has_data(group)),
+            }
         }
-        let listed = self.keyspaces(true).await?;
+        // The catalog decides only about shards, and may be damaged itself. Its error must not hide the advice.
+        let Some((number, _)) = numbers_of(group_id) else {
+            return Err(advice.unwrap_or_else(belongs_to_keyspaces));
+        };
+        let listed = self.keyspaces(true).await.map_err(|error| advice.clone().unwrap_or(error))?;
         if group.is_some_and(|group| is_outdated_shard(&listed, group)) {
             return Ok(());
         }
-        let is_unlisted = |(number, _)| listed.keyspaces.iter().all(|entry| entry.number != number);
-        if listed.hidden == 0 && numbers_of(group_id).is_some_and(is_unlisted) {
+        if listed.hidden == 0 && listed.keyspaces.iter().all(|entry| entry.number != number) {
             let shard = group.and_then(GroupInfo::shard);
             // An entry without shards may be an old one that a revival has brought back.
             let mut in_use = listed.keyspaces.iter().filter(|entry| !shards_of(entry, &groups).is_empty());
-            let is_reached = numbers_of(group_id).is_some_and(|(number, _)| number <= listed.last_number);
+            let is_reached = number <= listed.last_number;
             if is_reached && shard.is_some_and(|shard| in_use.any(|entry| entry.name == shard.keyspace)) {
                 return Ok(());
             }
@@ -154,41 +161,51 @@ impl Admin {
                  then destroy its keyspace"
             )));
         }
-        if let Some(group) = group
-            && group.has_no_intact_replica()
-            && !group.has_lost_all_data()
-            && !self.given_up.contains(&GiveUp::Group(group_id))
-        {
-            return Err(Error::invalid(format!(
-                "{} still has data, which dtkv group repair or dtkv cluster accept-loss may keep; to delete that too, \
-                 add --give-up {group_id}",
-                group.name()
-            )));
-        }
-        Err(Error::invalid(format!(
-            "the group ids from {CATALOG_GROUP} belong to keyspaces; a single shard can only be destroyed once half of its \
-             voters are lost for good or it has no intact replica, and all other nodes answer; see dtkv keyspace destroy --help"
-        )))
+        Err(advice.unwrap_or_else(belongs_to_keyspaces))
     }
 
-    /// Whether so many voters are gone for good that the group can never have a quorum again, no replica knows any, or
-    /// none is intact. `hosts` have reported their replicas; any other node may have a better one, even if it answers by now.
-    /// Replicas that still have a part of the data count only if the caller has given the group up.
-    async fn cannot_continue(&self, group: &GroupInfo, hosts: &BTreeSet<u64>) -> Result<bool, Error> {
+    /// `hosts` have reported their replicas; any other node may have a better one, even if it answers by now.
+    async fn outlook(&self, group: &GroupInfo, hosts: &BTreeSet<u64>) -> Result<Outlook, Error> {
         let is_gone = |node: &NodeInfo| node.tombstone || self.lost.contains(&node.address.node_id);
         let (gone, others): (Vec<_>, Vec<_>) = self.nodes().await?.into_iter().partition(is_gone);
         let has_reported = |node: &NodeInfo| {
             node.identity.as_ref().is_ok_and(|it| hosts.contains(&it.node_id) || it.cluster_id.is_empty())
         };
         if !others.iter().all(has_reported) || group.replicas.iter().any(|replica| replica.ready) {
-            return Ok(false);
+            return Ok(Outlook::MayContinue);
         }
         let lost = gone.iter().filter(|node| group.voters.contains(&node.address.node_id)).count();
         if 2 * lost >= group.voters.len() || group.has_lost_all_data() {
-            return Ok(true);
+            return Ok(Outlook::Lost);
         }
-        Ok(group.has_no_intact_replica() && self.given_up.contains(&GiveUp::Group(group.group_id)))
+        Ok(if group.has_no_intact_replica() { Outlook::PartlyLost } else { Outlook::MayContinue })
     }
+}
+
+/// What is left of a shard or of the catalog.
+enum Outlook {
+    /// It serves, has an intact replica, or may have one on a node that has not reported.
+    MayContinue,
+    /// No replica is intact, but a part of the data is left.
+    PartlyLost,
+    /// So many voters are gone for good that it can never have a quorum again, no replica knows any, or no data is left.
+    Lost,
+}
+
+fn still_has_data(group: &GroupInfo) -> Error {
+    Error::invalid(format!(
+        "{} still has data, which dtkv group repair or dtkv cluster accept-loss may keep; to delete that too, \
+         add --give-up {}",
+        group.name(),
+        group.group_id
+    ))
+}
+
+fn belongs_to_keyspaces() -> Error {
+    Error::invalid(format!(
+        "the group ids from {CATALOG_GROUP} belong to keyspaces; a single shard can only be destroyed once half of its \
+         voters are lost for good or it has no intact replica, and all other nodes answer; see dtkv keyspace destroy --help"
+    ))
 }
 
 /// The attempts of one call. Each starts from what the cluster reports.

@@ -2,8 +2,9 @@
 
 use super::{CLUSTER_ID, User};
 use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{GroupStatus, Integrity, Keyspace, ListKeyspacesResponse};
-use dtkv_fake_node::FakeNode;
+use dtkv_fake_node::{FakeNode, failure};
 
 /// The only shard of the first keyspace.
 const SHARD: u32 = CATALOG_GROUP + 1_000;
@@ -119,4 +120,23 @@ fn a_group_without_any_data_need_not_be_given_up() {
     for id in [SHARD, CATALOG_GROUP] {
         Stopped::new(id, [Emptied, Emptied]).assert_destroyed("");
     }
+}
+
+#[test]
+fn a_catalog_that_cannot_be_read_does_not_hide_the_advice() {
+    for id in [SHARD, CATALOG_GROUP] {
+        let group = Stopped::new(id, [Damaged, Damaged]);
+        for node in group.nodes() {
+            node.settings().catalog = Some(Err(failure(Reason::GroupNotReady)));
+        }
+        group.assert_kept("", &format!("add {}", group.give_up()));
+        group.assert_destroyed(&group.give_up());
+    }
+}
+
+#[test]
+fn giving_up_is_not_advised_while_a_node_may_have_an_intact_replica() {
+    let group = Stopped::new(SHARD, [Damaged, Intact]);
+    group.second.settings().misses_surveys = true;
+    group.assert_kept("", REFUSAL);
 }
