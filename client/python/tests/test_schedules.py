@@ -55,6 +55,7 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
     async def answer(self, request: Any, context: Any) -> Any:
         self.requests.append(request)
         self.metadata = dict(context.invocation_metadata())
+        self.seconds_left = context.time_remaining()
         answer = self.answers.pop(0) if self.answers else FORBIDDEN
         if answer is SILENCE:
             self.is_silent.set()
@@ -78,6 +79,12 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((first.sequence, first.retry, second.sequence, second.retry), (1, False, 1, True))
         self.assertEqual(second.client_id, b"prefixed" + first.client_id[8:])
         self.assertEqual(self.metadata["dtkv-cluster-id"], "ours")
+
+    async def test_a_large_request_gets_time_for_its_size_after_a_timeout(self) -> None:
+        self.answers = [SILENCE, pb.WriteResponse()]
+        with mock.patch("dtkv._target.ATTEMPT_SECONDS", 1):
+            await self.store.put("a", bytes(4_000_000))
+        self.assertAlmostEqual(self.seconds_left, 50, delta=5, msg="4 MB take 50 s at 80 kB/s")
 
     async def test_an_unknown_outcome_stays_unknown(self) -> None:
         for last in (FORBIDDEN, EXPIRED):

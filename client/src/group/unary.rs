@@ -21,8 +21,9 @@ use tonic::{Request, Response, Status};
 
 /// A relay waits for a leader until the timeout of the call, although another relay may reach one.
 const RELAYED_ATTEMPT_MAX: Duration = Duration::from_secs(2);
-/// An attempt gets another second for so many bytes of its request. The narrowest supported link carries a little more.
-const REQUEST_BYTES_PER_SECOND: usize = 100_000;
+/// An attempt gets another second for so many bytes of its request. That leaves room at 1 Mbit/s. The libraries for Go,
+/// Java and Python use the same figure.
+const REQUEST_BYTES_PER_SECOND: usize = 80_000;
 
 /// The gRPC stub for a unary call.
 pub(crate) type Kv = KvClient<Connection>;

@@ -22,6 +22,7 @@ import dev.dtkv.v1.ListRequest;
 import dev.dtkv.v1.ListResponse;
 import dev.dtkv.v1.LockResponse;
 import dev.dtkv.v1.OwnedResponse;
+import dev.dtkv.v1.PutRequest;
 import dev.dtkv.v1.Session;
 import dev.dtkv.v1.TryLockRequest;
 import dev.dtkv.v1.UpdateLeaseRequest;
@@ -29,6 +30,8 @@ import dev.dtkv.v1.WatchEventsRequest;
 import dev.dtkv.v1.WatchEventsResponse;
 import dev.dtkv.v1.WhoAmIRequest;
 import dev.dtkv.v1.WhoAmIResponse;
+import dev.dtkv.v1.WriteResponse;
+import io.grpc.Context;
 import io.grpc.Server;
 import io.grpc.Status;
 import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
@@ -46,6 +49,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
@@ -61,6 +65,7 @@ class RetryTest {
   private final CompletableFuture<Void> queued = new CompletableFuture<>();
   private final CompletableFuture<Void> dropped = new CompletableFuture<>();
   private final CompletableFuture<Void> readable = new CompletableFuture<>();
+  private volatile long secondsOfPut;
   private Server server;
   private Client client;
 
@@ -87,6 +92,12 @@ class RetryTest {
   @Test
   void definiteFailuresStayDefinite() {
     assertThrows(DidNotHappenException.class, () -> put(1, Reason.OVERLOADED, Reason.FORBIDDEN));
+  }
+
+  @Test
+  void largeRequestGetsTimeForItsSizeAfterATimeout() {
+    client.group(1).withTimeout(Duration.ofMinutes(3)).put("key", "v".repeat(4_000_000));
+    assertEquals(50, secondsOfPut, 5, "4 MB take 50 s at 80 kB/s");
   }
 
   @Test
@@ -261,6 +272,16 @@ class RetryTest {
     Kv() {
       // On a slow machine, loading the descriptors could use up the time of an attempt.
       Any.pack(Failure.getDefaultInstance());
+    }
+
+    @Override
+    public void put(PutRequest request, StreamObserver<WriteResponse> caller) {
+      long seconds = Context.current().getDeadline().timeRemaining(TimeUnit.SECONDS);
+      // The first attempt gets no answer.
+      if (seconds > 3) {
+        secondsOfPut = seconds;
+        reply(caller, WriteResponse.getDefaultInstance());
+      }
     }
 
     @Override
