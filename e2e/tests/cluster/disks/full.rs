@@ -57,6 +57,11 @@ async fn put(cluster: &Cluster, number: usize) -> Result<Option<Failure>> {
     Failure::decode(status.details()).map(Some).with_context(|| format!("{status:?}"))
 }
 
+async fn let_n1_lead(cluster: &Cluster) -> Result<()> {
+    let admin = cluster.client().admin();
+    wait_until("n1 leads", WITHIN, async || Ok(admin.transfer_leader(1, Some(1)).await)).await.map(drop)
+}
+
 /// Writes until `is_done` with the MiB that were stored, and with the refusal if the disk is full.
 async fn fill(cluster: &mut Cluster, is_done: impl Fn(usize, Option<&Failure>) -> bool) -> Result<()> {
     let (mut sent, mut stored, mut stored_at) = (0, 0, Instant::now());
@@ -75,6 +80,10 @@ async fn fill(cluster: &mut Cluster, is_done: impl Fn(usize, Option<&Failure>) -
             return Ok(());
         }
         ensure!(stored_at.elapsed() < WITHIN, "after {stored} bytes: {:?}", refusals.last());
+        // Any node may win an election. Following it could make n2 the leader, which has to stay a follower.
+        if refusals.iter().any(|refusal| refusal.reason() == Reason::NotLeader) {
+            let_n1_lead(cluster).await?;
+        }
         if !refusals.is_empty() {
             sleep(Duration::from_millis(50)).await;
         }
@@ -86,7 +95,7 @@ fn names_full_disk(refusal: &Failure) -> bool {
     is_definite && refusal.message.contains("the disk of n2 is nearly full")
 }
 
-/// n1 leads at first. n2 has the least room, of which the data must get at least `usable_mib`.
+/// n1 leads while keys are written. n2 has the least room, of which the data must get at least `usable_mib`.
 async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usize) -> Result<()> {
     let Some(volumes) = Volume::mount_all(commands) else { return Ok(()) };
     let options = ClusterOptions::new(3, 1).in_plaintext();
@@ -97,8 +106,7 @@ async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usi
         cluster.node(node).set("node.data_dir", volume.0.path().join("disk/data"))?;
     }
     cluster.restart_all().await?;
-    let admin = cluster.client().admin();
-    wait_until("n1 leads", WITHIN, async || Ok(admin.transfer_leader(1, Some(1)).await)).await?;
+    let_n1_lead(&cluster).await?;
 
     fill(&mut cluster, |mib, refusal| mib >= usable_mib && refusal.is_some_and(names_full_disk)).await?;
 
