@@ -4,6 +4,7 @@ use super::{ASK_TIMEOUT, blocking, internal};
 use crate::group::Group;
 use crate::group::consensus::network::snapshot_header;
 use crate::group::consensus::types::SnapshotMeta;
+use crate::group::leader::progress::COOLDOWN_STALLS;
 use crate::group::storage::replica::{Remedy, Replica};
 use crate::group::storage::snapshot::{Received, SnapshotHandle};
 use dtkv_contract::v1::Integrity;
@@ -14,6 +15,7 @@ use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1::Verdict;
 use dtkv_node_base::storage_v1::verdict::Finding;
+use openraft::async_runtime::WatchReceiver;
 use std::io;
 use std::time::Duration;
 
@@ -23,7 +25,24 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 impl Group {
     pub(super) async fn hand_over_then_repair(&self) {
         self.hand_over(HANDOVER_TIMEOUT).await;
+        self.resign_if_log_is_too_short();
         self.repair().await;
+    }
+
+    /// A damaged leader sends no snapshot, so a voter that lacks purged entries stays behind, and it may have the only
+    /// sound state. Another damaged voter may still have those entries. If none has, each resigns once in a cooldown.
+    fn resign_if_log_is_too_short(&self) {
+        let Some(term) = self.leads().filter(|_| self.is_damaged()) else { return };
+        let purged = self.0.raft.metrics().borrow_watched().purged.map_or(0, |id| id.index());
+        let stored: Vec<u64> = self.successors().into_iter().map(|node| self.stored_by(node)).collect();
+        let is_one_behind = stored.iter().any(|index| *index < purged);
+        let could_one_lead = stored.iter().any(|index| *index >= self.0.log.last_index());
+        let cooldown = self.0.options.stall_max() * COOLDOWN_STALLS;
+        let is_cooling_down = self.0.quorum.offered_at().is_some_and(|at| at.elapsed() < cooldown);
+        if is_one_behind && could_one_lead && !is_cooling_down {
+            self.resign(term, "its state is damaged, and a voter lacks entries that it has purged");
+            self.find_leader();
+        }
     }
 
     /// Begins a repair, unless a new state is already on its way.
@@ -159,6 +178,10 @@ impl Group {
                 return Err(Failure::precondition("its own state does not fit into memory"));
             }
             _ if request.bytes_max.is_some_and(|bytes_max| replica.loaded_bytes() > bytes_max) => {
+                // It can store a snapshot that it cannot load, and the removal that shrinks the state may need its vote.
+                if self.slow_commit().is_some() {
+                    self.give_up_log(request.refused_index);
+                }
                 return Err(Failure::precondition("its state is too large"));
             }
             _ if self.0.transport.is_sending_snapshot(to, id) => return Ok(()),

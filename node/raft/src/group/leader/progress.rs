@@ -196,7 +196,8 @@ impl Group {
         let _ = tokio::task::unconstrained(raft.trigger().reset_backoff(nodes)).now_or_never();
     }
 
-    fn resign(&self, term: u64, why: &str) {
+    /// Gives up the leadership of this term without naming a successor.
+    pub(in crate::group) fn resign(&self, term: u64, why: &str) {
         tracing::warn!(group = %self.id(), term, "the leader resigns: {why}");
         self.0.quorum.note_resignation(term);
         self.0.peers.note_role();

@@ -2,11 +2,14 @@
 
 use super::harness::{Cluster, Options};
 use crate::group::Group;
-use dtkv_checker::wait::eventually;
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::first_index::beginning_at;
 use dtkv_contract::v1::{self, Consistency};
+use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::FORMAT_VERSION;
-use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::peer_v1::{CopyRequest, Lane, Message};
 use dtkv_node_engine::DiskSize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -136,6 +139,45 @@ async fn a_state_that_is_damaged_at_a_start_is_copied_from_another_replica() {
         store_applied(&cluster, 3).await;
         assert!(cluster.store(3).0.engine.damaged_tables().is_some());
     }
+    cluster.stop().await;
+}
+
+/// n3 is sound and behind. Both other states are damaged, and only the log of n2 has what n3 lacks.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_log_that_can_complete_a_sound_state_is_kept_and_used() {
+    let mut cluster = filled_with(&[1, 2, 3], &[1], Options::keeps_a_tail()).await;
+    cluster.disable_balancing().await;
+    cluster.lead(1).await;
+    cluster.kill(3).await;
+    // More than a replica keeps without a tail.
+    for _ in 0..100 {
+        cluster.put(1, 1, "late", "acknowledged").await.unwrap();
+    }
+    cluster.wait_equal(1, &[1, 2]).await;
+    for node in [1, 2] {
+        store_applied(&cluster, node).await;
+    }
+    let refused_index = cluster.status(1, 1).last_index;
+    let body = Some(Body::CopyRequest(CopyRequest { refused_index, ..Default::default() }));
+    let message = Message { group_id: 1, generation: replica(&cluster, 1, 1).generation(), call: 0, body };
+    let _ = cluster.transport(2).call_within(PATIENCE, NodeId(1), Lane::Control, message).await;
+    eventually("n1 purges", || async { cluster.status(1, 1).purged_index >= refused_index }).await;
+    for node in [1, 2] {
+        cluster.kill(node).await;
+        cluster.flip_bit(node, "state", "<g1:12>");
+    }
+
+    for node in [1, 3] {
+        cluster.revive(node).await;
+    }
+    eventually("n1 leads", || async { replica(&cluster, 1, 1).is_leader() }).await;
+    cluster.revive(2).await;
+    replica(&cluster, 2, 1).purge_behind_checkpoint(clock::now(), 0);
+    for node in [3, 1, 2] {
+        assert_has_all_keys(&cluster, node, 1).await;
+    }
+    let late = || cluster.get(3, 1, "late", Consistency::Stale);
+    eventually("n3 has the last write", || async { late().await == Ok(Some("acknowledged".into())) }).await;
     cluster.stop().await;
 }
 

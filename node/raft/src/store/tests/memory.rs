@@ -223,6 +223,21 @@ fn an_unloaded_replica_with_a_full_log_takes_what_cannot_be_committed_without_it
 }
 
 #[test]
+fn an_unloaded_replica_that_has_refused_committed_entries_gets_a_snapshot_when_the_quorum_needs_it() {
+    run(async {
+        let mut cluster = with_unloaded_follower(Options::small_log(), TIGHT_BYTES).await;
+        eventually("n3 falls behind", || async {
+            cluster.put(1, 1, "small", "v").await.unwrap();
+            cluster.status(3, 1).last_index + 2 < cluster.status(1, 1).last_index
+        })
+        .await;
+        cluster.kill(2).await;
+        eventually("a commit", || async { cluster.try_put(1, "small", "w").await.is_ok() }).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
 fn an_unloaded_replica_on_a_low_disk_takes_the_copy_that_frees_it() {
     run(async {
         let cluster = with_unloaded_follower(Options::keeps_a_tail(), LOW_BYTES).await;
