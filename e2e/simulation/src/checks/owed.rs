@@ -7,6 +7,7 @@ use super::replicas::Replicas;
 use crate::cluster::Cluster;
 use crate::machine::network::{self, Effect, Links};
 use crate::time::{self, Ms};
+use crate::trace::ProcessId;
 use dtkv_client::v1::Role;
 use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::ids::GroupId;
@@ -25,13 +26,22 @@ impl Owed {
     pub fn look(&mut self, cluster: &Cluster, replicas: &Replicas) {
         let setup = &cluster.records.setup;
         self.links = setup.links;
-        if let Some(rate) = self.links.bytes_per_second.into_iter().chain(lowest_rate_of_faults()).min() {
-            // Groups that no rule watches use the same links.
-            let lacking = replicas.groups().into_iter().map(|group| lacking_bytes(cluster, replicas, group));
-            let time = (lacking.sum::<u64>() + cluster.records.requested_bytes.get()) * 1_000 / rate;
-            self.history.push((time::tick(), CROSSINGS_MAX * time));
-            cluster.records.backlog.set(if self.links.bytes_per_second.is_some() { time } else { 0 });
+        let fault_rate = lowest_rate_of_faults();
+        if self.links.bytes_per_second.is_none() && fault_rate.is_none() {
+            return;
         }
+        let time_for = |bytes: u64, rate: Option<u64>| rate.map_or(0, |rate| bytes * 1_000 / rate);
+        let mut time = time_for(cluster.records.requested_bytes.get(), self.links.bytes_per_second);
+        // Groups that no rule watches use the same links.
+        for Lack { from, to, bytes } in
+            replicas.groups().into_iter().flat_map(|group| lacks(cluster, replicas, group))
+        {
+            let is_clean = network::with(|network| network.rules.is_clean(from, to));
+            let rates = self.links.bytes_per_second.into_iter().chain(fault_rate.filter(|_| !is_clean));
+            time += time_for(bytes, rates.min());
+        }
+        self.history.push((time::tick(), CROSSINGS_MAX * time));
+        cluster.records.backlog.set(if self.links.bytes_per_second.is_some() { time } else { 0 });
     }
 
     /// What to add to the limit of a wait that began at this time.
@@ -47,19 +57,29 @@ fn lowest_rate_of_faults() -> Option<u64> {
     network::with(|network| network.rules.active.iter().filter_map(|(.., effect)| rate(*effect)).min())
 }
 
-/// What the running members of a group need to reach its newest log.
-fn lacking_bytes(cluster: &Cluster, replicas: &Replicas, group: u32) -> u64 {
+/// What one replica has to send to another.
+struct Lack {
+    from: ProcessId,
+    to: ProcessId,
+    bytes: u64,
+}
+
+/// What the running members of a group need to reach its newest log, as far as it can get to them.
+fn lacks(cluster: &Cluster, replicas: &Replicas, group: u32) -> Vec<Lack> {
     let running = || replicas.of(group).filter(|(node, _)| replicas.seen.contains(*node));
     // The leader sends from its own log, which it keeps longer than a follower does.
     let source = running().max_by_key(|(_, it)| (it.term, it.role() == Role::Leader, it.last_index));
-    let Some((source, newest)) = source else { return 0 };
+    let Some((source, newest)) = source else { return Vec::new() };
     let members = [&newest.voters, &newest.outgoing_voters, &newest.learners];
     let is_member = |node| members.iter().any(|some| some.contains(&(node as u64)));
     let behind = running().filter(|(node, it)| is_member(*node) && it.last_index < newest.last_index);
-    let lacking = behind.map(|(_, status)| {
+    // One direction is enough for a tunnel.
+    let is_cut = |node| network::with(|it| it.rules.is_cut(source, node) && it.rules.is_cut(node, source));
+    let lacking = behind.filter(|(node, _)| !is_cut(*node)).map(|(to, status)| {
         let entries = disk_format::log_range(GroupId(group), status.last_index + 1, newest.last_index + 1);
         let snapshot = if status.last_index < newest.purged_index { newest.tree_bytes } else { 0 };
-        snapshot + bytes_of(&cluster.machines[&source].disk, Family::Log, &entries) as u64
+        let bytes = snapshot + bytes_of(&cluster.machines[&source].disk, Family::Log, &entries) as u64;
+        Lack { from: source, to, bytes }
     });
-    lacking.sum()
+    lacking.collect()
 }

@@ -14,6 +14,8 @@ const PAUSE: Ms = 100;
 const LAST_FILL_BEGINS: Ms = FAULTS_FREEZE - 40_000;
 /// After the faults, the keys must be removed and the cluster must grow again within this time.
 const EMPTIED_WITHIN: Ms = 60_000;
+/// In a calm cluster, one of its writes succeeds within this time and that for their bytes.
+const WRITTEN_WITHIN: Ms = 20_000;
 
 pub(super) async fn run(program: Program, group: u32) {
     let group = program.place(group);
@@ -32,6 +34,9 @@ pub(super) async fn run(program: Program, group: u32) {
 
 async fn fill(program: &Program, group: &Place, until: Ms) {
     let at_once = pick(&mut rand::rng(), &[2, 4, 16]);
+    let limit =
+        WRITTEN_WITHIN + program.setup().links.allowance(2 * (at_once * VALUE_BYTES * VOTERS.len()) as u64);
+    let mut answered_at = time::now();
     while time::now() < until {
         let writes = join_all((0..at_once).map(|_| put(group)));
         let results = program.records.owing(at_once * VALUE_BYTES, VOTERS.len(), writes).await;
@@ -40,6 +45,16 @@ async fn fill(program: &Program, group: &Place, until: Ms) {
         if results.iter().all(is_refused) {
             return trace::event("the cluster is full");
         }
+        if results.iter().any(|result| result.is_ok() || is_refused(result)) {
+            answered_at = time::now();
+        }
+        let since = answered_at.max(program.records.disturbed.get().calm_from());
+        require!(
+            time::now() <= since + limit,
+            "overload does not stop a client",
+            "no write of the filling has succeeded since {}",
+            time::show(since)
+        );
         time::sleep(PAUSE).await;
     }
 }
