@@ -13,7 +13,9 @@ mod kubernetes {
         mod tear_down;
     }
     mod cluster;
-    mod languages;
+    mod long {
+        mod languages;
+    }
     mod operator_day_two;
     mod operator_disasters;
     mod operator_external;

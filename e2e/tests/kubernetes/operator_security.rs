@@ -2,7 +2,6 @@
 
 mod company_ca;
 mod long;
-mod migration;
 mod neighbour;
 mod readme;
 mod rights;

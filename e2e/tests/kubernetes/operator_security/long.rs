@@ -1,6 +1,7 @@
-//! Clusters whose certificates come from the real controllers of cert-manager.
+//! Clusters whose certificates come from the real controllers of cert-manager, and the migration to TLS.
 
 mod cert_manager;
+mod migration;
 
 use super::{dtkv, file, secret_file, wait_tls};
 use anyhow::{Result, ensure};

@@ -1,6 +1,6 @@
 //! From plaintext to TLS and back, while services write.
 
-use super::{SECURE, dtkv, plugin, refused, trust, wait_tls};
+use crate::kubernetes::operator_security::{SECURE, dtkv, plugin, refused, trust, wait_tls};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{Tls, TlsMode, condition, names};
 use dtkv_e2e::checker::wait::poll_slowly;

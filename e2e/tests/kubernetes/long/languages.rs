@@ -1,6 +1,6 @@
 //! The examples in Python, Go and Java run as pods that know only the ConfigMap of a keyspace.
 
-use super::workload::{RESTRICTED, RESTRICTED_CONTAINER};
+use crate::kubernetes::workload::{RESTRICTED, RESTRICTED_CONTAINER};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::names;
 use dtkv_e2e::checker::wait::poll_slowly;
