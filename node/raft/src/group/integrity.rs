@@ -68,6 +68,8 @@ struct Known {
     repair_failure: Option<String>,
     /// The replica that last agreed to send its state.
     source: Option<NodeId>,
+    /// The epoch of the last damaged state for which a replica has agreed to that.
+    replaceable_epoch: Option<u64>,
     /// The work that was begun last, how often in a row, and when it may be repeated.
     attempts: Option<(Work, u32, Instant)>,
     is_working: bool,
@@ -126,6 +128,7 @@ impl Integrity {
             proposed_at: None,
             repair_failure: None,
             source: None,
+            replaceable_epoch: None,
             attempts: None,
             is_working: false,
             refused_index: 0,
@@ -150,7 +153,16 @@ impl Group {
         self.0.replica.is_damaged()
     }
 
-    /// Checks whether the replica has room for more entries. A damaged one purges nothing, and must not fill the disk of
+    /// Whether the log before the stored state may be the only way to complete a sound state: this one is damaged, and no
+    /// other replica has offered a state that is as new.
+    pub(super) fn may_have_last_log(&self) -> bool {
+        let replaceable_epoch = self.0.integrity.known.lock().replaceable_epoch;
+        self.is_damaged()
+            && self.unloaded_bytes().is_none()
+            && replaceable_epoch != Some(self.0.replica.epoch())
+    }
+
+    /// Checks whether the replica has room for more entries. A damaged one purges no new ones, and must not fill the disk of
     /// all groups while it waits for a repair. It falls behind instead, and asks for a snapshot.
     pub(super) fn check_log_room(&self, append: &pb::AppendRequest) -> Result<(), Failure> {
         let Some(failure) = self.0.replica.check_sound().err().filter(|_| self.is_log_full()) else {

@@ -146,7 +146,7 @@ impl Group {
                 sources.rotate_left(turn);
             }
         }
-        let mut refusals = Vec::new();
+        let (epoch, mut refusals) = (self.0.replica.epoch(), Vec::new());
         for node in sources {
             let (index_min, index_max) = self.0.replica.repairable_indexes().into_inner();
             let bytes_max = self.copy_bytes_max();
@@ -154,7 +154,8 @@ impl Group {
             let request = pb::CopyRequest { index_min, index_max, is_chosen, bytes_max, refused_index };
             match self.ask(node, Body::CopyRequest(request), ASK_TIMEOUT).await {
                 Ok(_) => {
-                    self.0.integrity.known.lock().source = Some(node);
+                    let mut known = self.0.integrity.known.lock();
+                    (known.source, known.replaceable_epoch) = (Some(node), Some(epoch));
                     return Ok(());
                 }
                 Err(failure) => refusals.push(failure.message),

@@ -136,7 +136,7 @@ impl Group {
     /// Followers keep a tail of the log as well. If one of them becomes the leader, it can serve a member
     /// that lags a little from its log.
     pub(crate) fn purge_behind_checkpoint(&self, now: Instant, log_tail_bytes: u64) {
-        let settled = self.replaceable_index();
+        let settled = if self.may_have_last_log() { 0 } else { self.0.replica.settled_index() };
         let serves_followers = self.0.options.log_budget.serves_followers();
         let needed = if serves_followers { self.needed_by_followers(now) } else { u64::MAX };
         let keeps_tail = serves_followers && !self.0.log.engine().is_disk_low();
@@ -152,13 +152,6 @@ impl Group {
             // If openraft is busy, the next upkeep asks again.
             let _ = tokio::task::unconstrained(self.raft().trigger().purge_log(upto)).now_or_never();
         }
-    }
-
-    /// The index up to which the stored state can stand in for the log. A damaged state cannot, and then the log may be
-    /// the only way to complete the sound state of a member that lags.
-    fn replaceable_index(&self) -> u64 {
-        let is_state_damaged = self.is_damaged() && self.unloaded_bytes().is_none();
-        if is_state_damaged { 0 } else { self.0.replica.settled_index() }
     }
 
     /// Purges the log up to this index as soon as a checkpoint covers it. A member that lacks it then gets a snapshot.

@@ -142,6 +142,36 @@ async fn a_state_that_is_damaged_at_a_start_is_copied_from_another_replica() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_replica_without_room_for_a_copy_purges_its_log_once_one_is_offered() {
+    let free = Arc::new(AtomicU64::new(1 << 30));
+    let seen = free.clone();
+    let probe = move |_: &_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: 1 << 30 });
+    let mut cluster =
+        filled_with(&[1, 2, 3], &[1], Options::keeps_a_tail().with_disk(3, Arc::new(probe))).await;
+    cluster.disable_balancing().await;
+    cluster.lead(1).await;
+    write_past_the_shortest_tail(&cluster).await;
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    store_applied(&cluster, 3).await;
+    assert_eq!(cluster.status(3, 1).purged_index, 0);
+    cluster.kill(3).await;
+    cluster.flip_bit(3, "state", "<g1:12>");
+    free.store(30 << 20, Ordering::Relaxed);
+    cluster.revive(3).await;
+    eventually("n3 purges", || async { cluster.status(3, 1).purged_index > 0 }).await;
+    assert!(replica(&cluster, 3, 1).is_damaged());
+    free.store(1 << 30, Ordering::Relaxed);
+    assert_has_all_keys(&cluster, 3, 1).await;
+    cluster.stop().await;
+}
+
+async fn write_past_the_shortest_tail(cluster: &Cluster) {
+    for _ in 0..100 {
+        cluster.put(1, 1, "late", "acknowledged").await.unwrap();
+    }
+}
+
 /// n3 is sound and behind. Both other states are damaged, and only the log of n2 has what n3 lacks.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_log_that_can_complete_a_sound_state_is_kept_and_used() {
@@ -149,10 +179,7 @@ async fn the_last_log_that_can_complete_a_sound_state_is_kept_and_used() {
     cluster.disable_balancing().await;
     cluster.lead(1).await;
     cluster.kill(3).await;
-    // More than a replica keeps without a tail.
-    for _ in 0..100 {
-        cluster.put(1, 1, "late", "acknowledged").await.unwrap();
-    }
+    write_past_the_shortest_tail(&cluster).await;
     cluster.wait_equal(1, &[1, 2]).await;
     for node in [1, 2] {
         store_applied(&cluster, node).await;
