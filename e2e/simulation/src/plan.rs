@@ -16,7 +16,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 /// The cluster is set up by now, and the faults begin.
-pub(crate) const FAULTS_BEGIN: Ms = 10_000;
+pub(crate) const FAULTS_BEGIN: Ms = 15_000;
 /// The faults that are active now stay, and only one majority is repaired.
 pub(crate) const FAULTS_FREEZE: Ms = 300_000;
 /// Everything is repaired.

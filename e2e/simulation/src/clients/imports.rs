@@ -6,24 +6,18 @@ use crate::time::{self, Ms};
 use crate::trace::require;
 use dtkv_client::limits::VALUE_BYTES_MAX;
 use dtkv_client::{Client, Error, Group, ListOptions, PutOptions, RemoveOptions};
-use futures::future::try_join_all;
 use rand::RngExt;
 use rand::rngs::SmallRng;
-use std::ops::Range;
 
 /// It is removed when the faults end.
 pub(super) const DIRECTORY: &str = "imported";
 const BALLAST: &str = "ballast";
-const BALLAST_PART: usize = 60;
 /// The time for a large request on a local network.
 const LARGE_TIMEOUT: Ms = 20_000;
 const RULE: &str = "directories keep their keys until they are removed";
 
 pub(super) async fn add_ballast(program: &Program) -> Result<(), Error> {
-    let (group, keys) = (program.first_group(), program.setup().ballast_keys);
-    // Side by side, because the set-up must end before the first fault.
-    let parts = (0..keys).step_by(BALLAST_PART).map(|first| first..keys.min(first + BALLAST_PART));
-    try_join_all(parts.map(|part| fill(&group, BALLAST, part, 2_000))).await.map(drop)
+    fill(&program.first_group(), BALLAST, program.setup().ballast_keys, 2_000).await
 }
 
 pub(super) async fn count_ballast(program: &Program) {
@@ -48,8 +42,7 @@ pub(super) async fn import(
     let (group, directory) = (program.place(group), format!("{DIRECTORY}.{:x}", rng.random::<u32>()));
     let keys = spread(rng, 32, 400) as usize;
     let value_bytes = spread(rng, 100, 6_000) as usize;
-    let filled =
-        fill(&group, &directory, 0..keys, if keys.is_multiple_of(8) { 0 } else { value_bytes }).await;
+    let filled = fill(&group, &directory, keys, if keys.is_multiple_of(8) { 0 } else { value_bytes }).await;
     time::sleep(lasts).await;
     if filled.is_ok()
         && let Ok(found) = count(&group, &directory).await
@@ -92,8 +85,8 @@ pub(super) async fn write_at_once(
     written.map(drop)
 }
 
-async fn fill(group: &Place, directory: &str, keys: Range<usize>, value_bytes: usize) -> Result<(), Error> {
-    let keys: Vec<String> = keys.map(|key| group.key(&format!("{directory}.{key}"))).collect();
+async fn fill(group: &Place, directory: &str, keys: usize, value_bytes: usize) -> Result<(), Error> {
+    let keys: Vec<String> = (0..keys).map(|key| group.key(&format!("{directory}.{key}"))).collect();
     let (value, options) =
         (vec![b'x'; value_bytes], PutOptions { create_parents: true, ..PutOptions::default() });
     let group = Group::clone(group).with_empty_values();
