@@ -275,6 +275,9 @@ impl Group {
             let refusal = self.message_of(Body::Refused(why));
             return reply.send(pb::Message { call: message.call, ..refusal });
         }
+        if let Some(Body::Vote(request)) = &message.body {
+            self.0.search.note_term(request.vote.map_or(0, |vote| vote.term));
+        }
         if let Some(Body::Park(park)) = &message.body {
             // A leader of an earlier release stops its heartbeats if all members have everything.
             let parked = park.log_id.is_some_and(|id| self.0.replica.applied_index() >= id.index);

@@ -22,7 +22,7 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// How long the voters leave an election to the one whose turn it is.
@@ -45,6 +45,16 @@ pub struct Search {
     last_vote: Mutex<Option<(Vote, Instant)>>,
     /// When a majority last said that it has no leader either.
     leaderless_at: Mutex<Option<Instant>>,
+    /// The highest term that another voter is known to have reached.
+    highest_term: AtomicU64,
+}
+
+impl Search {
+    /// Another voter has reached this term. openraft ignores the term of a candidate whose log is too short, so the next
+    /// campaign would be for a term in which that candidate has already voted for itself.
+    pub fn note_term(&self, term: u64) {
+        self.highest_term.fetch_max(term, Ordering::Relaxed);
+    }
 }
 
 /// The order in which the nodes of a group try to lead it.
@@ -169,8 +179,10 @@ impl Group {
         }
         self.touch();
         // openraft starts no election while it leads, even if this replica has given that up.
-        if matches!(self.0.contact.role(), Role::HandsOver(_) | Role::Resigned) {
-            let _ = self.skip_terms(1).await;
+        let has_given_up = matches!(self.0.contact.role(), Role::HandsOver(_) | Role::Resigned);
+        let terms_behind = self.0.search.highest_term.load(Ordering::Relaxed).saturating_sub(self.term());
+        if has_given_up || (terms_behind > 0 && !self.has_leader()) {
+            let _ = self.skip_terms(terms_behind.max(1)).await;
         }
         let elect = async {
             // A leader's messages may have renewed the hold for a long time.
@@ -242,6 +254,7 @@ impl Group {
         if reply.candidate_removed {
             self.0.leader_view.note_removal(last_log_id);
         }
+        self.0.search.note_term(reply.vote.map_or(0, |vote| vote.term));
         Some(reply)
     }
 

@@ -7,6 +7,8 @@ use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::peer_v1::{Lane, Message, Vote, VoteRequest};
 use std::time::Duration;
 
 /// The other nodes.
@@ -68,6 +70,29 @@ async fn a_node_that_stops_hands_over_groups_that_sleep() {
         assert_eq!(cluster.get(leader, group, "a", Consistency::Linearizable).await, Ok(Some("1".into())));
         assert!(before == stops || leader == before, "g{group} was led by n{before} and is by n{leader}");
     }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_campaigns_above_the_term_of_a_candidate_that_it_has_refused() {
+    const TERM: u64 = 1_000;
+    let mut cluster = Cluster::start(3, Options::default()).await;
+    cluster.disable_balancing().await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    cluster.lead(1).await;
+    cluster.put(1, 1, "a", "1").await.unwrap();
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    let generation = cluster.store(1).group(GroupId(1)).unwrap().generation();
+    for voter in [2, 3] {
+        let vote = Some(Vote { term: TERM, node_id: 1, committed: false });
+        let body = Some(Body::Vote(VoteRequest { vote, last_log_id: None, leader_transfer: false }));
+        let request = Message { group_id: 1, generation, call: 0, body };
+        let answer = cluster.transport(1).call_within(PATIENCE, NodeId(voter), Lane::Control, request).await;
+        assert!(matches!(answer.unwrap().body, Some(Body::VoteReply(reply)) if !reply.granted));
+    }
+    cluster.kill(1).await;
+    let leader = cluster.leader(1).await;
+    assert!(cluster.status(leader, 1).term > TERM);
     cluster.stop().await;
 }
 
