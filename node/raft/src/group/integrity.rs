@@ -172,7 +172,9 @@ impl Group {
         let is_repeated = std::mem::replace(&mut self.0.integrity.known.lock().refused_index, next) == next;
         // The others have not committed them meanwhile, so the quorum needs this replica, and no snapshot has them.
         let is_needed = is_repeated && append.leader_commit.is_none_or(|id| id.index < next);
-        if is_needed { Ok(()) } else { Err(failure) }
+        // It stores nothing after a gap. Only its answer shows a new leader that a snapshot is due.
+        let has_gap = is_repeated && append.prev_log_id.is_some_and(|id| id.index >= next);
+        if is_needed || has_gap { Ok(()) } else { Err(failure) }
     }
 
     fn is_log_full(&self) -> bool {

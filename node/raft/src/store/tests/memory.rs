@@ -158,6 +158,15 @@ async fn with_unloaded_follower(options: Options, free_bytes: u64) -> Cluster {
     cluster
 }
 
+/// Writes until n3 has refused committed entries.
+async fn fall_behind(cluster: &Cluster) {
+    eventually("n3 falls behind", || async {
+        cluster.put(1, 1, "small", "v").await.unwrap();
+        cluster.status(3, 1).last_index + 2 < cluster.status(1, 1).last_index
+    })
+    .await;
+}
+
 #[test]
 fn an_unloaded_replica_with_a_full_log_gets_a_snapshot_of_a_quiet_group() {
     run(async {
@@ -173,6 +182,20 @@ fn an_unloaded_replica_with_a_full_log_gets_a_snapshot_of_a_quiet_group() {
         cluster.wait_equal(1, &[1, 2, 3]).await;
         eventually("a snapshot", || async { cluster.snapshots_installed(3) > before }).await;
         eventually("growth after a removal", || async { admit(&cluster, "new") }).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn an_unloaded_replica_with_a_full_log_gets_a_snapshot_from_a_leader_that_does_not_know_its_log() {
+    run(async {
+        let cluster = with_unloaded_follower(Options::small_log(), TIGHT_BYTES).await;
+        fall_behind(&cluster).await;
+        for node in [2, 1] {
+            cluster.lead(node).await;
+        }
+        empty(&cluster, 1).await;
+        cluster.wait_equal(1, &[1, 2, 3]).await;
         cluster.stop().await;
     });
 }
@@ -226,11 +249,7 @@ fn an_unloaded_replica_with_a_full_log_takes_what_cannot_be_committed_without_it
 fn an_unloaded_replica_that_has_refused_committed_entries_gets_a_snapshot_when_the_quorum_needs_it() {
     run(async {
         let mut cluster = with_unloaded_follower(Options::small_log(), TIGHT_BYTES).await;
-        eventually("n3 falls behind", || async {
-            cluster.put(1, 1, "small", "v").await.unwrap();
-            cluster.status(3, 1).last_index + 2 < cluster.status(1, 1).last_index
-        })
-        .await;
+        fall_behind(&cluster).await;
         cluster.kill(2).await;
         eventually("a commit", || async { cluster.try_put(1, "small", "w").await.is_ok() }).await;
         cluster.stop().await;
