@@ -68,7 +68,7 @@ struct Known {
     repair_failure: Option<String>,
     /// The replica that last agreed to send its state.
     source: Option<NodeId>,
-    /// The epoch of the last damaged state for which a replica has agreed to that.
+    /// The epoch of the damaged state, if a replica agreed to that at the last request.
     replaceable_epoch: Option<u64>,
     /// The work that was begun last, how often in a row, and when it may be repeated.
     attempts: Option<(Work, u32, Instant)>,
@@ -153,13 +153,13 @@ impl Group {
         self.0.replica.is_damaged()
     }
 
-    /// Whether the log before the stored state may be the only way to complete a sound state: this one is damaged, and no
-    /// other replica has offered a state that is as new.
-    pub(super) fn may_have_last_log(&self) -> bool {
+    /// Whether the replica keeps the log before its damaged state, which may be the only way to complete a sound one. That
+    /// log goes only if the disk has no room for a copy that is on offer.
+    pub(super) fn keeps_whole_log(&self) -> bool {
         let replaceable_epoch = self.0.integrity.known.lock().replaceable_epoch;
-        self.is_damaged()
-            && self.unloaded_bytes().is_none()
-            && replaceable_epoch != Some(self.0.replica.epoch())
+        let is_in_the_way =
+            replaceable_epoch == Some(self.0.replica.epoch()) && self.0.log.engine().is_disk_low();
+        self.is_damaged() && self.unloaded_bytes().is_none() && !is_in_the_way
     }
 
     /// Checks whether the replica has room for more entries. A damaged one purges no new ones, and must not fill the disk of

@@ -161,6 +161,7 @@ impl Group {
                 Err(failure) => refusals.push(failure.message),
             }
         }
+        self.0.integrity.known.lock().replaceable_epoch = None;
         let why =
             if refusals.is_empty() { "the group has no other one".to_owned() } else { refusals.join("; ") };
         Err(Failure::precondition(format!("no replica sends its state ({why})")))

@@ -136,7 +136,7 @@ impl Group {
     /// Followers keep a tail of the log as well. If one of them becomes the leader, it can serve a member
     /// that lags a little from its log.
     pub(crate) fn purge_behind_checkpoint(&self, now: Instant, log_tail_bytes: u64) {
-        let settled = if self.may_have_last_log() { 0 } else { self.0.replica.settled_index() };
+        let settled = if self.keeps_whole_log() { 0 } else { self.0.replica.settled_index() };
         let serves_followers = self.0.options.log_budget.serves_followers();
         let needed = if serves_followers { self.needed_by_followers(now) } else { u64::MAX };
         let keeps_tail = serves_followers && !self.0.log.engine().is_disk_low();
