@@ -182,7 +182,13 @@ impl Group {
         let has_given_up = matches!(self.0.contact.role(), Role::HandsOver(_) | Role::Resigned);
         let terms_behind = self.0.search.highest_term.load(Ordering::Relaxed).saturating_sub(self.term());
         if has_given_up || (terms_behind > 0 && !self.has_leader()) {
-            let _ = self.skip_terms(terms_behind.max(1)).await;
+            let skipped = terms_behind.max(1);
+            let target = self.term() + skipped;
+            let _ = self.skip_terms(skipped).await;
+            // Another candidate has begun while that vote was stored.
+            if self.0.search.highest_term.load(Ordering::Relaxed) > target {
+                return;
+            }
         }
         let elect = async {
             // A leader's messages may have renewed the hold for a long time.
