@@ -319,7 +319,8 @@ impl Cluster {
     pub async fn lead(&self, to: u64) {
         eventually("leadership is handed over", || async {
             let leader = self.leader(1).await;
-            let request = v1::TransferLeaderRequest { group_id: 1, to, ..Default::default() };
+            let epoch = self.store(leader).identity().operator_epoch;
+            let request = v1::TransferLeaderRequest { group_id: 1, to, epoch, ..Default::default() };
             leader == to || self.store(leader).transfer_leader(request).await.is_ok()
         })
         .await;
