@@ -32,7 +32,12 @@ fn look(state: &State) -> Machine {
     Machine {
         network_namespaces: names("/run/netns"),
         interfaces: names("/sys/class/net"),
-        mounts: read("/proc/self/mounts").lines().map(str::to_owned).collect(),
+        // The tests of small disks run meanwhile, and mount theirs.
+        mounts: read("/proc/self/mounts")
+            .lines()
+            .filter(|line| !line.contains("/disk tmpfs "))
+            .map(str::to_owned)
+            .collect(),
         cgroups: cgroups
             .iter()
             .flat_map(|name| names(&format!("/sys/fs/cgroup/{name}")))
