@@ -53,6 +53,20 @@ mark_changed_files() {
   mv "$known.new" "$known"
 }
 
+# Builds contain the path of their clone, so a clone in a new place builds every crate again. This copies the clone to
+# a fixed place in the cache, where unchanged files keep their times, and goes there. Take the turn first.
+enter_cached_copy() {
+  local copy
+  copy=$(tool_cache)/checkout
+  [[ $(realpath -m -- "$copy") != "$(pwd -P)"/* ]] || stop "the cache is inside the clone, so the clone cannot be copied" \
+    "choose another place: export XDG_CACHE_HOME=..."
+  command -v rsync >/dev/null || require_packages rsync
+  rsync --recursive --links --perms --checksum --delete --exclude=/target ./ "$copy" ||
+    stop "cannot copy $PWD to $copy" "see the messages above"
+  echo "running in $copy, a copy of $PWD"
+  cd "$copy" || return
+}
+
 # The argument is the GiB that builds and tools take in the end. What earlier runs have left counts towards that.
 check_room() {
   echo "build directory: $CARGO_TARGET_DIR"

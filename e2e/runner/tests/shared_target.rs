@@ -31,7 +31,12 @@ fn shell(home: &Path, clone: &Path, script: &str) -> Command {
 
 /// Returns what the program prints, and whether it was compiled.
 fn build_and_run(home: &Path, clone: &Path) -> (String, bool) {
-    let output = shell(home, clone, "mark_changed_files; cargo run --offline").output().expect("bash");
+    build_and_run_after("true", home, clone)
+}
+
+fn build_and_run_after(preparation: &str, home: &Path, clone: &Path) -> (String, bool) {
+    let script = format!("{preparation} >&2; mark_changed_files; cargo run --offline");
+    let output = shell(home, clone, &script).output().expect("bash");
     let messages = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{messages}");
     (String::from_utf8_lossy(&output.stdout).into_owned(), messages.contains("Compiling"))
@@ -54,6 +59,30 @@ fn a_clone_never_runs_the_build_of_another() {
     write_clone(&first, "three");
     assert_eq!(build_and_run(home, &first), ("three".to_owned(), true), "an older file with new contents");
     assert_eq!(build_and_run(home, &first), ("three".to_owned(), false), "nothing has changed");
+}
+
+#[test]
+fn the_cached_copy_follows_the_clone_and_is_built_only_after_a_change() {
+    let home = tempfile::tempdir().expect("a directory");
+    let home = home.path();
+    let run = |name: &str, word: &str| {
+        write_clone(&home.join(name), word);
+        build_and_run_after("enter_cached_copy", home, &home.join(name))
+    };
+    assert_eq!(run("first clone", "one"), ("one".to_owned(), true));
+    let leftover = home.join("dtkv/checkout/src/leftover.rs");
+    fs::write(&leftover, "").expect("written");
+    assert_eq!(run("second", "one"), ("one".to_owned(), false), "the same files in another place");
+    assert!(!leftover.exists(), "the copy has only the files of the clone");
+    assert_eq!(run("third", "two"), ("two".to_owned(), true), "an older file of the same size");
+}
+
+#[test]
+fn a_clone_that_contains_the_cache_is_not_copied() {
+    let home = tempfile::tempdir().expect("a directory");
+    let output = shell(home.path(), home.path(), "enter_cached_copy").output().expect("bash");
+    assert!(!output.status.success());
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the cache is inside the clone"));
 }
 
 #[test]
