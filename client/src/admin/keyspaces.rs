@@ -175,7 +175,12 @@ impl Admin {
             return Ok(Outlook::MayContinue);
         }
         let lost = gone.iter().filter(|node| group.voters.contains(&node.address.node_id)).count();
-        if 2 * lost >= group.voters.len() || group.has_lost_all_data() {
+        // A replica that cannot be opened reports no voters, but may have all the data.
+        if group.voters.is_empty() && group.replicas.iter().any(|replica| !replica.failure.is_empty()) {
+            return Ok(Outlook::PartlyLost);
+        }
+        let is_lost_shard = group.group_id != CATALOG_GROUP && 2 * lost >= group.voters.len();
+        if is_lost_shard || group.has_lost_all_data() {
             return Ok(Outlook::Lost);
         }
         Ok(if group.has_no_intact_replica() { Outlook::PartlyLost } else { Outlook::MayContinue })
@@ -188,7 +193,7 @@ enum Outlook {
     MayContinue,
     /// No replica is intact, but a part of the data is left.
     PartlyLost,
-    /// So many voters are gone for good that it can never have a quorum again, no replica knows any, or no data is left.
+    /// No data is left, or it is a shard that can never have a quorum again: too many voters are gone, or none is known.
     Lost,
 }
 

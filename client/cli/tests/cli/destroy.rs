@@ -18,9 +18,11 @@ enum Replica {
     Shortened,
     /// It has lost its state and its log.
     Emptied,
+    /// Its node could not open it.
+    Unopened,
 }
 
-use Replica::{Damaged, Emptied, Intact, Shortened};
+use Replica::{Damaged, Emptied, Intact, Shortened, Unopened};
 
 /// A group without a leader, on n1 and n2.
 struct Stopped {
@@ -43,6 +45,7 @@ impl Stopped {
                 Damaged => GroupStatus { integrity: Integrity::Damaged.into(), ..intact },
                 Shortened => GroupStatus { gone_back: true, ..intact },
                 Emptied => GroupStatus { gone_back: true, ..empty },
+                Unopened => GroupStatus { failure: "cannot read the log".into(), ..empty },
             };
             group.user.world.bootstrapped.lock().insert((id, node_id));
             let mut settings = node.settings();
@@ -106,13 +109,20 @@ fn a_replica_that_serves_cannot_be_given_up() {
 
 #[test]
 fn remaining_data_is_deleted_only_if_its_group_is_given_up() {
-    for (id, second) in [(SHARD, Damaged), (SHARD, Shortened), (CATALOG_GROUP, Damaged)] {
+    for (id, second) in [(SHARD, Damaged), (SHARD, Shortened), (SHARD, Unopened), (CATALOG_GROUP, Damaged)] {
         let group = Stopped::new(id, [Emptied, second]);
         let advice = format!("add {}", group.give_up());
         group.assert_kept("", &advice);
         group.assert_kept("--give-up 9,unknown", &advice);
         group.assert_destroyed(&group.give_up());
     }
+}
+
+#[test]
+fn what_is_left_of_the_catalog_must_be_given_up_although_its_majority_is_lost() {
+    let group = Stopped::new(CATALOG_GROUP, [Shortened, Shortened]);
+    group.user.world.tombstones.lock().insert(2);
+    group.assert_kept("", &format!("add {}", group.give_up()));
 }
 
 #[test]
