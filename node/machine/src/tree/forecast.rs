@@ -5,6 +5,7 @@ use dtkv_contract::cost::{GET_OVERHEAD_BYTES, parent_bytes};
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::{BATCH_BYTES_MAX, CREATED_NODE_BYTES};
 use dtkv_contract::operation::Growth;
+use dtkv_contract::packed::lock::entry_key;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{self, Kind, Op, single_ops};
 use dtkv_node_base::planted::{self, Mistake};
@@ -51,7 +52,13 @@ impl Tree {
     pub fn decides_ttl(&self, ops: &[u8], clock_ms: u64) -> bool {
         let ttl_of = |key| self.slab[self.find(key)?].ttl.as_deref();
         single_ops(ops).any(|op| match op.kind {
-            Kind::UpdateTtl | Kind::TryLock | Kind::UpdateLease | Kind::KeepAlive | Kind::Expire => true,
+            Kind::UpdateTtl | Kind::UpdateLease | Kind::KeepAlive | Kind::Expire => true,
+            // Only a holder or a waiter renews anything. Another caller would get the lock after it has given up.
+            Kind::TryLock => {
+                op.session.is_some_and(|(client, _)| self.find(&entry_key(op.key, &client)).is_some())
+            }
+            // They must not be dropped behind such a renewal.
+            Kind::Unlock | Kind::DropOwner => true,
             _ if op.value.len() > REGISTRATION_BYTES_MAX => false,
             _ => ttl_of(op.key).is_some_and(|ttl| ttl.remaining_ms(clock_ms) <= ttl.ttl_ms / 2),
         })
@@ -132,13 +139,18 @@ mod tests {
             |key| Op { ttl_ms: Some(1_000), session: Some(([1; 16], 0)), ..Op::new(Kind::Put, key, b"v") };
         let mut tree = Tree::new();
         let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 0, format: 0 };
-        tree.apply(at, &pack(&[put(b"mine")]), &mut Vec::new()).unwrap();
+        let lock = Op { kind: Kind::TryLock, value: &[0; 8], ..put(b"lock") };
+        tree.apply(at, &pack(&[put(b"mine"), lock]), &mut Vec::new()).unwrap();
         let again = pack(&[put(b"new"), put(b"mine")]);
         let mut txn = Vec::new();
         Txn { compares: Vec::new(), then_ops: b"", else_ops: &again }.pack(&mut txn);
         let cases = [
-            (Op::new(Kind::TryLock, b"lock", &[0; 8]), [true, true]),
+            (lock, [true, true]),
+            (Op { session: Some(([2; 16], 0)), ..lock }, [false, false]),
+            (Op { key: b"free", ..lock }, [false, false]),
             (Op::new(Kind::KeepAlive, b"", b""), [true, true]),
+            (Op::new(Kind::Unlock, b"lock", b""), [true, true]),
+            (Op::new(Kind::DropOwner, b"", b""), [true, true]),
             (put(b"mine"), [false, true]),
             (Op::new(Kind::Batch, b"", &again), [false, true]),
             (Op::new(Kind::Txn, b"", &txn), [false, true]),
