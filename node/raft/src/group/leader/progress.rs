@@ -136,9 +136,14 @@ impl Group {
         self.at_last_check(|memory| memory.stall.until(memory.checked_at))
     }
 
-    /// That wait, if it is long enough to keep owners from renewing their TTLs.
+    /// That wait, if it is slow.
     pub(in crate::group) fn slow_commit(&self) -> Option<Duration> {
-        Some(self.commit_wait()).filter(|wait| *wait > self.0.options.stall_max() / 2)
+        Some(self.commit_wait()).filter(|wait| self.is_slow(*wait))
+    }
+
+    /// Whether a write that waits this long keeps owners from renewing their TTLs.
+    pub(in crate::group) fn is_slow(&self, wait: Duration) -> bool {
+        wait > self.0.options.stall_max() / 2
     }
 
     /// How long its entries take to be applied, as of the last check. A slow disk makes progress, but too late for callers.

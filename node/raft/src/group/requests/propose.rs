@@ -68,7 +68,7 @@ struct Waiting {
     ops: Bytes,
     count: u32,
     deadline: Instant,
-    overdue_at: Instant,
+    arrived_at: Instant,
     reply: ReplySlot,
     shard: Option<ShardNote>,
 }
@@ -76,6 +76,10 @@ struct Waiting {
 impl Waiting {
     fn is_large(&self) -> bool {
         self.count >= DIRECT_OPS_MIN || self.ops.len() >= DIRECT_BYTES_MIN
+    }
+
+    fn overdue_at(&self) -> Instant {
+        self.arrived_at + self.deadline.saturating_duration_since(self.arrived_at) / OVERDUE_PART
     }
 
     fn is_expiry(&self) -> bool {
@@ -171,9 +175,8 @@ impl Proposals {
     pub fn propose(self: &Arc<Self>, frame: WriteFrame, shard: Option<ShardNote>) {
         let reply = ReplySlot::new(frame.reply);
         self.deadlines.add(frame.deadline, reply.clone());
-        let (ops, count, deadline, now) = (frame.ops, frame.count, frame.deadline, clock::now());
-        let overdue_at = now + deadline.saturating_duration_since(now) / OVERDUE_PART;
-        let waiting = Waiting { ops, count, deadline, overdue_at, reply, shard };
+        let (ops, count, deadline) = (frame.ops, frame.count, frame.deadline);
+        let waiting = Waiting { ops, count, deadline, arrived_at: clock::now(), reply, shard };
         let mut queue = self.queue.lock();
         if queue.closed {
             drop(queue);
@@ -211,6 +214,12 @@ impl Proposals {
             frame.reply.send(Err(Failure::new(Reason::Timeout, message)));
         }
         unproposed.len() + self.deadlines.expire(now, self.group)
+    }
+
+    /// How long the oldest frame has waited to be proposed.
+    pub fn longest_wait(&self) -> Duration {
+        let arrived_at = self.queue.lock().waiting.front().map(|frame| frame.arrived_at);
+        arrived_at.map_or(Duration::ZERO, |at| clock::now().saturating_duration_since(at))
     }
 
     /// When a late renewal last found no room to wait.
@@ -318,7 +327,7 @@ impl Proposals {
         queue.in_flight = queue.in_flight.saturating_sub(1);
         queue.in_flight_bytes -= bytes;
         let (Queue { window, waiting, paused, .. }, now) = (&mut *queue, clock::now());
-        let overdue = || waiting.iter().any(|frame| frame.overdue_at <= now);
+        let overdue = || waiting.iter().any(|frame| frame.overdue_at() <= now);
         // Without a runtime, the node has stopped.
         if let Some(rest) = took.and_then(|took| window.note((bytes, took), now, overdue))
             && *paused == 0
@@ -527,7 +536,7 @@ mod tests {
             ops: Bytes::from(vec![0; bytes]),
             count,
             deadline: clock::now(),
-            overdue_at: clock::now(),
+            arrived_at: clock::now(),
             reply,
             shard: None,
         }

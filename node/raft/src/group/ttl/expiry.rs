@@ -136,7 +136,7 @@ impl Group {
         };
         self.0.replica.note_quorum(Some(quorum));
         let outages = self.0.replica.outages();
-        if let (Quorum::Heard(_), Some(wait)) = (quorum, self.slow_commit()) {
+        if let (Quorum::Heard(_), Some(wait)) = (quorum, self.slow_renewal()) {
             outages.note_slow_commit(wait, clock::now());
         }
         let is_calm = matches!(quorum, Quorum::Heard(_)) && outages.delay(clock::now()).is_zero();
@@ -145,6 +145,19 @@ impl Group {
             return CHECK_INTERVAL_IDLE;
         }
         next.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
+    }
+
+    /// How long a renewal waits, if that is long: behind one slow commit, or in the queue behind many quick ones. The queue
+    /// ends with this leader, so its successor must delay expiries too.
+    fn slow_renewal(&self) -> Option<Duration> {
+        let queued = Some(self.0.proposals.longest_wait()).filter(|wait| self.is_slow(*wait));
+        self.slow_commit().max(queued)
+    }
+
+    /// By how much expiries are delayed now.
+    #[cfg(test)]
+    pub(crate) fn expiry_delay(&self) -> Duration {
+        self.0.replica.outages().delay(clock::now())
     }
 
     /// Whether owners cannot renew their TTLs although the nodes answer.

@@ -154,7 +154,7 @@ impl Outages {
         }
     }
 
-    /// The next commit has been on a narrow link for this long, and renewals wait behind it. Unlike outages, such waits do
+    /// A write has waited this long for a busy link or disk, and renewals wait behind it. Unlike outages, such waits do
     /// not add up, or no TTL would end while the link is busy.
     pub fn note_slow_commit(&self, wait: Duration, now: Instant) {
         if let Some(record) = &mut *self.0.lock() {

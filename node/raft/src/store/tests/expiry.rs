@@ -1,6 +1,6 @@
 //! TTLs in real time, on real engines.
 
-use super::harness::{Cluster, Options};
+use super::harness::{Cluster, Options, run};
 use crate::group::reply::FrameResult;
 use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::packed::expiry::Expired;
@@ -8,6 +8,7 @@ use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::{Code, Consistency};
 use dtkv_node_base::clock;
+use dtkv_node_base::planted::Plot;
 use std::time::Duration;
 
 const ME: [u8; 16] = [1; 16];
@@ -67,6 +68,29 @@ async fn an_earlier_deadline_wakes_the_scheduler_and_many_go_in_batches() {
     assert!(left(&cluster, leader, "late").await.is_some());
     cluster.wait_equal(1, &[1, 2, 3]).await;
     cluster.stop().await;
+}
+
+#[test]
+fn a_queue_behind_quick_commits_delays_expiries() {
+    run(async {
+        let cluster = Cluster::start(1, Options::default()).await;
+        cluster.bootstrap(1, &[1]).await;
+        cluster.leader(1).await;
+        write(&cluster, 1, Kind::Put, "key", Duration::from_secs(3_600)).await;
+        let group = cluster.store(1).group(1.into()).unwrap();
+        Plot::here().slow_applies(u32::MAX, Duration::from_millis(100));
+        let value = "v".repeat(1_000_000);
+        let keep_writing = async |_| {
+            while cluster.put(1, 1, "large", &value).await.is_ok() {}
+        };
+        let is_delayed = || async { group.expiry_delay() >= Duration::from_secs(1) };
+        tokio::select! {
+            () = eventually("expiries are delayed", is_delayed) => {}
+            _ = futures::future::join_all((0..60).map(keep_writing)) => panic!("the writes have failed"),
+        }
+        Plot::here().slow_applies(0, Duration::ZERO);
+        cluster.stop().await;
+    });
 }
 
 /// Writes temporary nodes, or renews them, in one log entry.

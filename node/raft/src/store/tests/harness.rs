@@ -16,6 +16,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::planted::Plot;
 use dtkv_node_engine::DiskProbe;
 use dtkv_node_machine::watch::{Outbox, OutboxOptions, WatchRequest};
 use dtkv_node_net::transport::Transport;
@@ -24,6 +25,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tempfile::TempDir;
+
+/// Runs a test whose threads all see the mistakes that it plants.
+pub fn run(test: impl Future<Output = ()>) {
+    let plot = Plot::here();
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(2).enable_all().on_thread_start(move || plot.enter());
+    builder.build().unwrap().block_on(test);
+}
 
 /// Options for the groups of a test.
 #[derive(Clone)]
