@@ -351,14 +351,14 @@ impl Engine {
     }
 
     /// Whether the disk can take so many more bytes of a snapshot. That may replace a larger state, so it can use more of the
-    /// reserve.
-    pub fn has_room_for_snapshot(&self, bytes: usize) -> bool {
+    /// reserve. It may also use the room for a checkpoint of `replaced_bytes` of entries, which it makes unnecessary.
+    pub fn has_room_for_snapshot(&self, bytes: usize, replaced_bytes: u64) -> bool {
         // The estimate counts the latest chunks twice, which must not end a snapshot that fits.
         (0..3).any(|attempt| {
             if attempt > 0 {
                 self.look_at_space();
             }
-            self.0.space.room(Limit::Snapshots) > STATE_COPIES * bytes as u64
+            self.0.space.room_for_snapshot(replaced_bytes) > STATE_COPIES * bytes as u64
         })
     }
 

@@ -82,6 +82,17 @@ pub(crate) enum Limit {
     Snapshots,
 }
 
+/// What the limits were last computed from.
+#[derive(Clone, Copy, Default)]
+struct Measurement {
+    /// The part of `taken` that it has seen.
+    seen: u64,
+    free: u64,
+    total: u64,
+    owed: u64,
+    unsaved_bytes: u64,
+}
+
 /// Watches the free space.
 pub(crate) struct SpaceWatch {
     directory: PathBuf,
@@ -91,6 +102,7 @@ pub(crate) struct SpaceWatch {
     configured_reserve: Option<u64>,
     logs: Mutex<Logs>,
     state: Mutex<DiskSpace>,
+    measurement: Mutex<Measurement>,
     /// What `taken` was at the last measurement. Locked during a measurement.
     taken_at_look: Mutex<u64>,
     /// The room that all writes so far may need.
@@ -112,6 +124,7 @@ impl SpaceWatch {
             configured_reserve: options.disk_reserve_bytes,
             logs: Mutex::default(),
             state: Mutex::default(),
+            measurement: Mutex::default(),
             taken_at_look: Mutex::default(),
             taken: AtomicU64::new(0),
             copied: AtomicU64::new(0),
@@ -143,6 +156,15 @@ impl SpaceWatch {
         self.limits[limit as usize].load(Ordering::Relaxed).saturating_sub(self.taken.load(Ordering::Relaxed))
     }
 
+    /// How much is left for a snapshot after which so many bytes of entries need no checkpoint.
+    pub(crate) fn room_for_snapshot(&self, replaced_bytes: u64) -> u64 {
+        let Measurement { seen, free, total, owed, unsaved_bytes } = *self.measurement.lock();
+        let owed = owed - STATE_COPIES * replaced_bytes.min(unsaved_bytes);
+        let [.., floor] = self.floors(total, owed, 0);
+        let limit = seen.saturating_add(free.saturating_sub(floor));
+        limit.saturating_sub(self.taken.load(Ordering::Relaxed)).max(self.room(Limit::Snapshots))
+    }
+
     pub(crate) fn set_logs(&self, logs: Logs) {
         *self.logs.lock() = logs;
     }
@@ -163,6 +185,7 @@ impl SpaceWatch {
             Ok(size) => size,
             Err(error) => return tracing::debug!(%error, "cannot read the free space of the data directory"),
         };
+        *self.measurement.lock() = Measurement { seen, free, total, owed, unsaved_bytes: logs.unsaved_bytes };
         let floors @ [reserve, for_entries, _] = self.floors(total, owed, removal);
         let was_low = self.state().is_low;
         let is_low = free < reserve.saturating_add(if was_low { reserve / RELIEF_PART } else { 0 });
@@ -255,6 +278,17 @@ mod tests {
         }
         assert_eq!(watch(None).1.floors(1 << 40, 100 << 20, 0)[0], 512 << 20);
         assert_eq!(watch(None).1.floors(80_000, 1_000, 500), [11_500, 6_000, 3_500]);
+    }
+
+    #[test]
+    fn a_snapshot_may_use_the_room_for_the_checkpoint_that_it_replaces() {
+        let (_, watch) = watch(None);
+        watch.set_logs(Logs { bytes: 20_000, unsaved_bytes: 15_000 });
+        watch.look();
+        let rooms = [0, 1_000, 15_000, 99_000].map(|replaced_bytes| watch.room_for_snapshot(replaced_bytes));
+        assert_eq!(rooms, [0, 0, 26_875, 26_875]);
+        watch.take(875);
+        assert_eq!(watch.room_for_snapshot(15_000), 26_000);
     }
 
     #[test]

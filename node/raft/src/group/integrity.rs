@@ -30,6 +30,7 @@ use dtkv_node_engine::{Engine, Write, WriteOp};
 use dtkv_node_machine::machine::Walked;
 use dtkv_node_net::transport::ReplySender;
 use parking_lot::Mutex;
+use prost::Message;
 use set_aside::SetAside;
 use std::io;
 use std::sync::Arc;
@@ -153,13 +154,18 @@ impl Group {
         self.0.replica.is_damaged()
     }
 
+    /// Like [`Group::is_damaged`], but not for an unloaded replica, which can still send its records as a snapshot.
+    fn has_damaged_records(&self) -> bool {
+        self.is_damaged() && self.unloaded_bytes().is_none()
+    }
+
     /// Whether the replica keeps the log before its damaged state, which may be the only way to complete a sound one. That
     /// log goes only if the disk has no room for a copy that is on offer.
     pub(super) fn keeps_whole_log(&self) -> bool {
         let replaceable_epoch = self.0.integrity.known.lock().replaceable_epoch;
         let is_in_the_way =
             replaceable_epoch == Some(self.0.replica.epoch()) && self.0.log.engine().is_disk_low();
-        self.is_damaged() && self.unloaded_bytes().is_none() && !is_in_the_way
+        self.has_damaged_records() && !is_in_the_way
     }
 
     /// Checks whether the replica has room for more entries. A damaged one purges no new ones, and must not fill the disk of
@@ -174,7 +180,10 @@ impl Group {
         let is_needed = is_repeated && append.leader_commit.is_none_or(|id| id.index < next);
         // It stores nothing after a gap. Only its answer shows a new leader that a snapshot is due.
         let has_gap = is_repeated && append.prev_log_id.is_some_and(|id| id.index >= next);
-        if is_needed || has_gap { Ok(()) } else { Err(failure) }
+        // Removals may use half of the room for a checkpoint of this log. The snapshot that replaces it gets the rest.
+        let fits =
+            || self.0.log.engine().has_room_for_snapshot(append.encoded_len(), self.unsaved_log_bytes() / 2);
+        if has_gap || (is_needed && fits()) { Ok(()) } else { Err(failure) }
     }
 
     fn is_log_full(&self) -> bool {

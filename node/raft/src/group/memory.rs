@@ -70,7 +70,7 @@ impl Group {
         let Some(first) = append.entries.iter().find(|entry| grows(entry)) else { return true };
         // The quorum may need this replica, and no remove gets past such an entry. Leaders admit only few of them.
         let is_uncommitted = first.log_id.map(|id| id.index) > append.leader_commit.map(|id| id.index);
-        is_uncommitted && engine.has_room_for_snapshot(append.encoded_len())
+        is_uncommitted && engine.has_room_for_snapshot(append.encoded_len(), 0)
     }
 
     /// The refusal of something for which the disk has no room.

@@ -31,8 +31,8 @@ impl Group {
 
     /// A damaged leader sends no snapshot, so a voter that lacks purged entries stays behind, and it may have the only
     /// sound state. Another damaged voter may still have those entries. If none has, each resigns once in a cooldown.
-    fn resign_if_log_is_too_short(&self) {
-        let Some(term) = self.leads().filter(|_| self.is_damaged()) else { return };
+    pub(crate) fn resign_if_log_is_too_short(&self) {
+        let Some(term) = self.leads().filter(|_| self.has_damaged_records()) else { return };
         let purged = self.0.raft.metrics().borrow_watched().purged.map_or(0, |id| id.index());
         let stored: Vec<u64> = self.successors().into_iter().map(|node| self.stored_by(node)).collect();
         let is_one_behind = stored.iter().any(|index| *index < purged);

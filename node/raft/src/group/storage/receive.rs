@@ -122,6 +122,12 @@ impl SnapshotReceiver {
         }
     }
 
+    /// The size of the skipped entries that the snapshot contains. A sound replica may still write their checkpoint.
+    fn replaced_bytes(&self) -> u64 {
+        let Some(last) = self.header.last_log_id.filter(|_| self.group.is_damaged()) else { return 0 };
+        self.group.unsaved_log_bytes().saturating_sub(self.group.0.log.bytes_after(last.index))
+    }
+
     /// Makes the records durable, and then reads them from the disk.
     async fn read_back(&self) -> io::Result<(StreamSum, Tally)> {
         self.engine.settle(self.mark).await?;
@@ -190,7 +196,7 @@ impl SnapshotSink for SnapshotReceiver {
             let records = unpack_records(chunk).map_err(|error| Failure::invalid(error.to_string()))?;
             self.loaded_bytes += records.iter().map(|(key, record)| loaded_bytes(key, record)).sum::<u64>();
             self.check_copy_fits()?;
-            if !self.engine.has_room_for_snapshot(bytes) {
+            if !self.engine.has_room_for_snapshot(bytes, self.replaced_bytes()) {
                 return Err(self.group.lacks_disk_for(&format!("a snapshot of {}", self.group.id())));
             }
             let (family, id, epoch) = (self.database.family(), self.group.id(), self.epoch);

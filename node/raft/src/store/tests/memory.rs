@@ -1,7 +1,7 @@
 //! Nodes with little memory, in which only the data counts. The harness proposes without asking for memory, as leaders of
 //! earlier releases do.
 
-use super::harness::{Cluster, Options};
+use super::harness::{Cluster, Options, run};
 use crate::store::inbound::StoreInbound;
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
@@ -15,6 +15,7 @@ use dtkv_node_engine::DiskSize;
 use dtkv_node_net::transport::Inbound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 const VALUE_BYTES: usize = 32 << 10;
 const LIMIT_BYTES: u64 = 2 << 20;
@@ -22,14 +23,6 @@ const LIMIT_BYTES: u64 = 2 << 20;
 const FULL: usize = 50;
 /// ... and so many exceed the limit.
 const TOO_MANY: usize = 70;
-
-/// Runs a test whose threads all see the mistakes that it plants.
-fn run(test: impl Future<Output = ()>) {
-    let plot = Plot::here();
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(2).enable_all().on_thread_start(move || plot.enter());
-    builder.build().unwrap().block_on(test);
-}
 
 async fn restart_small(cluster: &mut Cluster, node: u64) {
     cluster.set_memory_limit(LIMIT_BYTES);
@@ -218,7 +211,7 @@ fn only_a_leader_whose_state_would_fit_gives_up_its_log() {
             let request = CopyRequest { bytes_max: Some(bytes_max), refused_index: 2, ..Default::default() };
             let body = Some(Body::CopyRequest(request));
             let message = Message { group_id, generation: group.generation(), call: 0, body };
-            let timeout = std::time::Duration::from_secs(10);
+            let timeout = Duration::from_secs(10);
             cluster
                 .transport(3 - node)
                 .call_within(timeout, NodeId(node), Lane::Control, message)
@@ -241,6 +234,20 @@ fn an_unloaded_replica_with_a_full_log_takes_what_cannot_be_committed_without_it
         cluster.kill(2).await;
         empty(&cluster, 1).await;
         cluster.wait_equal(1, &[1, 3]).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn an_unloaded_replica_keeps_the_last_bytes_of_its_disk_although_the_quorum_needs_it() {
+    run(async {
+        let mut cluster = with_unloaded_follower(Options::small_log(), 1 << 20).await;
+        cluster.kill(2).await;
+        let stored = cluster.status(3, 1).last_index;
+        let removal = cluster.write(1, 1, Op::new(Kind::Remove, b"data.0", b""));
+        let answer = tokio::time::timeout(Duration::from_secs(3), removal).await;
+        assert!(!matches!(answer, Ok(Ok(_))), "nothing can be committed");
+        assert_eq!(cluster.status(3, 1).last_index, stored);
         cluster.stop().await;
     });
 }
@@ -403,7 +410,17 @@ fn an_unloaded_leader_sends_its_stored_state_to_a_node_with_room() {
             restart_small(&mut cluster, node).await;
             assert!(is_unloaded(&cluster, node, 1));
         }
+        let pause = Plot::here().pause_next(Spot::Installation);
         cluster.revive(3).await;
+        assert!(pause.reached());
+        let find_leader = || async {
+            let mut replicas = [1, 2].into_iter().map(|node| cluster.store(node).group(GroupId(1)).unwrap());
+            replicas.find(|replica| replica.is_leader())
+        };
+        let leader = eventually("one of them leads", find_leader).await;
+        leader.resign_if_log_is_too_short();
+        assert!(leader.is_leader(), "a resignation would break the snapshot off");
+        pause.release();
         eventually("n3 serves", || async {
             let key = format!("data.{}", 2 * TOO_MANY - 1);
             let last = cluster.try_get(3, 1, &key, Consistency::Linearizable).await;
