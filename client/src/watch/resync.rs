@@ -7,6 +7,18 @@ use crate::error::Error;
 use crate::group::Group;
 use crate::v1::{Code, Consistency};
 use futures::TryStreamExt;
+use std::time::Duration;
+
+/// Enough for the largest page at 1 Mbit/s.
+const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+
+/// The group with a timeout that doubles with each failure. No caller sees the calls of a watch fail, so a timeout that is
+/// too short for the link would stop the watch in silence.
+pub(super) fn with_more_time(group: Group, failures: u32) -> Group {
+    let doubled = group.timeout.saturating_mul(2_u32.saturating_pow(failures));
+    let timeout = doubled.min(TIMEOUT_MAX).max(group.timeout);
+    group.with_timeout(timeout)
+}
 
 /// Reads the node and everything below it. Changes during these reads follow as events, because the watch continues
 /// from the index of the first read.

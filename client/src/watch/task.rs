@@ -113,7 +113,8 @@ enum Job {
     Accepted(Accepted),
     Discovered(u32, Discovery),
     Located(u64, Result<Shard, Error>),
-    Resynced(u64, Result<(u64, Change), Error>),
+    /// With the number of earlier attempts.
+    Resynced(u64, u32, Result<(u64, Change), Error>),
     /// The replicas of a node, if it has answered.
     Visited(Address, Option<Vec<GroupStatus>>),
 }
@@ -251,7 +252,7 @@ impl Task {
         let registration = self.add(spec.clone(), audience, &[id]);
         match start {
             Start::Now => drop(self.shared_events.insert(spec, registration)),
-            Start::State => self.resync(registration, Duration::ZERO),
+            Start::State => self.resync(registration),
             Start::Index(_) | Start::Cursor(_) => {}
         }
     }
@@ -338,7 +339,7 @@ impl Task {
             }
             Job::Discovered(group, discovery) => self.discovered(group, &discovery),
             Job::Located(id, found) => self.located(id, found),
-            Job::Resynced(id, outcome) => self.resynced(id, outcome),
+            Job::Resynced(id, failures, outcome) => self.resynced(id, failures, outcome),
             Job::Visited(address, replicas) => self.visited(&address, replicas),
         }
     }
@@ -385,7 +386,7 @@ impl Task {
             }
             if is_another {
                 self.leave(id);
-                self.resync(id, Duration::ZERO);
+                self.resync(id);
             }
         }
         self.deliver(address, &response.deliveries);

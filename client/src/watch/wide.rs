@@ -109,9 +109,14 @@ impl Watch {
         }
     }
 
+    /// The group, with the timeout for this attempt.
+    fn attempt(&self) -> Group {
+        resync::with_more_time(self.group.clone(), self.failures)
+    }
+
     /// False if the key is above the partitions.
     async fn hand_to_shard(&self) -> Result<bool, Error> {
-        let Some(shards) = self.group.shards(self.group.deadline()) else { return Ok(false) };
+        let Some(shards) = self.group.shards(self.attempt().deadline()) else { return Ok(false) };
         match (shards.shard_of(shards.map(Lookup::Cached).await?, &self.spec.key).await, &self.start) {
             (Ok(shard), start) => {
                 let spec = Spec { group: shard.id(), stamp: shard.stamp_value(), ..self.spec.clone() };
@@ -133,11 +138,11 @@ impl Watch {
         self.inbox.room().await;
         let shared = self.group.handle.shared().clone();
         let (address, mut stream, mut response) =
-            shared.ask_any_node(self.group.deadline(), |way, _| self.open(way)).await?;
+            shared.ask_any_node(self.attempt().deadline(), |way, _| self.open(way)).await?;
         if matches!(self.start, Start::State) && response.end.is_none() {
             drop(stream);
             // Read after the cursor was taken, so every change is in the state or follows as an event.
-            let (_, state) = resync::read(self.group.clone(), &self.spec).await?;
+            let (_, state) = resync::read(self.attempt(), &self.spec).await?;
             self.deliver(vec![state], &response);
             return Ok(());
         }

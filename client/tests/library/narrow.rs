@@ -1,11 +1,13 @@
 //! A node behind a narrow link.
 
-use dtkv_client::{Client, Group};
+use dtkv_client::{Change, Client, Group};
 use dtkv_fake_node::World;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Passes requests on at once, and answers at 40 kB/s.
 async fn relay(client: TcpStream, node: String) -> io::Result<()> {
@@ -21,13 +23,13 @@ async fn relay(client: TcpStream, node: String) -> io::Result<()> {
 }
 
 /// Writes the key `large`, and returns its group behind a narrow link.
-async fn behind_narrow_link(node: &str, value: &[u8]) -> Group {
+async fn behind_narrow_link(node: &str, value: &[u8], timeout: Duration) -> Group {
     let address = node.to_owned();
     let direct = Client::builder().connect([node]).await.unwrap();
     direct.group(1).put("large", value.to_vec()).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let narrow = listener.local_addr().unwrap().to_string();
-    let builder = Client::builder().request_timeout(Duration::from_secs(30));
+    let builder = Client::builder().request_timeout(timeout);
     let builder = builder.address_map([(address.clone(), narrow)]);
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
@@ -40,7 +42,7 @@ async fn behind_narrow_link(node: &str, value: &[u8]) -> Group {
 #[tokio::test]
 async fn callers_that_give_up_add_nothing_to_a_link_that_still_carries_their_calls() {
     let (_world, nodes) = World::start(1, 1);
-    let group = behind_narrow_link(&nodes[0].address, &vec![7; 160_000]).await;
+    let group = behind_narrow_link(&nodes[0].address, &vec![7; 160_000], PATIENCE).await;
     let before = nodes[0].seen().len();
     for timeout in [1_500, 200, 200] {
         group.clone().with_timeout(Duration::from_millis(timeout)).get("large").await.unwrap_err();
@@ -59,7 +61,7 @@ async fn callers_that_give_up_add_nothing_to_a_link_that_still_carries_their_cal
 async fn an_answer_that_takes_longer_than_a_ping_may_wait_arrives_and_is_asked_for_once() {
     let (_world, nodes) = World::start(1, 1);
     let value = vec![7; 240_000];
-    let group = behind_narrow_link(&nodes[0].address, &value).await;
+    let group = behind_narrow_link(&nodes[0].address, &value, PATIENCE).await;
     let before = nodes[0].seen().len();
     let impatient = async {
         crate::until("the first read", || nodes[0].seen().len() > before).await;
@@ -68,4 +70,13 @@ async fn an_answer_that_takes_longer_than_a_ping_may_wait_arrives_and_is_asked_f
     let (read, _) = tokio::join!(group.get("large"), impatient);
     assert_eq!(read.unwrap().unwrap().value.map(|read| read.len()), Some(value.len()));
     assert_eq!(nodes[0].seen().len(), before + 2, "{:?}", nodes[0].seen());
+}
+
+#[tokio::test]
+async fn a_watch_gets_a_state_that_takes_longer_than_the_timeout_of_its_client() {
+    let (_world, nodes) = World::start(1, 1);
+    let group = behind_narrow_link(&nodes[0].address, &vec![7; 100_000], Duration::from_secs(2)).await;
+    let mut watch = group.watch_events("large").with_state().start();
+    let change = tokio::time::timeout(2 * PATIENCE, watch.next()).await.unwrap().unwrap();
+    assert!(matches!(change, Change::Resynced(state) if state.nodes.len() == 1));
 }

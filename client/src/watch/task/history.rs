@@ -7,7 +7,6 @@ use crate::group::Group;
 use crate::retry;
 use crate::watch::search::Search;
 use crate::watch::{Change, resync};
-use std::time::Duration;
 use tokio::time::Instant;
 
 impl Task {
@@ -21,26 +20,30 @@ impl Task {
         // A relay has asked all replicas.
         let is_relayed = self.homes.get(&registration.spec.group).is_some_and(|home| home.is_relayed);
         if is_relayed || search.rule_out(address, &replicas, now) {
-            self.resync(id, Duration::ZERO);
+            self.resync(id);
         } else {
             self.displace(id, address, SHORT_HISTORY_PAUSE);
         }
     }
 
-    /// Reads the current state after a pause. Only the first attempt has none.
-    pub(super) fn resync(&mut self, id: u64, pause: Duration) {
+    /// Reads the current state.
+    pub(super) fn resync(&mut self, id: u64) {
+        self.resync_after(id, 0);
+    }
+
+    fn resync_after(&mut self, id: u64, failures: u32) {
         let Some(spec) = self.registrations.get(&id).map(|registration| registration.spec.clone()) else {
             return;
         };
         let Some(handle) = self.handle.upgrade() else { return };
         self.set_location(id, Location::Resyncing);
-        let group = Group::named(&handle, &spec.name);
+        let group = resync::with_more_time(Group::named(&handle, &spec.name), failures);
         drop(handle);
         self.jobs.push(Box::pin(async move {
-            tokio::time::sleep(pause).await;
+            if failures > 0 { tokio::time::sleep(retry::delay(u32::MAX)).await; }
             let outcome = resync::read(group, &spec).await;
             if let Err(error) = &outcome
-                && pause.is_zero()
+                && failures == 0
                 && !retry::is_final(error)
             {
                 tracing::warn!(
@@ -50,11 +53,11 @@ impl Task {
                      and delivers nothing until then"
                 );
             }
-            Job::Resynced(id, outcome)
+            Job::Resynced(id, failures, outcome)
         }));
     }
 
-    pub(super) fn resynced(&mut self, id: u64, outcome: Result<(u64, Change), Error>) {
+    pub(super) fn resynced(&mut self, id: u64, failures: u32, outcome: Result<(u64, Change), Error>) {
         let Some(registration) = self.registrations.get_mut(&id) else { return };
         match outcome {
             Ok((index, change)) => {
@@ -67,7 +70,7 @@ impl Task {
             Err(error) if retry::is_final(&error) => self.fail(id, &error),
             Err(error) => {
                 tracing::debug!(%error, "cannot read the current state for a watch; trying again");
-                self.resync(id, retry::delay(u32::MAX));
+                self.resync_after(id, failures.saturating_add(1));
             }
         }
     }
