@@ -29,6 +29,7 @@ use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::peer_v1::ForwardedCall;
 use prost::Message;
 use std::task::Poll;
 use std::time::Instant;
@@ -65,6 +66,18 @@ pub(crate) fn is_light(method: &str) -> bool {
             | "Unlock"
             | "UpdateLease"
     )
+}
+
+/// Whether a forwarded call only renews TTLs.
+fn is_renewal(call: &ForwardedCall) -> bool {
+    /// More than this would hold up the other renewals.
+    const BYTES_MAX: usize = 16 << 10;
+    match call.method.as_str() {
+        _ if call.request.len() > BYTES_MAX => false,
+        KeepAlive::METHOD | UpdateTtl::METHOD | UpdateLease::METHOD | RenewLock::METHOD => true,
+        frame::METHOD => frame::only_renews(call.request.clone()),
+        _ => false,
+    }
 }
 
 /// To be awaited by a call that shares its task, once it has passed on an answer of this size. After a large one, the

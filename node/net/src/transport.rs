@@ -25,7 +25,7 @@ pub use book::{AddressBook, NodeAddress};
 pub use call::Session;
 pub use disks::{Disks, begin_run};
 pub use dtkv_contract::records::unpack as unpack_records;
-pub use forward::{ForwardHandler, PROBE};
+pub use forward::{ForwardHandler, Forwarder, PROBE};
 pub use hello::Identity;
 pub use metrics::TransportMetrics;
 pub use options::TransportOptions;
@@ -135,6 +135,7 @@ struct Peer {
     append: Arc<Link>,
     control: Arc<Link>,
     forward: ForwardLane,
+    bypass: ForwardLane,
     /// Its own permit to be sent a snapshot, so that it never waits for a slow peer.
     first_snapshot: Arc<Semaphore>,
     refused_snapshots: snapshot_stream::Refused,
@@ -429,7 +430,7 @@ impl Shared {
         Ok(match lane {
             pb::Lane::Append => peer.append.clone(),
             pb::Lane::Control => peer.control.clone(),
-            pb::Lane::Forward => self.forward_link(&peer)?,
+            pb::Lane::Forward => self.forward_link(&peer, &peer.forward)?,
         })
     }
 
@@ -447,6 +448,7 @@ impl Shared {
             append: Link::new(node, pb::Lane::Append, self),
             control: Link::new(node, pb::Lane::Control, self),
             forward: ForwardLane::default(),
+            bypass: ForwardLane::bypass(),
             first_snapshot: Arc::new(Semaphore::new(1)),
             refused_snapshots: snapshot_stream::Refused::default(),
             tunnels: tunnel::Tunnels::default(),
@@ -515,6 +517,7 @@ impl Shared {
             peer.append.retry();
             peer.control.retry();
             peer.forward.meet(theirs);
+            peer.bypass.meet(theirs);
         }
         if let (Some(node), Some(inbound)) = (learned, self.inbound()) {
             inbound.address_changed(node);

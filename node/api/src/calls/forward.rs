@@ -20,6 +20,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_net::transport::Forwarder;
 use prost::Message;
 use std::time::{Duration, Instant};
 
@@ -111,12 +112,16 @@ impl Service {
         checks_lane: bool,
         deadline: Instant,
     ) -> Result<Body, Failure> {
+        let forwarder = match super::is_renewal(&call) {
+            true => self.0.transport.renewal_forwarder(next),
+            false => self.0.transport.forwarder(next),
+        };
         if checks_lane {
             let began = clock::now();
-            self.0.transport.check_lane(next, call.encoded_len(), deadline).await?;
+            forwarder.check(call.encoded_len(), deadline).await?;
             call.timeout_us = call.timeout_us.saturating_sub(began.elapsed().as_micros() as u64);
         }
-        self.ask_peer(next, group, Body::Forwarded(call), deadline).await
+        ask_peer(forwarder, group, Body::Forwarded(call), deadline).await
     }
 
     /// Asks another node about itself, even while this one is overloaded.
@@ -137,24 +142,6 @@ impl Service {
         nodes
     }
 
-    async fn ask_peer(
-        &self,
-        peer: NodeId,
-        group: GroupId,
-        question: Body,
-        deadline: Instant,
-    ) -> Result<Body, Failure> {
-        let message = pb::Message { group_id: group.0, body: Some(question), ..pb::Message::default() };
-        match self.0.transport.forward(peer, message, deadline).await?.body.ok_or_else(|| garbled(peer))? {
-            Body::ForwardedFailure(failure) => {
-                let failure = errors::from_v1(v1::Failure::decode(failure).map_err(|_| garbled(peer))?);
-                // Its message may speak of "this node".
-                Err(Failure { message: format!("forwarded to {peer}: {}", failure.message), ..failure })
-            }
-            answer => Ok(answer),
-        }
-    }
-
     /// If a call has failed because this node has no replica, says where to go instead.
     pub(crate) async fn refer(&self, caller: Caller, group: GroupId, failure: Failure) -> Failure {
         if caller.forwarding == Forwarding::Off || failure.reason != Reason::GroupNotFound {
@@ -163,6 +150,24 @@ impl Service {
         // This node never learns whether a hint was right, so it must not repeat an old one.
         let location = self.locate(group, Some(clock::now()), self.deadline_of(caller)).await;
         location.map_or_else(|failure| failure, |location| Failure::not_leader(group, location.leader))
+    }
+}
+
+async fn ask_peer(
+    forwarder: Forwarder<'_>,
+    group: GroupId,
+    question: Body,
+    deadline: Instant,
+) -> Result<Body, Failure> {
+    let peer = forwarder.peer();
+    let message = pb::Message { group_id: group.0, body: Some(question), ..pb::Message::default() };
+    match forwarder.send(message, deadline).await?.body.ok_or_else(|| garbled(peer))? {
+        Body::ForwardedFailure(failure) => {
+            let failure = errors::from_v1(v1::Failure::decode(failure).map_err(|_| garbled(peer))?);
+            // Its message may speak of "this node".
+            Err(Failure { message: format!("forwarded to {peer}: {}", failure.message), ..failure })
+        }
+        answer => Ok(answer),
     }
 }
 

@@ -10,6 +10,7 @@ use crate::caller::{Caller, margin};
 use crate::service::Service;
 use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
+use dtkv_contract::packed::{self, Kind};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{Consistency, Frame, FrameReply};
 use dtkv_node_base::clock;
@@ -32,6 +33,13 @@ struct ForwardedFrame {
     /// See [`Judged::AtEntry`].
     #[prost(uint32, repeated, tag = "2")]
     forbidden: Vec<u32>,
+}
+
+/// Whether an encoded [`ForwardedFrame`] has no other operations than renewals.
+pub(super) fn only_renews(request: Bytes) -> bool {
+    let Ok(ForwardedFrame { frame, .. }) = decode(request) else { return false };
+    let mut kinds = packed::ops(&frame.ops).flatten().map(|op| op.kind);
+    kinds.all(|kind| matches!(kind, Kind::Scope | Kind::KeepAlive | Kind::UpdateTtl | Kind::UpdateLease))
 }
 
 /// What the reply to a frame needs besides its results.

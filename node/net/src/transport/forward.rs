@@ -4,8 +4,12 @@
 //! This one connection can turn into a black hole while the peer is heard on all others, for example if a firewall or a
 //! wrong MTU drops only some packets. So the lane is probed before a write if it has been idle: a write that was never
 //! sent can take another way. Calls also take other ways while the link remembers a stall.
+//!
+//! Renewals must not wait behind uploads, or their TTLs would end. While the lane is busy, they take a second connection of
+//! the same kind: the *bypass*.
 
-use super::call::unreachable;
+use super::call::{call, unreachable};
+use super::metrics::lane_name;
 use super::peer_stream::Link;
 use super::{Peer, ReplySender, Shared, Transport};
 use dtkv_node_base::clock;
@@ -35,6 +39,7 @@ pub type ForwardHandler = Arc<dyn Fn(Vec<pb::Message>, ReplySender) + Send + Syn
 /// The lane to one peer.
 #[derive(Debug, Default)]
 pub(super) struct ForwardLane {
+    is_bypass: bool,
     /// Whether the peer offered it in its last hello. None before the first one.
     is_offered: Mutex<Option<bool>>,
     link: OnceLock<Arc<Link>>,
@@ -55,6 +60,10 @@ struct LaneHealth {
 }
 
 impl ForwardLane {
+    pub fn bypass() -> ForwardLane {
+        ForwardLane { is_bypass: true, ..ForwardLane::default() }
+    }
+
     pub fn meet(&self, theirs: &pb::Hello) {
         *self.is_offered.lock() = Some(theirs.answers_forwarded);
         if let Some(link) = self.link.get() {
@@ -78,6 +87,17 @@ impl ForwardLane {
 
     fn has_stalled(&self) -> bool {
         self.link.get().is_some_and(|link| link.stalls() > 0)
+    }
+
+    fn is_usable(&self) -> bool {
+        self.failed_link().is_none() && !self.has_stalled()
+    }
+
+    /// Whether a large call may be on its way, or the lane has moved within this time.
+    fn is_busy(&self, within: Duration) -> bool {
+        let moved_at = self.link.get().and_then(|link| link.moved_at());
+        let health = self.health.lock();
+        health.large_sent > health.large_passed || moved_at.is_some_and(|at| at.elapsed() < within)
     }
 
     /// Whether a new connection has not helped after a stall.
@@ -118,10 +138,7 @@ impl Transport {
 
     /// False if calls to this peer should take another way: it is lost, cannot be dialled, or its lane has stalled.
     pub fn can_forward(&self, peer: NodeId) -> bool {
-        self.0.peer(peer).is_none_or(|peer| {
-            let is_down = peer.forward.failed_link().is_some();
-            !peer.is_lost() && !is_down && !peer.forward.has_stalled()
-        })
+        self.0.peer(peer).is_none_or(|peer| !peer.is_lost() && peer.forward.is_usable())
     }
 
     /// Whether the lane to this peer cannot be opened, or has stalled and a new connection has not helped.
@@ -131,13 +148,65 @@ impl Transport {
             && !planted::has(Mistake::JammedLanesIgnored)
     }
 
+    /// The connection for a forwarded call to this peer.
+    pub fn forwarder(&self, to: NodeId) -> Forwarder<'_> {
+        // Nodes that share no group may never have connected.
+        Forwarder { shared: &self.0, peer: self.0.watch(to), is_bypass: false }
+    }
+
+    /// Like [`Transport::forwarder`], for a call that renews TTLs.
+    pub fn renewal_forwarder(&self, to: NodeId) -> Forwarder<'_> {
+        let (usual, options) = (self.forwarder(to), self.options());
+        let is_busy = usual.lane().is_busy(options.ping_interval * options.silent_pings_max);
+        Forwarder { is_bypass: is_busy && usual.peer.bypass.is_usable(), ..usual }
+    }
+
+    /// Checks the usual connection.
+    ///
+    /// # Errors
+    /// As [`Forwarder::check`].
+    pub async fn check_lane(&self, to: NodeId, bytes: usize, deadline: Instant) -> Result<(), Failure> {
+        self.forwarder(to).check(bytes, deadline).await
+    }
+
+    /// Sends a request on the usual connection.
+    ///
+    /// # Errors
+    /// As [`Forwarder::send`].
+    pub async fn forward(
+        &self,
+        to: NodeId,
+        message: pb::Message,
+        deadline: Instant,
+    ) -> Result<pb::Message, Failure> {
+        self.forwarder(to).send(message, deadline).await
+    }
+}
+
+/// Sends a forwarded call to one peer, on the connection that was chosen for it.
+pub struct Forwarder<'a> {
+    shared: &'a Arc<Shared>,
+    peer: Arc<Peer>,
+    is_bypass: bool,
+}
+
+impl Forwarder<'_> {
+    /// The receiver.
+    pub fn peer(&self) -> NodeId {
+        self.peer.node
+    }
+
+    fn lane(&self) -> &ForwardLane {
+        if self.is_bypass { &self.peer.bypass } else { &self.peer.forward }
+    }
+
     /// Checks that the lane carries a message of this size. Costs a round trip unless it has just carried one.
     ///
     /// # Errors
     /// When it does not. The failure is definite.
-    pub async fn check_lane(&self, to: NodeId, bytes: usize, deadline: Instant) -> Result<(), Failure> {
-        let (peer, options, began) = (self.0.watch(to), self.options(), clock::now());
-        let lane = &peer.forward;
+    pub async fn check(&self, bytes: usize, deadline: Instant) -> Result<(), Failure> {
+        let (to, lane) = (self.peer(), self.lane());
+        let (options, began) = (&self.shared.options, clock::now());
         let works = || lane.passed(bytes).is_some_and(|sent| sent + options.ping_interval >= began);
         if works() || planted::has(Mistake::LaneNotProbed) {
             return Ok(());
@@ -148,7 +217,7 @@ impl Transport {
             let _turn = lane.probing.lock().await;
             if !works() && lane.has_stalled() == had_stalled {
                 let padding = if bytes >= LARGE_BYTES_MIN { LARGE_PROBE_BYTES } else { 0 };
-                return self.forward(to, probe(padding), deadline).await.map(drop);
+                return self.send(probe(padding), deadline).await.map(drop);
             }
             if works() { Ok(()) } else { Err(unreachable(to, "its lane for forwarded calls has stalled")) }
         };
@@ -160,28 +229,25 @@ impl Transport {
         }
     }
 
-    /// Sends a request on the lane for forwarded calls, and waits for the answer.
+    /// Sends a request, and waits for the answer.
     ///
     /// # Errors
     /// As [`Transport::call_within`]. The failure is definite only if the peer has not acted on the request.
-    pub async fn forward(
-        &self,
-        to: NodeId,
-        message: pb::Message,
-        deadline: Instant,
-    ) -> Result<pb::Message, Failure> {
-        // Nodes that share no group may never have connected.
-        let peer = self.0.watch(to);
-        while peer.forward.is_offered().is_none() && !peer.is_lost() && clock::now() < deadline {
+    pub async fn send(&self, message: pb::Message, deadline: Instant) -> Result<pb::Message, Failure> {
+        let lane = self.lane();
+        while lane.is_offered().is_none() && !self.peer.is_lost() && clock::now() < deadline {
             tokio::time::sleep(HELLO_INTERVAL).await;
         }
         let (bytes, sent) = (message.encoded_len(), clock::now());
         if bytes >= LARGE_BYTES_MIN {
-            peer.forward.health.lock().large_sent = Some(sent);
+            lane.health.lock().large_sent = Some(sent);
         }
-        let answer =
-            self.call_within(deadline.saturating_duration_since(sent), to, pb::Lane::Forward, message);
-        answer.await.inspect(|_| peer.forward.note_passed(bytes, sent))
+        let link = match self.is_bypass {
+            true => self.shared.forward_link(&self.peer, lane)?,
+            false => self.shared.link(self.peer(), pb::Lane::Forward)?,
+        };
+        let answer = call(link, message, deadline.saturating_duration_since(sent)).await;
+        answer.inspect(|_| lane.note_passed(bytes, sent))
     }
 }
 
@@ -204,6 +270,9 @@ fn probe(padding: usize) -> pb::Message {
 impl Shared {
     /// Applies the rule for a stuck lane. To be called at every ping interval.
     pub(super) fn look_at_forwarding(self: &Arc<Self>, peer: &Arc<Peer>, pings_max: u32) {
+        if let Some(bypass) = peer.bypass.link.get() {
+            bypass.look(pings_max);
+        }
         let Some(link) = peer.forward.link.get() else { return };
         let mut health = peer.forward.health.lock();
         let is_on_trial = link.stalls() == 1 && health.doubts_large;
@@ -225,18 +294,23 @@ impl Shared {
         self.peer(peer).is_some_and(|peer| peer.forward.is_offered() == Some(false))
     }
 
-    pub(super) fn forward_link(self: &Arc<Self>, peer: &Peer) -> Result<Arc<Link>, Failure> {
-        match peer.forward.is_offered() {
+    pub(super) fn forward_link(
+        self: &Arc<Self>,
+        peer: &Peer,
+        lane: &ForwardLane,
+    ) -> Result<Arc<Link>, Failure> {
+        match lane.is_offered() {
             Some(false) => return Err(unreachable(peer.node, "its release answers no forwarded calls")),
             Some(true) if !peer.is_lost() => {}
             // A write that is not sent can go to the next leader.
             _ => return Err(unreachable(peer.node, "it does not respond")),
         }
         let open = || {
-            let link = Link::new(peer.node, pb::Lane::Forward, self);
+            let name = if lane.is_bypass { "bypass" } else { lane_name(pb::Lane::Forward) };
+            let link = Link::named(name, peer.node, pb::Lane::Forward, self);
             self.spawn(link.clone().run(self.clone()));
             link
         };
-        Ok(peer.forward.link.get_or_init(open).clone())
+        Ok(lane.link.get_or_init(open).clone())
     }
 }

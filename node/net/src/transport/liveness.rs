@@ -47,6 +47,7 @@ impl Peer {
             tracing::warn!(peer = %self.node, last_contact = ?self.last_contact(), "lost a peer");
             // Clients must not wait for it while its groups have new leaders.
             self.forward.cut();
+            self.bypass.cut();
         }
     }
 

@@ -118,13 +118,13 @@ impl TransportMetrics {
         }
     }
 
-    pub(super) fn link_up(&self, peer: NodeId, lane: Lane) {
-        self.connects.with_label_values(&[&peer.to_string(), lane_name(lane)]).inc();
-        self.connected.with_label_values(&[&peer.to_string(), lane_name(lane)]).set(1);
+    pub(super) fn link_up(&self, peer: NodeId, lane: &str) {
+        self.connects.with_label_values(&[&peer.to_string(), lane]).inc();
+        self.connected.with_label_values(&[&peer.to_string(), lane]).set(1);
     }
 
-    pub(super) fn link_down(&self, peer: NodeId, lane: Lane) {
-        self.connected.with_label_values(&[&peer.to_string(), lane_name(lane)]).set(0);
+    pub(super) fn link_down(&self, peer: NodeId, lane: &str) {
+        self.connected.with_label_values(&[&peer.to_string(), lane]).set(0);
     }
 
     pub(super) fn refused_hello(&self, reason: &str) {
@@ -160,7 +160,7 @@ impl Traffic {
     }
 }
 
-fn lane_name(lane: Lane) -> &'static str {
+pub(super) fn lane_name(lane: Lane) -> &'static str {
     match lane {
         Lane::Append => "append",
         Lane::Control => "control",

@@ -6,7 +6,7 @@ use super::Shared;
 use super::call::{Pending, SessionLimits, push_failure, unreachable};
 use super::dial::{Dialled, Obstacle, describe, dial};
 use super::hello::{Identity, Refusal, other_release};
-use super::metrics::LaneMetrics;
+use super::metrics::{LaneMetrics, lane_name};
 use super::queue::{AppendBudget, BatchStream, Outbound, QueueLimits};
 use super::tunnel::Doorbell;
 use super::wire::Meter;
@@ -38,6 +38,8 @@ const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(50);
 pub(super) struct Link {
     pub peer: NodeId,
     pub lane: pb::Lane,
+    /// Its label in the metrics of connections.
+    name: &'static str,
     pub budget: AppendBudget,
     pub session_limits: SessionLimits,
     queue_limits: QueueLimits,
@@ -103,6 +105,10 @@ struct Opened {
 
 impl Link {
     pub fn new(peer: NodeId, lane: pb::Lane, shared: &Shared) -> Arc<Link> {
+        Link::named(lane_name(lane), peer, lane, shared)
+    }
+
+    pub fn named(name: &'static str, peer: NodeId, lane: pb::Lane, shared: &Shared) -> Arc<Link> {
         let options = &shared.options;
         let metrics = shared.metrics.lane(lane).clone();
         let queue_limits = options.queue_limits();
@@ -123,6 +129,7 @@ impl Link {
         Arc::new(Link {
             peer,
             lane,
+            name,
             budget: AppendBudget::new(options.append_bytes_max),
             session_limits: SessionLimits {
                 requests_max: options.session_requests_max,
@@ -297,7 +304,7 @@ impl Link {
             }
         };
         drop(stream);
-        shared.metrics.link_down(self.peer, self.lane);
+        shared.metrics.link_down(self.peer, self.name);
         tracing::info!(peer = %self.peer, lane = ?self.lane, "stream ended: {why}");
         self.fail(|_| Phase::Connecting, unreachable(self.peer, why).unknown());
         if since.elapsed() < GOOD_STREAM {
@@ -429,7 +436,7 @@ impl Link {
     }
 
     fn connected(&self, shared: &Shared, stream: &Opened) -> CancellationToken {
-        shared.metrics.link_up(self.peer, self.lane);
+        shared.metrics.link_up(self.peer, self.name);
         tracing::info!(peer = %self.peer, lane = ?self.lane, tunnel = stream.is_tunnel, "connected");
         let mut state = self.state.lock();
         state.phase = Phase::Connected;

@@ -1,6 +1,6 @@
 //! Locates groups. No node knows all of them, so this node asks its peers and caches the result until a call fails.
 
-use super::garbled;
+use super::{ask_peer, garbled};
 use crate::service::Service;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -188,7 +188,7 @@ impl Service {
         }
         // Peers answer at once, so most of the time goes into connecting.
         let deadline = clock::now() + self.0.transport.options().connect_timeout;
-        match self.ask_peer(node, group, Body::ReplicaQuery(true), deadline).await? {
+        match ask_peer(self.0.transport.forwarder(node), group, Body::ReplicaQuery(true), deadline).await? {
             Body::ReplicaState(state) => Ok(state),
             _ => Err(garbled(node)),
         }

@@ -70,6 +70,25 @@ async fn no_connection_is_cut_while_it_moves() {
 }
 
 #[tokio::test]
+async fn a_renewal_overtakes_an_upload() {
+    let (a, b) = narrow_pair().await;
+    b.transport.set_forward_handler(Arc::new(|calls, reply| {
+        calls.into_iter().for_each(|call| reply.send(pb::Message { body: None, ..call }));
+    }));
+    let deadline = clock::now() + PATIENCE;
+    a.transport.check_lane(b.id(), 0, deadline).await.unwrap();
+    let body = Some(Body::ForwardedResponse(vec![7; 3 * LARGE_BYTES].into()));
+    let upload = a.transport.forward(b.id(), pb::Message { body, ..pb::Message::default() }, deadline);
+    let renewal =
+        async { a.transport.renewal_forwarder(b.id()).send(pb::Message::default(), deadline).await };
+    tokio::select! {
+        biased;
+        uploaded = upload => panic!("the upload has ended first: {:?}", uploaded.map(drop)),
+        renewed = renewal => drop(renewed.unwrap()),
+    }
+}
+
+#[tokio::test]
 async fn a_connection_on_which_nothing_moves_ends_although_writes_succeed() {
     let (near, _far) = tokio::io::duplex(1 << 20);
     let mut wire = Wire::new(Box::new(near), Arc::default(), Duration::from_millis(50), ());
