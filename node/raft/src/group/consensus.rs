@@ -6,6 +6,7 @@ pub mod fatal;
 pub mod inbound;
 pub mod membership;
 pub mod network;
+pub mod offer;
 pub mod raft_handle;
 pub mod runtime;
 pub mod state_machine;

@@ -15,6 +15,7 @@ pub mod set_aside;
 mod verdict;
 
 use crate::group::Group;
+use crate::group::consensus::offer;
 use crate::group::storage::replica::{Remedy, Replica};
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
@@ -30,7 +31,6 @@ use dtkv_node_engine::{Engine, Write, WriteOp};
 use dtkv_node_machine::machine::Walked;
 use dtkv_node_net::transport::ReplySender;
 use parking_lot::Mutex;
-use prost::Message;
 use set_aside::SetAside;
 use std::io;
 use std::sync::Arc;
@@ -178,15 +178,13 @@ impl Group {
         let is_repeated = std::mem::replace(&mut self.0.integrity.known.lock().refused_index, next) == next;
         // The others have not committed them meanwhile, so the quorum needs this replica, and no snapshot has them.
         let is_needed = is_repeated && append.leader_commit.is_none_or(|id| id.index < next);
-        // It stores nothing after a gap. Only its answer shows a new leader that a snapshot is due.
-        let has_gap = is_repeated && append.prev_log_id.is_some_and(|id| id.index >= next);
         // Removals may use half of the room for a checkpoint of this log. The snapshot that replaces it gets the rest.
         let fits =
-            || self.0.log.engine().has_room_for_snapshot(append.encoded_len(), self.unsaved_log_bytes() / 2);
-        if has_gap || (is_needed && fits()) { Ok(()) } else { Err(failure) }
+            || self.0.log.engine().has_room_for_snapshot(offer::bytes(append), self.unsaved_log_bytes() / 2);
+        if is_needed && fits() { Ok(()) } else { Err(failure) }
     }
 
-    fn is_log_full(&self) -> bool {
+    pub(super) fn is_log_full(&self) -> bool {
         self.0.log.has_outgrown(self.0.options.log_bytes_max) && !self.0.log.has_disk_space()
     }
 

@@ -194,6 +194,7 @@ impl Group {
             rollback_guard,
             catch_up,
             receiving: Arc::default(),
+            oversized: Default::default(),
             pin: Default::default(),
             integrity,
             quorum,
@@ -308,9 +309,7 @@ impl Group {
             Some(Body::Append(append)) if self.0.log.contradicts(append) => {
                 Err(Failure::precondition(self.contradiction()))
             }
-            Some(Body::Append(append)) if !append.entries.is_empty() => {
-                self.check_log_room(append).and_then(|()| self.room_for(append)).map(|claim| room = claim)
-            }
+            Some(Body::Append(append)) => self.room_for(append).map(|claim| room = claim),
             _ => Ok(()),
         };
         if let Err(failure) = allowed {

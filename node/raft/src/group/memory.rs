@@ -1,15 +1,14 @@
 //! What the store needs of a replica to keep the node within its memory and its disk. See `storage/replica/memory`.
 
 use crate::group::Group;
+use crate::group::consensus::offer;
 use dtkv_contract::keyspace::CATALOG_GROUP;
-use dtkv_contract::{cost, packed};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::memory::EntryRoom;
-use dtkv_node_base::peer_v1::{AppendRequest, Entry, entry::Payload};
+use dtkv_node_base::peer_v1::AppendRequest;
 use dtkv_node_machine::tree::Demand;
 use openraft::async_runtime::WatchReceiver;
-use prost::Message;
 use std::io;
 
 /// While the reserve of the memory is short, a replica takes entries only if at most this much waits for the disk.
@@ -38,18 +37,27 @@ impl Group {
         self.unloaded_bytes().and_then(|_| Some(self.0.replica.damage()?.detail))
     }
 
-    /// The largest state that an unloaded replica can use: it must fit, and be smaller than its own.
+    /// The largest state that an unloaded replica can use: it must fit, and be smaller than its own. But a replica that the
+    /// quorum needs cannot fall behind, so it stores any state that lets it purge a full log.
     pub(super) fn copy_bytes_max(&self) -> Option<u64> {
-        self.unloaded_bytes().map(|own| self.0.options.memory.room_to_load().min(own / 16 * 15))
+        let own = self.unloaded_bytes()?;
+        let needs_any = self.is_log_full() && !self.has_working_quorum(false);
+        (!needs_any).then(|| self.0.options.memory.room_to_load().min(own / 16 * 15))
     }
 
     /// Takes memory for entries on their way to the disk. Without any, or without room on the disk for what they add, they
-    /// are refused, and the leader sends them again.
+    /// are refused, and the leader offers them again.
     pub(super) fn room_for(&self, append: &AppendRequest) -> Result<Option<EntryRoom>, Failure> {
+        // Nothing is stored after a gap, and only the answer shows a new leader that a snapshot is due.
+        let has_gap = || append.prev_log_id.is_some_and(|id| id.index > self.last_index());
+        if append.entries.is_empty() && (append.offer.is_none() || has_gap()) {
+            return Ok(None);
+        }
+        self.check_log_room(append)?;
         if !self.has_disk_for(append) {
             return Err(self.lacks_disk_for("entries that grow the data"));
         }
-        let (memory, bytes) = (&self.0.options.memory, append.encoded_len());
+        let (memory, bytes) = (&self.0.options.memory, offer::bytes(append));
         let is_busy = || {
             Failure::overloaded("this node is short of memory, and its disk is busy with earlier entries", 0)
         };
@@ -67,10 +75,10 @@ impl Group {
         if engine.has_room_for_entries() || self.id().0 == CATALOG_GROUP && self.is_of_keyspaces() {
             return true;
         }
-        let Some(first) = append.entries.iter().find(|entry| grows(entry)) else { return true };
+        let Some(first) = offer::growing_index(append) else { return true };
         // The quorum may need this replica, and no remove gets past such an entry. Leaders admit only few of them.
-        let is_uncommitted = first.log_id.map(|id| id.index) > append.leader_commit.map(|id| id.index);
-        is_uncommitted && engine.has_room_for_snapshot(append.encoded_len(), 0)
+        let is_uncommitted = append.leader_commit.is_none_or(|id| id.index < first);
+        is_uncommitted && engine.has_room_for_snapshot(offer::bytes(append), 0)
     }
 
     /// The refusal of something for which the disk has no room.
@@ -103,9 +111,4 @@ impl Group {
         // It also reads what this replica has only queued.
         self.0.log.settle().await.map(|()| true)
     }
-}
-
-fn grows(entry: &Entry) -> bool {
-    let Some(Payload::Commands(commands)) = &entry.payload else { return false };
-    packed::ops(&commands.ops).flatten().any(|op| cost::grows(&op))
 }

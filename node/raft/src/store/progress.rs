@@ -7,12 +7,13 @@ use crate::store::Store;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use rustc_hash::FxHashMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The results of the last check.
 #[derive(Debug, Default)]
 pub(super) struct Reviews {
     pub no_entries: FxHashMap<(NodeId, GroupId), NoEntries>,
+    pub backlogs: FxHashMap<GroupId, Duration>,
     resigned_at: Option<Instant>,
 }
 
@@ -29,14 +30,17 @@ impl Store {
             led.filter(|group| is_any_cut || !group.is_parked()).cloned().collect()
         };
         let mut no_entries = FxHashMap::default();
+        let mut backlogs = FxHashMap::default();
         let mut has_resigned = false;
         for group in due {
             let review = group.review_progress(now, resumed);
             has_resigned |= review.has_resigned;
+            backlogs.extend(review.backlog.map(|wait| (group.id(), wait)));
             no_entries.extend(review.unfed.into_iter().map(|(node, why)| ((node, group.id()), why)));
         }
         let mut reviews = self.0.progress.lock();
         reviews.no_entries = no_entries;
+        reviews.backlogs = backlogs;
         if has_resigned {
             reviews.resigned_at = Some(now);
         }

@@ -4,8 +4,8 @@
 //! One message and its answer replace the heartbeats of thousands of groups. A node that is silent for too long, or
 //! that refuses connections, is lost, and the groups that it led look for new leaders. The same happens to a group that
 //! the node does not lead any more, because it has been restarted, has handed over or resigned, or its replica has
-//! stopped. The answer also names the groups in which the asker gets no entries. The question also shows a leader which
-//! members do not follow it.
+//! stopped. The answer also names the groups in which the asker gets no entries, and those with a backlog. The question
+//! also shows a leader which members do not follow it.
 
 use crate::group::leader::election::ASK_TIMEOUT;
 use crate::group::leader::peer_liveness::{NoEntries, PeerView};
@@ -174,6 +174,11 @@ impl Store {
             reaches_instead: is_cut_off.then(|| better.copied().map(NodeId).collect()),
         };
         self.0.peers.note_view(node, view);
+        for backlog in reply.backlogs {
+            if let Ok(group) = self.group(GroupId(backlog.group_id)) {
+                group.note_backlog(Duration::from_millis(backlog.wait_ms));
+            }
+        }
         let not_led: BTreeSet<u32> = reply.not_led.into_iter().collect();
         for (id, term) in roll.groups.into_iter().zip(roll.terms) {
             if not_led.contains(&id)
@@ -225,6 +230,9 @@ impl Store {
                 Some(NoEntries::Starved) => reply.starved.push(*id),
                 Some(NoEntries::LeftOut) => reply.left_out.push(*id),
                 None => {}
+            }
+            if let Some(wait) = reviews.backlogs.get(&GroupId(*id)) {
+                reply.backlogs.push(pb::Backlog { group_id: *id, wait_ms: wait.as_millis() as u64 });
             }
         }
         reply

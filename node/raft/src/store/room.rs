@@ -63,9 +63,9 @@ impl MemberRoom {
         reports.retain(|_, (at, _)| {
             at.elapsed() < REPORT_AGE_MAX || planted::has(Mistake::FullMemberRemembered)
         });
-        let room = |report: &MemoryReport| match report.unloaded_groups.is_empty() {
-            true => room_in_flight(report.room_bytes, disk_room(report)),
-            false => 0,
+        let room = |report: &MemoryReport| match names_groups(report) {
+            true => 0,
+            false => room_in_flight(report.room_bytes, disk_room(report)),
         };
         let least = reports.values().map(|(_, report)| room(report)).min();
         self.least_room.store(least.unwrap_or(u64::MAX), Ordering::Relaxed);
@@ -84,6 +84,11 @@ impl MemberRoom {
 /// How many bytes of writes fit into this much memory and disk space.
 fn room_in_flight(memory_bytes: u64, disk_bytes: u64) -> u64 {
     (memory_bytes / COPIES).min(disk_bytes / DISK_COPIES)
+}
+
+/// Whether some groups must not grow, however much room the node has.
+fn names_groups(report: &MemoryReport) -> bool {
+    !report.unloaded_groups.is_empty() || !report.oversized_groups.is_empty()
 }
 
 fn disk_room(report: &MemoryReport) -> u64 {
@@ -108,9 +113,12 @@ impl Store {
         let in_flight = if is_small { 0 } else { in_flight };
         let judge = |(node, report): (NodeId, &MemoryReport)| {
             judge_memory((node, report), group.id(), demand, COPIES * in_flight)?;
+            if demand == Demand::Growth && report.oversized_groups.contains(&group.id().0) {
+                return Err(oversized(node, group.id()));
+            }
             report.disk.map_or(Ok(()), |disk| judge_disk((node, disk), demand, DISK_COPIES * in_flight))
         };
-        judge((self.node_id(), &self.report(Vec::new())))?;
+        judge((self.node_id(), &self.report()))?;
         let nodes = group.member_nodes();
         let reports = members.reports.read();
         let counted = nodes.into_iter().filter(|_| !planted::has(Mistake::FullMemberIgnored));
@@ -120,20 +128,27 @@ impl Store {
 
     /// Checks that this node has memory for more data.
     pub(super) fn check_own_memory(&self) -> Result<(), Failure> {
-        let report = self.report(Vec::new());
+        let report = self.report();
         if report.room_bytes > 0 { Ok(()) } else { Err(full(self.node_id(), &report)) }
     }
 
-    fn report(&self, unloaded_groups: Vec<u32>) -> MemoryReport {
+    fn report(&self) -> MemoryReport {
         let (memory, state) = (self.memory(), self.memory().state());
         MemoryReport {
             room_bytes: memory.room(),
             has_reserve: memory.has_reserve(),
             used_bytes: state.used_bytes,
             limit_bytes: state.limit_bytes,
-            unloaded_groups,
             disk: Some(self.disk_report()),
+            ..MemoryReport::default()
         }
+    }
+
+    fn report_with_groups(&self) -> MemoryReport {
+        let unloaded_groups = self.unloaded_groups().iter().map(|group| group.id().0).collect();
+        let oversized_id = |group: &Group| group.is_oversized().then(|| group.id().0);
+        let oversized_groups = self.0.groups.read().values().filter_map(oversized_id).collect();
+        MemoryReport { unloaded_groups, oversized_groups, ..self.report() }
     }
 
     fn disk_report(&self) -> DiskReport {
@@ -211,6 +226,14 @@ fn judge_disk((node, disk): (NodeId, DiskReport), demand: Demand, needed: u64) -
     }
 }
 
+fn oversized(node: NodeId, group: GroupId) -> Failure {
+    let message = format!(
+        "the disk of {node} is too full for the snapshot that its replica of {group} needs, so {group} cannot grow. \
+         Enlarge that disk. If the other voters are a majority, you can also remove keys or move the replica"
+    );
+    Failure::overloaded(message, SPACE_RETRY_AFTER_MS)
+}
+
 fn served(has_reserve: bool) -> &'static str {
     match has_reserve {
         true => "its groups accept no writes that grow the data",
@@ -231,7 +254,7 @@ fn full(node: NodeId, report: &MemoryReport) -> Failure {
 }
 
 fn is_short(report: &MemoryReport) -> bool {
-    report.room_bytes.min(disk_room(report)) <= REPORTED_ROOM_BYTES_MAX || !report.unloaded_groups.is_empty()
+    report.room_bytes.min(disk_room(report)) <= REPORTED_ROOM_BYTES_MAX || names_groups(report)
 }
 
 /// Regularly, and when the memory changes, fits the caches to the room and reports it, until the store is dropped.
@@ -253,7 +276,7 @@ pub(super) async fn report(store: Weak<Inner>) {
         store.0.member_room.update(None);
         options.log_budget.set_serves_followers(!store.0.member_room.stays_any_exhausted());
         store.0.engine.note_logs(store.logs());
-        let mut report = store.report(store.unloaded_groups().iter().map(|group| group.id().0).collect());
+        let mut report = store.report_with_groups();
         report.disk.take_if(|_| planted::has(Mistake::FollowerFillsDisk));
         match report.disk.as_mut().filter(|disk| disk.is_exhausted) {
             Some(disk) => {

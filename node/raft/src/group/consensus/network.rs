@@ -75,7 +75,7 @@ impl GroupNetwork {
 
     fn client(&self, target: NodeId, appends: Appends) -> NetworkClient {
         let known_log = KnownLog::new(self.applied_index.clone());
-        NetworkClient { network: self.clone(), target, appends, known_log }
+        NetworkClient { network: self.clone(), target, appends, known_log, refused_end: AtomicU64::new(0) }
     }
 }
 
@@ -107,6 +107,8 @@ pub struct NetworkClient {
     target: NodeId,
     appends: Appends,
     known_log: KnownLog,
+    /// The entries before this index may have been sent in vain, so they are offered first.
+    refused_end: AtomicU64,
 }
 
 impl NetworkClient {

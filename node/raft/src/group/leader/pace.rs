@@ -61,8 +61,21 @@ impl CommitTime {
 
     /// The time that two entries in a row have taken. One alone may have met a stall that is over.
     pub fn at(&self, now: Instant) -> Duration {
-        let waited = self.followed.map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(since));
-        self.earlier[1].min(waited.max(self.earlier[0]))
+        self.earlier[1].min(self.waited(now).max(self.earlier[0]))
+    }
+
+    /// The longer of the last two waits.
+    pub fn recent_wait(&self, now: Instant) -> Duration {
+        self.earlier[1].max(self.waited(now))
+    }
+
+    /// No entry has waited longer than this, because all came after the last one that was followed to its end.
+    pub fn wait_max(&self, now: Instant) -> Duration {
+        self.earlier[1] + self.waited(now)
+    }
+
+    fn waited(&self, now: Instant) -> Duration {
+        self.followed.map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(since))
     }
 }
 

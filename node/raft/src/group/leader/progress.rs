@@ -43,6 +43,8 @@ pub struct Review {
     pub has_resigned: bool,
     /// The followers that get no entries.
     pub unfed: Vec<(NodeId, NoEntries)>,
+    /// How long writes wait for their commit, if that is long.
+    pub backlog: Option<Duration>,
 }
 
 impl Group {
@@ -116,7 +118,7 @@ impl Group {
             Remedy::Resign(cause) => {
                 self.resign(term, cause.text());
                 self.find_leader();
-                return Review { has_resigned: true, unfed: Vec::new() };
+                return Review { has_resigned: true, ..Review::default() };
             }
             Remedy::EndTerm => {
                 self.resign(
@@ -128,7 +130,18 @@ impl Group {
                 return Review::default();
             }
         }
-        Review { has_resigned: false, unfed: decision.no_entries }
+        let backlog = self.backlog().inspect(|wait| self.note_backlog(*wait));
+        Review { has_resigned: false, unfed: decision.no_entries, backlog }
+    }
+
+    /// Followers learn of a backlog from roll calls, because entries would wait behind it. An outage is no backlog.
+    fn backlog(&self) -> Option<Duration> {
+        let queued = self.0.proposals.longest_wait();
+        let in_log = self.at_last_check(|memory| memory.commit_time.recent_wait(memory.checked_at));
+        if !self.is_slow(queued + in_log) || self.commits_nothing() {
+            return None;
+        }
+        Some(queued + self.at_last_check(|memory| memory.commit_time.wait_max(memory.checked_at)))
     }
 
     /// How long entries of this leader have been waiting without progress, as of the last check.
@@ -142,7 +155,7 @@ impl Group {
     }
 
     /// Whether a write that waits this long keeps owners from renewing their TTLs.
-    pub(in crate::group) fn is_slow(&self, wait: Duration) -> bool {
+    fn is_slow(&self, wait: Duration) -> bool {
         wait > self.0.options.stall_max() / 2
     }
 
@@ -166,14 +179,19 @@ impl Group {
     /// Whether writes cannot succeed although the nodes answer. The leader sees that directly; followers know only whose
     /// disks hang.
     pub(in crate::group) fn commits_nothing(&self) -> bool {
+        let is_unexplained = |wait| !self.at_last_check(|memory| memory.unexplained(wait)).is_zero();
+        self.slow_commit().is_some_and(is_unexplained)
+            || !self.has_working_quorum(self.disk_state() == DiskState::Well)
+    }
+
+    /// Whether the nodes of a quorum can store entries.
+    pub(in crate::group) fn has_working_quorum(&self, counts_itself: bool) -> bool {
         let works = |node| match node == self.node_id() {
-            true => self.disk_state() == DiskState::Well,
+            true => counts_itself,
             false => self.0.peers.can_work(node) || planted::has(Mistake::HangingDisksCounted),
         };
         let members = self.0.raft.server_metrics().borrow_watched().membership_config.clone();
-        let is_unexplained = |wait| !self.at_last_check(|memory| memory.unexplained(wait)).is_zero();
-        self.slow_commit().is_some_and(is_unexplained)
-            || reached_by_quorum(members.membership(), |node| works(node).then_some(())).is_none()
+        reached_by_quorum(members.membership(), |node| works(node).then_some(())).is_some()
     }
 
     /// Why this replica gets no entries from the leader that it follows; None if it does.

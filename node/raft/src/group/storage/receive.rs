@@ -9,6 +9,7 @@ use crate::group::storage::replica::read_back;
 use crate::group::storage::snapshot::{Received, SnapshotHandle};
 use crate::group::storage::stored_state::{Database, loaded_bytes};
 use bytes::Bytes;
+use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1 as pb;
@@ -19,7 +20,7 @@ use dtkv_node_net::transport::{SnapshotSink, StreamSum, unpack_records};
 use futures::future::{BoxFuture, OptionFuture};
 use openraft::async_runtime::WatchReceiver;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinHandle;
@@ -28,6 +29,17 @@ use tokio::task::JoinHandle;
 const BUSY_RETRY_AFTER_MS: u32 = 1_000;
 /// How often a receiver checks whether the sender has been replaced as the leader.
 const TERM_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// A snapshot that does not fit wastes the link, and takes the disk from other groups until it fails. So the next one
+/// waits this many times as long as it took, up to a limit.
+const OVERSIZED_PAUSE_FACTOR: u32 = 4;
+const OVERSIZED_PAUSE_MAX: Duration = Duration::from_secs(20);
+
+/// The last snapshot that did not fit on the disk.
+#[derive(Clone, Copy)]
+pub struct Oversized {
+    index: u64,
+    retry_at: Instant,
+}
 
 /// Stores the records of one snapshot under an epoch of their own and installs them at the end. If it is
 /// dropped before that, it deletes them.
@@ -50,13 +62,24 @@ pub struct SnapshotReceiver {
     mark: Mark,
     /// About how much memory the records would take.
     loaded_bytes: u64,
+    began: Instant,
 }
 
 impl Group {
+    /// Whether the replica stays behind, because a snapshot did not fit on the disk.
+    pub fn is_oversized(&self) -> bool {
+        self.0.oversized.lock().is_some_and(|snapshot| self.applied_index() < snapshot.index)
+    }
+
+    fn lacks_disk_for_snapshot(&self) -> Failure {
+        self.lacks_disk_for(&format!("a snapshot of {}", self.id()))
+    }
+
     /// Begins to receive a snapshot.
     ///
     /// # Errors
-    /// OVERLOADED while the replica receives or installs another one, PRECONDITION for a copy that it does not need.
+    /// OVERLOADED while the replica receives or installs another one, PRECONDITION for a copy that it does not need,
+    /// and soon after a snapshot that did not fit.
     pub async fn receive_snapshot(
         &self,
         engine: Engine,
@@ -76,6 +99,10 @@ impl Group {
                 self.id()
             )));
         }
+        if !header.is_copy && self.0.oversized.lock().is_some_and(|last| clock::now() < last.retry_at) {
+            // After OVERLOADED, the sender would not back off.
+            return Err(Failure::precondition(self.lacks_disk_for_snapshot().message));
+        }
         let (epoch, database) = (self.0.replica.allocate_epoch(), Database::of_new(&engine));
         tracing::info!(group = %self.id(), epoch, "receiving a snapshot");
         let mut receiver = Box::new(SnapshotReceiver {
@@ -90,6 +117,7 @@ impl Group {
             writing: None,
             mark: Mark::default(),
             loaded_bytes: 0,
+            began: clock::now(),
         });
         // Epochs count on from the valid one at every start, so this one may have been used before.
         if !planted::has(Mistake::EpochUsedTwice) {
@@ -120,6 +148,18 @@ impl SnapshotReceiver {
             ))),
             None => Ok(()),
         }
+    }
+
+    fn check_disk_has_room(&self, bytes: usize) -> Result<(), Failure> {
+        if self.engine.has_room_for_snapshot(bytes, self.replaced_bytes()) {
+            return Ok(());
+        }
+        if let Some(last) = self.header.last_log_id.filter(|_| !self.header.is_copy) {
+            let pause = (self.began.elapsed() * OVERSIZED_PAUSE_FACTOR).min(OVERSIZED_PAUSE_MAX);
+            *self.group.0.oversized.lock() =
+                Some(Oversized { index: last.index, retry_at: clock::now() + pause });
+        }
+        Err(self.group.lacks_disk_for_snapshot())
     }
 
     /// The size of the skipped entries that the snapshot contains. A sound replica may still write their checkpoint.
@@ -196,9 +236,7 @@ impl SnapshotSink for SnapshotReceiver {
             let records = unpack_records(chunk).map_err(|error| Failure::invalid(error.to_string()))?;
             self.loaded_bytes += records.iter().map(|(key, record)| loaded_bytes(key, record)).sum::<u64>();
             self.check_copy_fits()?;
-            if !self.engine.has_room_for_snapshot(bytes, self.replaced_bytes()) {
-                return Err(self.group.lacks_disk_for(&format!("a snapshot of {}", self.group.id())));
-            }
+            self.check_disk_has_room(bytes)?;
             let (family, id, epoch) = (self.database.family(), self.group.id(), self.epoch);
             let put = |(key, record): (Bytes, Bytes)| {
                 WriteOp::put(family, disk_format::state_key(id, epoch, &key), record)

@@ -136,9 +136,6 @@ impl Group {
         };
         self.0.replica.note_quorum(Some(quorum));
         let outages = self.0.replica.outages();
-        if let (Quorum::Heard(_), Some(wait)) = (quorum, self.slow_renewal()) {
-            outages.note_slow_commit(wait, clock::now());
-        }
         let is_calm = matches!(quorum, Quorum::Heard(_)) && outages.delay(clock::now()).is_zero();
         if is_calm && self.is_parked() && next >= CHECK_INTERVAL_IDLE {
             outages.rest(CHECK_INTERVAL_IDLE - CHECK_INTERVAL_MAX);
@@ -147,11 +144,9 @@ impl Group {
         next.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
     }
 
-    /// How long a renewal waits, if that is long: behind one slow commit, or in the queue behind many quick ones. The queue
-    /// ends with this leader, so its successor must delay expiries too.
-    fn slow_renewal(&self) -> Option<Duration> {
-        let queued = Some(self.0.proposals.longest_wait()).filter(|wait| self.is_slow(*wait));
-        self.slow_commit().max(queued)
+    /// Writes, and renewals among them, have waited this long on the leader. Every replica delays expiries by as much.
+    pub(crate) fn note_backlog(&self, wait: Duration) {
+        self.0.replica.outages().note_slow_commit(wait, clock::now());
     }
 
     /// By how much expiries are delayed now.

@@ -185,7 +185,9 @@ impl Outages {
             if is_whole && left >= APART_MIN {
                 record.add_delay(left, now + DELAYED_FOR);
             }
-            record.grace = ((outage / 2).min(GRACE_MAX), now + DELAYED_FOR);
+            // The renewals in a backlog have not got through during the outage either.
+            let grace = (outage / 2).min(GRACE_MAX).max(record.grace_at(record.worked_at));
+            record.grace = (grace, now + DELAYED_FOR);
         }
         record.note_work(now, now);
     }
@@ -498,6 +500,16 @@ mod tests {
         assert_eq!(other.expired_ms(), 65_000);
         leader.pass(10_000, WORKS);
         assert_eq!(leader.expired_ms(), 105_000);
+    }
+
+    #[test]
+    fn a_backlog_still_delays_expiries_after_a_long_election() {
+        let mut replica = Replica::new();
+        replica.pass(30_000, WORKS);
+        replica.outages.note_slow_commit(Duration::from_secs(20), replica.now);
+        replica.pass(15_000, Quorum::Electing);
+        replica.elect(0);
+        assert_eq!(replica.expired_ms(), 10_000);
     }
 
     #[test]

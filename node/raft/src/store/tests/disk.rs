@@ -1,11 +1,15 @@
 //! Nodes whose disks fill. The harness proposes without asking for room, as leaders of earlier releases do.
 
 use super::harness::{Cluster, Options};
+use crate::store::inbound::StoreInbound;
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::peer_v1::{self as pb, message::Body};
 use dtkv_node_engine::DiskSize;
+use dtkv_node_net::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,10 +21,14 @@ const EXHAUSTED_BYTES: u64 = 15 << 20;
 
 /// n1 leads group 1, which has the key "old". Returns the free bytes of this node's disk.
 async fn with_small_disk(node: u64) -> (Cluster, Arc<AtomicU64>) {
+    with_options_and_small_disk(Options::keeps_a_tail(), node).await
+}
+
+async fn with_options_and_small_disk(options: Options, node: u64) -> (Cluster, Arc<AtomicU64>) {
     let free = Arc::new(AtomicU64::new(TOTAL_BYTES));
     let seen = free.clone();
     let probe = move |_: &_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: TOTAL_BYTES });
-    let cluster = Cluster::start(3, Options::keeps_a_tail().with_disk(node, Arc::new(probe))).await;
+    let cluster = Cluster::start(3, options.with_disk(node, Arc::new(probe))).await;
     cluster.bootstrap(1, &[1, 2, 3]).await;
     cluster.disable_balancing().await;
     cluster.lead(1).await;
@@ -93,5 +101,77 @@ async fn a_leader_with_an_exhausted_disk_hands_over() {
     let (cluster, free) = with_small_disk(1).await;
     free.store(EXHAUSTED_BYTES, Ordering::Relaxed);
     eventually("another leader", || async { cluster.leader(1).await != 1 }).await;
+    cluster.stop().await;
+}
+
+/// Counts the entries and offers that a store gets.
+struct Counter {
+    store: StoreInbound,
+    entries: AtomicU64,
+    offers: AtomicU64,
+}
+
+impl Inbound for Counter {
+    fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
+        if let Some(Body::Append(append)) = &message.body {
+            self.entries.fetch_add(append.entries.len() as u64, Ordering::Relaxed);
+            self.offers.fetch_add(append.offer.is_some().into(), Ordering::Relaxed);
+        }
+        self.store.message(from, message, reply);
+    }
+
+    fn snapshot(
+        &self,
+        from: NodeId,
+        header: pb::SnapshotHeader,
+    ) -> BoxFuture<'static, Result<Box<dyn SnapshotSink>, Failure>> {
+        self.store.snapshot(from, header)
+    }
+
+    fn peer_lost(&self, _: NodeId) {}
+    fn address_changed(&self, _: NodeAddress) {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_entry_is_sent_again_only_when_there_is_room() {
+    let (cluster, free) = with_options_and_small_disk(Options::no_checkpoints(), 3).await;
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    let store = StoreInbound::new(cluster.store(3));
+    let counter = Arc::new(Counter { store, entries: 0.into(), offers: 0.into() });
+    cluster.transport(3).set_inbound(counter.clone());
+    free.store(0, Ordering::Relaxed);
+    cluster.store(3).0.engine.look_at_space();
+    cluster.put(1, 1, "new", "v").await.unwrap();
+    eventually("several offers", || async { counter.offers.load(Ordering::Relaxed) >= 4 }).await;
+    assert_eq!(counter.entries.load(Ordering::Relaxed), 1);
+    free.store(TOTAL_BYTES, Ordering::Relaxed);
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_does_not_grow_while_its_snapshot_does_not_fit_on_a_member() {
+    let (cluster, free) = with_small_disk(3).await;
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    let (replica, engine) = (cluster.store(3).group(GroupId(1)).unwrap(), cluster.store(3).0.engine.clone());
+    let last_log_id = Some(pb::LogId { term: replica.term(), index: replica.applied_index() + 3 });
+    let header = pb::SnapshotHeader { last_log_id, ..pb::SnapshotHeader::default() };
+    let mut snapshot = replica.receive_snapshot(engine.clone(), header).await.unwrap();
+    free.store(0, Ordering::Relaxed);
+    engine.look_at_space();
+    snapshot.records(Default::default()).await.unwrap_err();
+    // The disk is not low once the received part is deleted.
+    drop(snapshot);
+    free.store(TOTAL_BYTES, Ordering::Relaxed);
+
+    eventually("only growth is refused", || async {
+        let names_n3 = |failure: Failure| failure.message.contains("n3 is too full for the snapshot");
+        admit(&cluster, Kind::Put, "new").is_err_and(names_n3) && admit(&cluster, Kind::Put, "old").is_ok()
+    })
+    .await;
+    for _ in 0..3 {
+        cluster.put(1, 1, "old", "v").await.unwrap();
+    }
+    eventually("growth", || async { admit(&cluster, Kind::Put, "new") }).await;
     cluster.stop().await;
 }

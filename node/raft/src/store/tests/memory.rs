@@ -239,6 +239,20 @@ fn an_unloaded_replica_with_a_full_log_takes_what_cannot_be_committed_without_it
 }
 
 #[test]
+fn an_unloaded_replica_that_the_quorum_needs_purges_its_log_behind_a_copy_that_it_cannot_load() {
+    run(async {
+        let mut cluster = with_unloaded_follower(Options::small_log(), TIGHT_BYTES).await;
+        let before = cluster.status(3, 1).log_bytes;
+        cluster.kill(2).await;
+        eventually("n3 purges", || async { cluster.status(3, 1).log_bytes < before / 2 }).await;
+        assert!(is_unloaded(&cluster, 3, 1));
+        empty(&cluster, 1).await;
+        cluster.wait_equal(1, &[1, 3]).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
 fn an_unloaded_replica_keeps_the_last_bytes_of_its_disk_although_the_quorum_needs_it() {
     run(async {
         let mut cluster = with_unloaded_follower(Options::small_log(), 1 << 20).await;

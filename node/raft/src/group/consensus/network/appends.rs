@@ -1,6 +1,7 @@
 //! Append requests in a session: several are on their way at a time, and their answers come in order.
 
 use super::{GroupNetwork, NetworkClient, RpcError, protocol_error, vote_of};
+use crate::group::consensus::offer;
 use crate::group::consensus::types::{
     LogId, TypeConfig, Vote, entry_to_pb, log_id_from_pb, log_id_to_pb, vote_to_pb,
 };
@@ -18,6 +19,7 @@ use openraft::network::RPCTypes;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::time::Sleep;
@@ -36,7 +38,7 @@ pub(super) struct Sent {
     last: Option<LogId>,
     /// The commit index in it, as far as the follower has the log. Even one that waits for a snapshot accepts heartbeats.
     pub told: u64,
-    /// It only tells the commit index, so openraft learns nothing from its answer.
+    /// It only tells the commit index or offers entries, so openraft learns nothing from its answer.
     only_tells: bool,
 }
 
@@ -68,9 +70,11 @@ pub(super) struct AppendStream<'c, S> {
     client: &'c NetworkClient,
     session: Session,
     input: Option<S>,
-    /// The first request of the input, until it is sent, and the log if it has an outline.
-    first: Option<AppendEntriesRequest<TypeConfig>>,
+    /// A request that was taken from the input, until it is sent, and the log if it has an outline.
+    next: Option<AppendEntriesRequest<TypeConfig>>,
     outlined_by: Option<LogStore>,
+    /// Whether that request was offered, and waits until everything before it is accepted.
+    is_offered: bool,
     sent: VecDeque<Sent>,
     /// Whether anything was sent in this session. The first request may be a question whether the logs match.
     has_sent: bool,
@@ -112,8 +116,9 @@ where
             session: session
                 .map_err(|failure| client.error(RPCTypes::AppendEntries, CHECK_AFTER, &failure))?,
             input: first.is_some().then_some(input),
-            first,
+            next: first,
             outlined_by,
+            is_offered: false,
             sent: VecDeque::new(),
             has_sent: false,
             vote: None,
@@ -135,34 +140,45 @@ where
     fn send(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
         while let Some(input) = &mut self.input {
             self.lacks_room = self.session.poll_room(cx).is_pending();
-            if self.lacks_room {
+            if self.lacks_room || (self.is_offered && !self.sent.is_empty()) {
                 return Ok(());
             }
-            match self
-                .first
-                .take()
-                .map_or_else(|| input.poll_next_unpin(cx), |first| Poll::Ready(Some(first)))
-            {
-                Poll::Ready(Some(mut rpc)) => {
-                    if let Some(log) = self.outlined_by.take() {
-                        let whole = rpc.entries.into_iter().map(|entry| log.fill_in(entry));
-                        let whole = whole.collect::<Result<_, _>>();
-                        rpc.entries = whole.map_err(|error| Failure::internal(error.to_string()))?;
-                    }
-                    if self.sent.is_empty() {
-                        self.progress = clock::now();
-                    }
-                    let sent = Sent::of(&rpc, self.has_sent && rpc.entries.is_empty());
-                    self.session.send(append_to_pb(&rpc, &self.client.network))?;
-                    self.has_sent = true;
-                    self.vote = Some(rpc.vote);
-                    self.sent.push_back(sent);
-                }
+            match self.next.take().map_or_else(|| input.poll_next_unpin(cx), |next| Poll::Ready(Some(next))) {
+                Poll::Ready(Some(rpc)) => self.send_or_offer(rpc)?,
                 Poll::Ready(None) => self.input = None,
                 Poll::Pending => return Ok(()),
             }
         }
         Ok(())
+    }
+
+    fn send_or_offer(&mut self, mut rpc: AppendEntriesRequest<TypeConfig>) -> Result<(), Failure> {
+        if let Some(log) = self.outlined_by.take() {
+            let whole: Result<_, _> = rpc.entries.into_iter().map(|entry| log.fill_in(entry)).collect();
+            rpc.entries = whole.map_err(|error| Failure::internal(error.to_string()))?;
+        }
+        if self.sent.is_empty() {
+            self.progress = clock::now();
+        }
+        self.vote = Some(rpc.vote);
+        let refused_end = self.client.refused_end.load(Ordering::Relaxed);
+        let was_refused = rpc.entries.first().is_some_and(|entry| entry.index() < refused_end);
+        self.is_offered = was_refused && !self.is_offered;
+        let append = append_to_pb(&rpc, &self.client.network);
+        if self.is_offered {
+            self.sent.push_back(Sent::of(&AppendEntriesRequest { entries: Vec::new(), ..rpc }, true));
+            self.next = Some(rpc);
+            return self.session.send(offer::instead_of(append));
+        }
+        self.sent.push_back(Sent::of(&rpc, self.has_sent && rpc.entries.is_empty()));
+        self.has_sent = true;
+        self.session.send(append)
+    }
+
+    /// The follower has refused a request, so it cannot use the later ones either.
+    fn note_refusal(&self) {
+        let end = self.sent.back().and_then(|sent| sent.last).map_or(0, |last| last.index() + 1);
+        self.client.refused_end.fetch_max(end, Ordering::Relaxed);
     }
 
     fn failed(&self, failure: &Failure) -> AppendOutcome {
@@ -184,8 +200,17 @@ where
                     if !(sent.only_tells && matches!(result, Ok(Ok(_)))) {
                         return Poll::Ready(Some(result));
                     }
+                    if self.is_offered {
+                        // So that the entries follow.
+                        cx.waker().wake_by_ref();
+                    }
                 }
-                Poll::Ready(Err(failure)) => return Poll::Ready(Some(self.failed(&failure))),
+                Poll::Ready(Err(failure)) => {
+                    if !failure.outcome_unknown {
+                        self.note_refusal();
+                    }
+                    return Poll::Ready(Some(self.failed(&failure)));
+                }
                 Poll::Pending if is_overtaken => {
                     return Poll::Ready(Some(Err(self.client.timeout(RPCTypes::AppendEntries, CHECK_AFTER))));
                 }
@@ -291,6 +316,7 @@ pub(super) fn append_to_pb(
         entries: rpc.entries.iter().map(entry_to_pb).collect(),
         lease_ms: network.lease_ms,
         of_keyspaces: network.is_of_keyspaces,
+        offer: None,
     }
 }
 
