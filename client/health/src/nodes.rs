@@ -36,7 +36,12 @@ pub(super) fn faults(node: u64, report: &NodeReport, now: Option<SystemTime>) ->
 pub(super) fn fullness(node: u64, identity: &IdentityResponse) -> impl Iterator<Item = Fault> {
     let disk = identity.disk_low.then(|| {
         let (free, reserve) = (size(identity.disk_free_bytes), size(identity.disk_reserve_bytes));
-        Fault::new(DiskFull, [node], format!("{free} are free, node.disk_reserve_bytes is {reserve}"))
+        // A disk stops being low when an eighth more than its reserve is free.
+        let cause = match identity.disk_free_bytes / 9 > identity.disk_reserve_bytes / 8 {
+            true => format!("{free} are free, which was too little for a snapshot"),
+            false => format!("{free} are free, node.disk_reserve_bytes is {reserve}"),
+        };
+        Fault::new(DiskFull, [node], cause)
     });
     let memory = identity.memory_low.then(|| {
         Fault::new(MemoryFull, [node], format!("the limit is {}", size(identity.memory_limit_bytes)))

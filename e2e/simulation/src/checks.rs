@@ -14,7 +14,6 @@ pub(crate) use waste::check as check_waste;
 
 use crate::cluster::{Cluster, Machine, Parts};
 use crate::time::Ms;
-use dtkv_node_raft::group::Group;
 
 /// How often the states are checked.
 pub(crate) const INTERVAL: Ms = 1_000;
@@ -32,9 +31,7 @@ impl Checks {
         self.replicas.look(cluster);
         let may_be_full = |(_, machine): (_, &Machine)| {
             let is_full = |(_, store, ..): &Parts| {
-                store.identity().memory_low
-                    || store.check_space().is_err()
-                    || store.groups().iter().any(Group::is_oversized)
+                store.identity().memory_low || store.check_space().is_err() || store.identity().disk_low
             };
             machine.inspect(is_full).unwrap_or(machine.is_up())
         };

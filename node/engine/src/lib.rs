@@ -350,15 +350,20 @@ impl Engine {
         self.0.space.room(Limit::Entries) > 0 || planted::has(Mistake::FollowerFillsDisk)
     }
 
-    /// Whether the disk can take so many more bytes of a snapshot. That may replace a larger state, so it can use more of the
-    /// reserve. It may also use the room for a checkpoint of `replaced_bytes` of entries, which it makes unnecessary.
+    /// How much of the disk a snapshot may take. It may replace a larger state, so it can use more of the reserve. It may also
+    /// use the room for a checkpoint of `replaced_bytes` of entries, which it makes unnecessary.
+    pub fn room_for_snapshot(&self, replaced_bytes: u64) -> u64 {
+        self.0.space.room_for_snapshot(replaced_bytes)
+    }
+
+    /// Whether that room is enough for so many more bytes of it.
     pub fn has_room_for_snapshot(&self, bytes: usize, replaced_bytes: u64) -> bool {
         // The estimate counts the latest chunks twice, which must not end a snapshot that fits.
         (0..3).any(|attempt| {
             if attempt > 0 {
                 self.look_at_space();
             }
-            self.0.space.room_for_snapshot(replaced_bytes) > STATE_COPIES * bytes as u64
+            self.room_for_snapshot(replaced_bytes) > STATE_COPIES * bytes as u64
         })
     }
 

@@ -430,7 +430,7 @@ impl Shared {
         Ok(match lane {
             pb::Lane::Append => peer.append.clone(),
             pb::Lane::Control => peer.control.clone(),
-            pb::Lane::Forward => self.forward_link(&peer, &peer.forward)?,
+            pb::Lane::Forward => self.forward_link(&peer)?,
         })
     }
 
@@ -448,7 +448,7 @@ impl Shared {
             append: Link::new(node, pb::Lane::Append, self),
             control: Link::new(node, pb::Lane::Control, self),
             forward: ForwardLane::default(),
-            bypass: ForwardLane::bypass(),
+            bypass: ForwardLane::default(),
             first_snapshot: Arc::new(Semaphore::new(1)),
             refused_snapshots: snapshot_stream::Refused::default(),
             tunnels: tunnel::Tunnels::default(),

@@ -40,7 +40,7 @@ use crate::group::requests::read_index::FollowerReads;
 use crate::group::requests::reply::FrameResult;
 use crate::group::storage::catch_up::CatchUp;
 use crate::group::storage::log_store::{LogBudget, LogStore};
-use crate::group::storage::receive::Oversized;
+use crate::group::storage::oversized::Oversized;
 use crate::group::storage::replica::{Replica, State};
 use crate::group::storage::upkeep::Upkeep;
 use crate::group::ttl::expiry::Scheduler;

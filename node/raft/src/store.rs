@@ -275,7 +275,7 @@ impl Store {
             leaders: groups.values().filter(|group| group.is_leader()).count() as u32,
             disk_free_bytes: disk.free_bytes,
             disk_reserve_bytes: disk.reserve_bytes,
-            disk_low: disk.is_low,
+            disk_low: disk.is_low || groups.values().any(Group::is_oversized),
             memory_limit_bytes: memory.limit_bytes,
             memory_low: memory.is_low || groups.values().any(|group| group.unloaded_bytes().is_some()),
             backups: Some(backup::history(&identity.backups)),

@@ -113,7 +113,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<Body, Failure> {
         let forwarder = match super::is_renewal(&call) {
-            true => self.0.transport.renewal_forwarder(next),
+            true => self.0.transport.urgent_forwarder(next),
             false => self.0.transport.forwarder(next),
         };
         if checks_lane {

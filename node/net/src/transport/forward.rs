@@ -39,7 +39,6 @@ pub type ForwardHandler = Arc<dyn Fn(Vec<pb::Message>, ReplySender) + Send + Syn
 /// The lane to one peer.
 #[derive(Debug, Default)]
 pub(super) struct ForwardLane {
-    is_bypass: bool,
     /// Whether the peer offered it in its last hello. None before the first one.
     is_offered: Mutex<Option<bool>>,
     link: OnceLock<Arc<Link>>,
@@ -60,10 +59,6 @@ struct LaneHealth {
 }
 
 impl ForwardLane {
-    pub fn bypass() -> ForwardLane {
-        ForwardLane { is_bypass: true, ..ForwardLane::default() }
-    }
-
     pub fn meet(&self, theirs: &pb::Hello) {
         *self.is_offered.lock() = Some(theirs.answers_forwarded);
         if let Some(link) = self.link.get() {
@@ -95,9 +90,12 @@ impl ForwardLane {
 
     /// Whether a large call may be on its way, or the lane has moved within this time.
     fn is_busy(&self, within: Duration) -> bool {
-        let moved_at = self.link.get().and_then(|link| link.moved_at());
         let health = self.health.lock();
-        health.large_sent > health.large_passed || moved_at.is_some_and(|at| at.elapsed() < within)
+        health.large_sent > health.large_passed || self.has_moved(within)
+    }
+
+    fn has_moved(&self, within: Duration) -> bool {
+        self.link.get().and_then(|link| link.moved_at()).is_some_and(|at| at.elapsed() < within)
     }
 
     /// Whether a new connection has not helped after a stall.
@@ -154,8 +152,8 @@ impl Transport {
         Forwarder { shared: &self.0, peer: self.0.watch(to), is_bypass: false }
     }
 
-    /// Like [`Transport::forwarder`], for a call that renews TTLs.
-    pub fn renewal_forwarder(&self, to: NodeId) -> Forwarder<'_> {
+    /// Like [`Transport::forwarder`], for a renewal, or a lookup that renewals may wait for.
+    pub fn urgent_forwarder(&self, to: NodeId) -> Forwarder<'_> {
         let (usual, options) = (self.forwarder(to), self.options());
         let is_busy = usual.lane().is_busy(options.ping_interval * options.silent_pings_max);
         Forwarder { is_bypass: is_busy && usual.peer.bypass.is_usable(), ..usual }
@@ -242,10 +240,8 @@ impl Forwarder<'_> {
         if bytes >= LARGE_BYTES_MIN {
             lane.health.lock().large_sent = Some(sent);
         }
-        let link = match self.is_bypass {
-            true => self.shared.forward_link(&self.peer, lane)?,
-            false => self.shared.link(self.peer(), pb::Lane::Forward)?,
-        };
+        let usual = self.shared.link(self.peer(), pb::Lane::Forward)?;
+        let link = lane.link.get().cloned().unwrap_or(usual);
         let answer = call(link, message, deadline.saturating_duration_since(sent)).await;
         answer.inspect(|_| lane.note_passed(bytes, sent))
     }
@@ -271,7 +267,9 @@ impl Shared {
     /// Applies the rule for a stuck lane. To be called at every ping interval.
     pub(super) fn look_at_forwarding(self: &Arc<Self>, peer: &Arc<Peer>, pings_max: u32) {
         if let Some(bypass) = peer.bypass.link.get() {
-            bypass.look(pings_max);
+            // Its packets may wait behind those of the lane, which is no better way then.
+            let is_congested = peer.forward.has_moved(self.options.ping_interval * pings_max);
+            bypass.look(if is_congested { u32::MAX } else { pings_max });
         }
         let Some(link) = peer.forward.link.get() else { return };
         let mut health = peer.forward.health.lock();
@@ -294,23 +292,21 @@ impl Shared {
         self.peer(peer).is_some_and(|peer| peer.forward.is_offered() == Some(false))
     }
 
-    pub(super) fn forward_link(
-        self: &Arc<Self>,
-        peer: &Peer,
-        lane: &ForwardLane,
-    ) -> Result<Arc<Link>, Failure> {
-        match lane.is_offered() {
+    pub(super) fn forward_link(self: &Arc<Self>, peer: &Peer) -> Result<Arc<Link>, Failure> {
+        match peer.forward.is_offered() {
             Some(false) => return Err(unreachable(peer.node, "its release answers no forwarded calls")),
             Some(true) if !peer.is_lost() => {}
             // A write that is not sent can go to the next leader.
             _ => return Err(unreachable(peer.node, "it does not respond")),
         }
-        let open = || {
-            let name = if lane.is_bypass { "bypass" } else { lane_name(pb::Lane::Forward) };
+        let open = |name| {
             let link = Link::named(name, peer.node, pb::Lane::Forward, self);
             self.spawn(link.clone().run(self.clone()));
             link
         };
-        Ok(lane.link.get_or_init(open).clone())
+        let link = peer.forward.link.get_or_init(|| open(lane_name(pb::Lane::Forward)));
+        // When the bypass is needed, the network may be too busy to open it in time.
+        peer.bypass.link.get_or_init(|| open("bypass"));
+        Ok(link.clone())
     }
 }

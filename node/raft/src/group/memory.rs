@@ -41,7 +41,8 @@ impl Group {
     /// quorum needs cannot fall behind, so it stores any state that lets it purge a full log.
     pub(super) fn copy_bytes_max(&self) -> Option<u64> {
         let own = self.unloaded_bytes()?;
-        let needs_any = self.is_log_full() && !self.has_working_quorum(false);
+        let frees_log = self.is_log_full() && self.unsaved_log_bytes() > self.0.log.log_bytes() / 2;
+        let needs_any = frees_log && !self.has_working_quorum(false);
         (!needs_any).then(|| self.0.options.memory.room_to_load().min(own / 16 * 15))
     }
 

@@ -3,6 +3,7 @@
 pub mod catch_up;
 mod export;
 pub mod log_store;
+pub mod oversized;
 pub mod receive;
 pub mod replica;
 pub mod snapshot;

@@ -228,8 +228,8 @@ fn judge_disk((node, disk): (NodeId, DiskReport), demand: Demand, needed: u64) -
 
 fn oversized(node: NodeId, group: GroupId) -> Failure {
     let message = format!(
-        "the disk of {node} is too full for the snapshot that its replica of {group} needs, so {group} cannot grow. \
-         Enlarge that disk. If the other voters are a majority, you can also remove keys or move the replica"
+        "the disk of {node} was too full for a snapshot of {group}, which cannot grow until {node} has one. Enlarge that \
+         disk, or bring back any missing voters and then remove keys or move the replica"
     );
     Failure::overloaded(message, SPACE_RETRY_AFTER_MS)
 }

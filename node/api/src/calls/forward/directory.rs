@@ -188,7 +188,8 @@ impl Service {
         }
         // Peers answer at once, so most of the time goes into connecting.
         let deadline = clock::now() + self.0.transport.options().connect_timeout;
-        match ask_peer(self.0.transport.forwarder(node), group, Body::ReplicaQuery(true), deadline).await? {
+        let forwarder = self.0.transport.urgent_forwarder(node);
+        match ask_peer(forwarder, group, Body::ReplicaQuery(true), deadline).await? {
             Body::ReplicaState(state) => Ok(state),
             _ => Err(garbled(node)),
         }

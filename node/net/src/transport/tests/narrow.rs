@@ -79,8 +79,7 @@ async fn a_renewal_overtakes_an_upload() {
     a.transport.check_lane(b.id(), 0, deadline).await.unwrap();
     let body = Some(Body::ForwardedResponse(vec![7; 3 * LARGE_BYTES].into()));
     let upload = a.transport.forward(b.id(), pb::Message { body, ..pb::Message::default() }, deadline);
-    let renewal =
-        async { a.transport.renewal_forwarder(b.id()).send(pb::Message::default(), deadline).await };
+    let renewal = async { a.transport.urgent_forwarder(b.id()).send(pb::Message::default(), deadline).await };
     tokio::select! {
         biased;
         uploaded = upload => panic!("the upload has ended first: {:?}", uploaded.map(drop)),

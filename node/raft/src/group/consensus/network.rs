@@ -238,14 +238,14 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let SnapshotHandle::Outgoing(records) = snapshot.snapshot else {
+        let SnapshotHandle::Outgoing(records, state_bytes) = snapshot.snapshot else {
             let text = format!("{:?} contains no records to send", snapshot.snapshot);
             return Err(StreamingError::Unreachable(Unreachable::from_string(text)));
         };
         let index = snapshot.meta.last_log_id.map_or(0, |id| id.index());
         let kept_log = self.network.catch_up.sending(self.target, index);
         let header = snapshot_header(self.network.group, self.network.generation, &snapshot.meta);
-        let header = pb::SnapshotHeader { vote: Some(vote_to_pb(&vote)), ..header };
+        let header = pb::SnapshotHeader { vote: Some(vote_to_pb(&vote)), state_bytes, ..header };
         let (transport, target, began) = (&self.network.transport, self.target, clock::now());
         let sending = async {
             let reply = transport.send_snapshot(target, header, records).await;

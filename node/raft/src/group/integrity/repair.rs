@@ -198,13 +198,19 @@ impl Group {
         let fits = |meta: &SnapshotMeta| {
             meta.last_log_id.is_some_and(|id| (request.index_min..=request.index_max).contains(&id.index()))
         };
-        let Some((meta, SnapshotHandle::Outgoing(records))) = snapshot.filter(|(meta, _)| fits(meta)) else {
+        let Some((meta, SnapshotHandle::Outgoing(records, state_bytes))) =
+            snapshot.filter(|(meta, _)| fits(meta))
+        else {
             let pb::CopyRequest { index_min, index_max, .. } = request;
             return Err(Failure::precondition(format!(
                 "it has no checkpoint between {index_min} and {index_max}"
             )));
         };
-        let header = pb::SnapshotHeader { is_copy: true, ..snapshot_header(id, self.generation(), &meta) };
+        let header = pb::SnapshotHeader {
+            is_copy: true,
+            state_bytes,
+            ..snapshot_header(id, self.generation(), &meta)
+        };
         let sending = self.0.transport.send_snapshot(to, header, records);
         tokio::spawn(async move {
             if let Err(failure) = sending.await {

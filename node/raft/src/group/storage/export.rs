@@ -44,7 +44,7 @@ impl Group {
             return Err(not_ready("may differ from the others; see dtkv status"));
         }
         match snapshot.map(|(meta, handle)| (meta.last_log_id, handle)) {
-            Some((Some(last), SnapshotHandle::Outgoing(records)))
+            Some((Some(last), SnapshotHandle::Outgoing(records, _)))
                 if last.index() >= min_index || is_skipped =>
             {
                 Ok((log_id_to_pb(&last), records))

@@ -5,6 +5,7 @@ use crate::group::consensus::types::{
     SnapshotMeta, log_id_from_pb, stored_membership_from_pb, vote_from_pb, vote_to_pb,
 };
 use crate::group::parking::InUse;
+use crate::group::storage::oversized::Attempt;
 use crate::group::storage::replica::read_back;
 use crate::group::storage::snapshot::{Received, SnapshotHandle};
 use crate::group::storage::stored_state::{Database, loaded_bytes};
@@ -20,7 +21,7 @@ use dtkv_node_net::transport::{SnapshotSink, StreamSum, unpack_records};
 use futures::future::{BoxFuture, OptionFuture};
 use openraft::async_runtime::WatchReceiver;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinHandle;
@@ -29,17 +30,6 @@ use tokio::task::JoinHandle;
 const BUSY_RETRY_AFTER_MS: u32 = 1_000;
 /// How often a receiver checks whether the sender has been replaced as the leader.
 const TERM_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// A snapshot that does not fit wastes the link, and takes the disk from other groups until it fails. So the next one
-/// waits this many times as long as it took, up to a limit.
-const OVERSIZED_PAUSE_FACTOR: u32 = 4;
-const OVERSIZED_PAUSE_MAX: Duration = Duration::from_secs(20);
-
-/// The last snapshot that did not fit on the disk.
-#[derive(Clone, Copy)]
-pub struct Oversized {
-    index: u64,
-    retry_at: Instant,
-}
 
 /// Stores the records of one snapshot under an epoch of their own and installs them at the end. If it is
 /// dropped before that, it deletes them.
@@ -62,13 +52,20 @@ pub struct SnapshotReceiver {
     mark: Mark,
     /// About how much memory the records would take.
     loaded_bytes: u64,
-    began: Instant,
+    received_bytes: u64,
+    attempt: Attempt,
 }
 
 impl Group {
     /// Whether the replica stays behind, because a snapshot did not fit on the disk.
-    pub fn is_oversized(&self) -> bool {
+    pub(crate) fn is_oversized(&self) -> bool {
         self.0.oversized.lock().is_some_and(|snapshot| self.applied_index() < snapshot.index)
+    }
+
+    /// The size of the skipped entries that a snapshot contains. A sound replica may still write their checkpoint.
+    fn bytes_replaced_by(&self, header: &pb::SnapshotHeader) -> u64 {
+        let Some(last) = header.last_log_id.filter(|_| self.is_damaged()) else { return 0 };
+        self.unsaved_log_bytes().saturating_sub(self.0.log.bytes_after(last.index))
     }
 
     fn lacks_disk_for_snapshot(&self) -> Failure {
@@ -79,7 +76,7 @@ impl Group {
     ///
     /// # Errors
     /// OVERLOADED while the replica receives or installs another one, PRECONDITION for a copy that it does not need,
-    /// and soon after a snapshot that did not fit.
+    /// and for a state that is known not to fit.
     pub async fn receive_snapshot(
         &self,
         engine: Engine,
@@ -99,7 +96,9 @@ impl Group {
                 self.id()
             )));
         }
-        if !header.is_copy && self.0.oversized.lock().is_some_and(|last| clock::now() < last.retry_at) {
+        let room_bytes = engine.room_for_snapshot(self.bytes_replaced_by(&header));
+        let attempt = Attempt { state_bytes: header.state_bytes, room_bytes, at: clock::now() };
+        if self.0.oversized.lock().is_some_and(|last| !last.allows(attempt)) {
             // After OVERLOADED, the sender would not back off.
             return Err(Failure::precondition(self.lacks_disk_for_snapshot().message));
         }
@@ -117,7 +116,8 @@ impl Group {
             writing: None,
             mark: Mark::default(),
             loaded_bytes: 0,
-            began: clock::now(),
+            received_bytes: 0,
+            attempt,
         });
         // Epochs count on from the valid one at every start, so this one may have been used before.
         if !planted::has(Mistake::EpochUsedTwice) {
@@ -151,21 +151,12 @@ impl SnapshotReceiver {
     }
 
     fn check_disk_has_room(&self, bytes: usize) -> Result<(), Failure> {
-        if self.engine.has_room_for_snapshot(bytes, self.replaced_bytes()) {
+        if self.engine.has_room_for_snapshot(bytes, self.group.bytes_replaced_by(&self.header)) {
             return Ok(());
         }
-        if let Some(last) = self.header.last_log_id.filter(|_| !self.header.is_copy) {
-            let pause = (self.began.elapsed() * OVERSIZED_PAUSE_FACTOR).min(OVERSIZED_PAUSE_MAX);
-            *self.group.0.oversized.lock() =
-                Some(Oversized { index: last.index, retry_at: clock::now() + pause });
-        }
+        let index = self.header.last_log_id.map_or(0, |id| id.index);
+        *self.group.0.oversized.lock() = Some(self.attempt.failed(index, self.received_bytes, clock::now()));
         Err(self.group.lacks_disk_for_snapshot())
-    }
-
-    /// The size of the skipped entries that the snapshot contains. A sound replica may still write their checkpoint.
-    fn replaced_bytes(&self) -> u64 {
-        let Some(last) = self.header.last_log_id.filter(|_| self.group.is_damaged()) else { return 0 };
-        self.group.unsaved_log_bytes().saturating_sub(self.group.0.log.bytes_after(last.index))
     }
 
     /// Makes the records durable, and then reads them from the disk.
@@ -207,8 +198,16 @@ impl SnapshotReceiver {
             last_membership: membership,
         };
         let received = Received { epoch: self.epoch, database: self.database, tally };
+        *self.group.0.oversized.lock() = None;
         if header.is_copy {
-            return self.group.replace_state(&meta, received).await.map(|()| pb::SnapshotReply::default());
+            let replaced = self.group.replace_state(&meta, received).await;
+            // A copy that cannot be loaded still lets the replica purge its log.
+            let is_stored =
+                self.group.unloaded_bytes().is_some() && self.group.0.replica.epoch() == self.epoch;
+            return match replaced {
+                Err(failure) if !is_stored => Err(failure),
+                _ => Ok(pb::SnapshotReply::default()),
+            };
         }
         let vote = header.vote.as_ref().map(vote_from_pb);
         let vote = vote.ok_or_else(|| Failure::invalid("the snapshot header has no vote"))?;
@@ -235,6 +234,7 @@ impl SnapshotSink for SnapshotReceiver {
             let bytes = chunk.len();
             let records = unpack_records(chunk).map_err(|error| Failure::invalid(error.to_string()))?;
             self.loaded_bytes += records.iter().map(|(key, record)| loaded_bytes(key, record)).sum::<u64>();
+            self.received_bytes += bytes as u64;
             self.check_copy_fits()?;
             self.check_disk_has_room(bytes)?;
             let (family, id, epoch) = (self.database.family(), self.group.id(), self.epoch);

@@ -577,7 +577,8 @@ impl Replica {
         let scan = self.engine.snapshot_scan(database.family(), from, to)?;
         let records: Records =
             Box::new(scan.map(move |item| item.map(|(key, value)| (Box::from(&key[prefix..]), value))));
-        Ok(Some((meta, SnapshotHandle::Outgoing(self.checked(records, self.viewed())))))
+        let state_bytes = self.unloaded_bytes().unwrap_or(self.loaded_bytes());
+        Ok(Some((meta, SnapshotHandle::Outgoing(self.checked(records, self.viewed()), state_bytes))))
     }
 
     /// Reserves an epoch for a snapshot that is about to be received.

@@ -11,8 +11,8 @@ pub type Records = Box<dyn Iterator<Item = std::io::Result<(Box<[u8]>, Box<[u8]>
 pub enum SnapshotHandle {
     /// A checkpoint was written. There is nothing to read.
     Checkpointed,
-    /// To be sent to a follower: a consistent view of the last checkpoint.
-    Outgoing(Records),
+    /// To be sent to a follower: a consistent view of the last checkpoint, and about how much memory the state takes.
+    Outgoing(Records, u64),
     /// Received from a leader.
     Received(Received),
 }
@@ -32,7 +32,7 @@ impl fmt::Debug for SnapshotHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             SnapshotHandle::Checkpointed => f.write_str("Checkpointed"),
-            SnapshotHandle::Outgoing(_) => f.write_str("Outgoing"),
+            SnapshotHandle::Outgoing(..) => f.write_str("Outgoing"),
             SnapshotHandle::Received(Received { epoch, .. }) => write!(f, "Received(epoch {epoch})"),
         }
     }

@@ -242,7 +242,7 @@ impl Outages {
             let (by, (own, own_until)) = (Duration::from_millis(delay.by_ms), record.grace);
             // With a margin, so that rounding does not prolong the leader's own grace with each entry.
             if until >= own_until.max(now) + APART_MIN {
-                record.grace = (by, until);
+                record.grace = (by.max(record.grace_at(now)), until);
             } else if until > now {
                 record.grace.0 = by.max(own);
             }

@@ -165,10 +165,11 @@ async fn a_group_does_not_grow_while_its_snapshot_does_not_fit_on_a_member() {
     free.store(TOTAL_BYTES, Ordering::Relaxed);
 
     eventually("only growth is refused", || async {
-        let names_n3 = |failure: Failure| failure.message.contains("n3 is too full for the snapshot");
+        let names_n3 = |failure: Failure| failure.message.contains("n3 was too full for a snapshot");
         admit(&cluster, Kind::Put, "new").is_err_and(names_n3) && admit(&cluster, Kind::Put, "old").is_ok()
     })
     .await;
+    assert!(cluster.store(3).identity().disk_low);
     for _ in 0..3 {
         cluster.put(1, 1, "old", "v").await.unwrap();
     }

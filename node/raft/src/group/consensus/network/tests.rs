@@ -124,7 +124,7 @@ impl State {
         };
         let records: Records = Box::new(parts.ops.into_iter().enumerate().map(record));
         let meta = SnapshotMeta { last_log_id: parts.applied, last_membership: parts.membership };
-        Snapshot { meta, snapshot: SnapshotHandle::Outgoing(records) }
+        Snapshot { meta, snapshot: SnapshotHandle::Outgoing(records, 0) }
     }
 }
 

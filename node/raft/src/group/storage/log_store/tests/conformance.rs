@@ -23,7 +23,7 @@ struct Receiving {
 
 impl Receiving {
     async fn receive(&self, snapshot: SnapshotHandle) -> io::Result<SnapshotHandle> {
-        let SnapshotHandle::Outgoing(records) = snapshot else {
+        let SnapshotHandle::Outgoing(records, _) = snapshot else {
             return Ok(snapshot);
         };
         let (epoch, database) = (self.replica.allocate_epoch(), Database::of_new(&self.engine));

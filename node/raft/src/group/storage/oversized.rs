@@ -1,0 +1,74 @@
+//! Remembers a snapshot or copy that did not fit on the disk.
+//!
+//! Only an attempt shows how much room a state needs, but it wastes the link and takes the disk from other groups until it
+//! fails. So the next attempt waits until the state is smaller or the room is larger.
+
+use std::time::{Duration, Instant};
+
+/// A change by this part of the state is worth another attempt.
+const CHANGE_PART: u64 = 16;
+/// Something else may have taken the room during the attempt. So another follows after this many times its duration.
+const PAUSE_FACTOR: u32 = 10;
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// The circumstances in which a snapshot begins.
+#[derive(Clone, Copy, Debug)]
+pub struct Attempt {
+    /// The size that its sender has named; 0 if none.
+    pub state_bytes: u64,
+    /// How much of the disk it may take.
+    pub room_bytes: u64,
+    /// When it begins.
+    pub at: Instant,
+}
+
+/// An attempt that has run out of room.
+#[derive(Clone, Copy, Debug)]
+pub struct Oversized {
+    /// The last entry in its state.
+    pub index: u64,
+    state_bytes: u64,
+    room_bytes: u64,
+    retry_at: Instant,
+}
+
+impl Attempt {
+    /// Ends the attempt, after so many bytes of the state at this index.
+    pub fn failed(self, index: u64, received_bytes: u64, now: Instant) -> Oversized {
+        // The sender's checkpoint may predate a removal, and be larger than it has said.
+        let state_bytes = self.state_bytes.max(received_bytes);
+        let pause = ((now - self.at) * PAUSE_FACTOR).min(PAUSE_MAX);
+        Oversized { index, state_bytes, room_bytes: self.room_bytes, retry_at: now + pause }
+    }
+}
+
+impl Oversized {
+    /// Whether the next attempt may end otherwise.
+    pub fn allows(&self, next: Attempt) -> bool {
+        let change = self.state_bytes / CHANGE_PART;
+        let has_shrunk = next.state_bytes > 0 && next.state_bytes + change < self.state_bytes;
+        has_shrunk || next.room_bytes > self.room_bytes.saturating_add(change) || next.at >= self.retry_at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_attempt_needs_a_smaller_state_or_more_room_or_a_long_pause() {
+        let start = dtkv_node_base::clock::now();
+        let after = |seconds| start + Duration::from_secs(seconds);
+        let attempt =
+            |state_bytes, room_bytes, seconds| Attempt { state_bytes, room_bytes, at: after(seconds) };
+        let failed = attempt(1_600, 1_000, 0).failed(7, 900, after(10));
+        for same in [attempt(1_500, 1_100, 109), attempt(0, 1_000, 11)] {
+            assert!(!failed.allows(same), "{same:?}");
+        }
+        for changed in [attempt(1_499, 1_000, 11), attempt(1_600, 1_101, 11), attempt(1_600, 1_000, 110)] {
+            assert!(failed.allows(changed), "{changed:?}");
+        }
+        let outdated = attempt(5, 1_000, 0).failed(7, 900, after(10));
+        assert!(outdated.allows(attempt(5, 1_000, 11)));
+    }
+}
