@@ -93,6 +93,26 @@ fn a_queue_behind_quick_commits_delays_expiries() {
     });
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_successor_of_a_leader_knows_a_backlog_that_no_entry_names() {
+    let mut cluster = Cluster::start(3, Options::default()).await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    cluster.disable_balancing().await;
+    cluster.lead(1).await;
+    write(&cluster, 1, Kind::Put, "key", Duration::from_secs(3_600)).await;
+    let backlog = Duration::from_secs(1_000);
+    let delay = |cluster: &Cluster, node| cluster.store(node).group(1.into()).unwrap().expiry_delay();
+    eventually("the followers know it", || async {
+        // Each check of the leader replaces it.
+        cluster.store(1).0.progress.lock().backlogs.insert(1.into(), backlog);
+        [2, 3].map(|node| delay(&cluster, node)) == [backlog; 2]
+    })
+    .await;
+    cluster.kill(1).await;
+    assert_eq!(delay(&cluster, cluster.leader(1).await), backlog);
+    cluster.stop().await;
+}
+
 /// Writes temporary nodes, or renews them, in one log entry.
 async fn write_all(
     cluster: &Cluster,
