@@ -71,8 +71,11 @@ impl Bounds {
             let Some(queued) = machine.inspect(|(.., engine)| engine.queue_bytes()) else { continue };
             let (queue_max, log_max) =
                 (setup.config(node).engine.queue_bytes_max.0, setup.config(node).raft.log_bytes_max.0);
+            // In the database of the log, a checkpoint is one write. Only the filling makes large ones.
+            let filling = setup.filled_group().and_then(|group| replicas.get(group, node));
+            let write_max = APPEND_BYTES_MAX.max(filling.map_or(0, |status| status.log_bytes as usize));
             require!(
-                queued <= queue_max + APPEND_BYTES_MAX + large_request_bytes(setup),
+                queued <= queue_max + write_max + large_request_bytes(setup),
                 "queues are bounded",
                 "n{node} has queued {queued} bytes"
             );
