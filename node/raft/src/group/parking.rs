@@ -161,7 +161,7 @@ impl Group {
             && self.0.replica.is_settled()
             && self.0.log.is_synced()
             && !self.is_purge_due()
-            && self.0.proposals.in_flight() == 0
+            && self.0.proposals.is_idle()
             && self.0.reads.is_idle()
             && self.has_leader()
             && !self.has_gone_back()

@@ -111,6 +111,23 @@ impl Window {
         (self.share, self.bytes) = (share, self.bytes.min(share.bytes_max()));
     }
 
+    /// Frames are merged up to this size, or one proposal would delay itself. A group that spares others rests instead.
+    pub fn proposal_bytes(&self) -> usize {
+        if self.share == Share::Sparing { usize::MAX } else { self.bytes / 2 }
+    }
+
+    /// To be called before [`Window::note`]. Halving the unused part of the window would not shorten a delay.
+    pub fn trim(&mut self, in_flight_bytes: usize, took: Duration, now: Instant) {
+        if took > COMMIT_TIME_MAX && self.may_narrow(took, now) {
+            self.bytes = self.bytes.min(in_flight_bytes);
+        }
+    }
+
+    /// Proposals that were in flight together have seen the same delay, which counts once.
+    fn may_narrow(&self, took: Duration, now: Instant) -> bool {
+        self.narrowed_at.is_none_or(|at| now >= at + took)
+    }
+
     /// Notes a proposal that was committed now. Returns how long the group should rest, if even one proposal at a time
     /// delays the small writes of others. It does not spare them if its own writes are `overdue`.
     pub fn note(
@@ -125,8 +142,7 @@ impl Window {
         let undelayed = 2 * fastest + DELAY_MAX + Duration::from_nanos(bytes as u64 * NANOS_PER_BYTE);
         if took <= if spares { undelayed } else { COMMIT_TIME_MAX } {
             self.bytes += bytes / GROWTH_PART;
-        } else if self.narrowed_at.is_none_or(|at| now >= at + took) {
-            // Proposals that were in flight together have seen the same delay, which counts once.
+        } else if self.may_narrow(took, now) {
             (self.bytes, self.narrowed_at) = ((self.bytes / 2).max(bytes / 4), Some(now));
         }
         self.bytes = self.bytes.clamp(WINDOW_BYTES_MIN, self.share.bytes_max());

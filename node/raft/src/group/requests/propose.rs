@@ -82,6 +82,12 @@ impl Waiting {
         self.arrived_at + self.deadline.saturating_duration_since(self.arrived_at) / OVERDUE_PART
     }
 
+    /// Whether it has waited for half of its time, and too little is left for a commit that takes about this long.
+    fn is_hopeless(&self, commit_time: Duration, now: Instant) -> bool {
+        let left = self.deadline.saturating_duration_since(now);
+        left < 2 * commit_time && self.arrived_at + left <= now
+    }
+
     fn is_expiry(&self) -> bool {
         packed::ops(&self.ops).flatten().next().is_some_and(|op| op.kind == Kind::Expire)
     }
@@ -90,6 +96,10 @@ impl Waiting {
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Waiting>,
+    /// Frames that will not be proposed. They fail only at their deadlines, or their callers would send them again.
+    shed: Vec<Waiting>,
+    /// How long the last proposal took.
+    commit_time: Duration,
     /// The frames of proposals that count as in flight, but have not been passed to Raft yet.
     ready: VecDeque<Vec<Waiting>>,
     /// Whether a thread is passing them on. Only one does, so that they keep their order.
@@ -120,6 +130,23 @@ impl Queue {
 
     fn is_held(&self) -> bool {
         self.paused > 0 || self.in_flight_bytes >= self.window.bytes()
+    }
+
+    /// Under overload, the oldest frame is always close to its deadline. If those were proposed, the link would be full and
+    /// every caller would fail. Returns the shed frames whose deadline has passed.
+    fn shed(&mut self, now: Instant, may_decide_ttl: impl Fn(&[u8]) -> bool) -> Vec<Waiting> {
+        let is_hopeless = |frame: &Waiting| now < frame.deadline && frame.is_hopeless(self.commit_time, now);
+        if self.waiting.iter().any(is_hopeless) {
+            let is_shed = |frame: &Waiting| is_hopeless(frame) && !may_decide_ttl(&frame.ops);
+            let (shed, kept): (VecDeque<_>, _) = self.waiting.drain(..).partition(is_shed);
+            self.waiting = kept;
+            self.shed.extend(shed);
+        }
+        self.shed.extract_if(.., |frame| frame.deadline <= now).collect()
+    }
+
+    fn take_unproposed(&mut self) -> Vec<Waiting> {
+        self.shed.drain(..).chain(self.waiting.drain(..)).collect()
     }
 
     /// Takes the waiting frames whose deadline has passed. Those whose operations decide whether a TTL ends keep their places,
@@ -205,7 +232,10 @@ impl Proposals {
 
     /// Answers the frames whose deadline has passed; returns how many. Those that are dropped fail definitely.
     pub fn expire(&self, now: Instant) -> usize {
-        let unproposed = self.queue.lock().take_expired(now, |ops| self.replica.decides_ttl(ops));
+        let mut queue = self.queue.lock();
+        let mut unproposed = queue.shed(now, |ops| self.replica.may_decide_ttl(ops));
+        unproposed.extend(queue.take_expired(now, |ops| self.replica.decides_ttl(ops)));
+        drop(queue);
         for frame in &unproposed {
             let message = format!(
                 "{} did not commit earlier writes before the deadline of this one; try again, and see dtkv status",
@@ -233,12 +263,17 @@ impl Proposals {
         queue.in_flight as usize + queue.waiting.len()
     }
 
+    /// Whether no frame waits for anything, not even for its deadline.
+    pub fn is_idle(&self) -> bool {
+        self.in_flight() == 0 && self.queue.lock().shed.is_empty()
+    }
+
     /// Refuses new frames and answers the waiting ones.
     pub fn close(&self) {
         let waiting = {
             let mut queue = self.queue.lock();
             queue.closed = true;
-            std::mem::take(&mut queue.waiting)
+            queue.take_unproposed()
         };
         for frame in waiting {
             frame.reply.send(Err(Failure::stopping(self.group)));
@@ -248,7 +283,7 @@ impl Proposals {
     /// Answers all open frames with this failure. Its outcome is unknown for those that were passed to Raft.
     pub fn give_up(&self, failure: &Failure) {
         let open = self.deadlines.drain();
-        let waiting = std::mem::take(&mut self.queue.lock().waiting);
+        let waiting = self.queue.lock().take_unproposed();
         waiting.into_iter().for_each(|frame| frame.reply.send(Err(failure.clone())));
         open.into_iter().for_each(|reply| reply.send(Err(failure.clone().unknown())));
     }
@@ -325,8 +360,13 @@ impl Proposals {
     fn proposal_done(self: &Arc<Self>, bytes: usize, took: Option<Duration>) {
         let mut queue = self.queue.lock();
         queue.in_flight = queue.in_flight.saturating_sub(1);
-        queue.in_flight_bytes -= bytes;
-        let (Queue { window, waiting, paused, .. }, now) = (&mut *queue, clock::now());
+        let Queue { window, waiting, paused, in_flight_bytes, commit_time, .. } = &mut *queue;
+        let now = clock::now();
+        if let Some(took) = took {
+            window.trim(*in_flight_bytes, took, now);
+            *commit_time = took;
+        }
+        *in_flight_bytes -= bytes;
         let overdue = || waiting.iter().any(|frame| frame.overdue_at() <= now);
         // Without a runtime, the node has stopped.
         if let Some(rest) = took.and_then(|took| window.note((bytes, took), now, overdue))
@@ -353,9 +393,10 @@ fn take_batch(queue: &mut Queue) -> Option<Vec<Waiting>> {
     {
         return None;
     }
+    let bytes_max = MERGED_BYTES_MAX.min(queue.window.proposal_bytes());
     let (mut count, mut bytes, mut frames) = (0, 0, 0);
     for frame in &queue.waiting {
-        let fits = count + frame.count <= MERGED_OPS_MAX && bytes + frame.ops.len() <= MERGED_BYTES_MAX;
+        let fits = count + frame.count <= MERGED_OPS_MAX && bytes + frame.ops.len() <= bytes_max;
         if frames > 0 && !fits {
             break;
         }
@@ -583,6 +624,30 @@ mod tests {
         assert_eq!(kept(), [7]);
         let _planted = Mistake::ExpiredWriteKept.plant();
         assert_eq!(kept(), [1, 1, 7]);
+    }
+
+    #[test]
+    fn a_frame_that_would_be_committed_too_late_gives_way_and_fails_at_its_deadline() {
+        let start = clock::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut queue = Queue { paused: 1, commit_time: Duration::from_secs(2), ..Queue::default() };
+        // Hopeless, a renewal, one with time left, and a new one.
+        for (number, (bytes, arrives, ends)) in (0..).zip([(9, 0, 10), (0, 0, 10), (9, 0, 12), (9, 7, 9)]) {
+            queue.push(Waiting { arrived_at: at(arrives), deadline: at(ends), ..waiting(number, bytes) });
+        }
+        assert!(queue.shed(at(7), <[u8]>::is_empty).is_empty());
+        assert_eq!(Vec::from_iter(queue.waiting.drain(..).map(|frame| frame.count)), [1, 2, 3]);
+        assert_eq!(Vec::from_iter(queue.shed(at(10), |_| false).iter().map(|frame| frame.count)), [0]);
+    }
+
+    #[test]
+    fn one_delay_limits_merged_proposals_to_a_part_of_what_was_in_flight() {
+        let (mut queue, took, now) = (Queue::default(), Duration::from_secs(3), clock::now());
+        queue.window.trim(400_000, took, now);
+        queue.window.note((50_000, took), now, || false);
+        queue.waiting.extend((0..8).map(|_| waiting(1, 50_000)));
+        let batches = std::iter::from_fn(|| take_batch(&mut queue));
+        assert_eq!(Vec::from_iter(batches.map(|batch| batch.len())), [2, 2]);
     }
 
     #[test]

@@ -413,6 +413,11 @@ impl Replica {
         self.state().is_ok_and(|state| state.machine.tree.decides_ttl(ops, clock_ms))
     }
 
+    /// Whether they may do so at any later time.
+    pub fn may_decide_ttl(&self, ops: &[u8]) -> bool {
+        self.state().is_ok_and(|state| state.machine.tree.decides_ttl(ops, u64::MAX))
+    }
+
     /// The nodes for one log entry whose TTL has not started.
     pub fn not_started(&self) -> Vec<Due> {
         self.state().map(|state| state.machine.tree.not_started(self.expiry_pace.nodes())).unwrap_or_default()
