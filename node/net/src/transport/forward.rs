@@ -90,12 +90,9 @@ impl ForwardLane {
 
     /// Whether a large call may be on its way, or the lane has moved within this time.
     fn is_busy(&self, within: Duration) -> bool {
+        let moved_at = self.link.get().and_then(|link| link.moved_at());
         let health = self.health.lock();
-        health.large_sent > health.large_passed || self.has_moved(within)
-    }
-
-    fn has_moved(&self, within: Duration) -> bool {
-        self.link.get().and_then(|link| link.moved_at()).is_some_and(|at| at.elapsed() < within)
+        health.large_sent > health.large_passed || moved_at.is_some_and(|at| at.elapsed() < within)
     }
 
     /// Whether a new connection has not helped after a stall.
@@ -156,7 +153,7 @@ impl Transport {
     pub fn urgent_forwarder(&self, to: NodeId) -> Forwarder<'_> {
         let (usual, options) = (self.forwarder(to), self.options());
         let is_busy = usual.lane().is_busy(options.ping_interval * options.silent_pings_max);
-        Forwarder { is_bypass: is_busy && usual.peer.bypass.is_usable(), ..usual }
+        Forwarder { is_bypass: is_busy && usual.peer.bypass.failed_link().is_none(), ..usual }
     }
 
     /// Checks the usual connection.
@@ -267,9 +264,8 @@ impl Shared {
     /// Applies the rule for a stuck lane. To be called at every ping interval.
     pub(super) fn look_at_forwarding(self: &Arc<Self>, peer: &Arc<Peer>, pings_max: u32) {
         if let Some(bypass) = peer.bypass.link.get() {
-            // Its packets may wait behind those of the lane, which is no better way then.
-            let is_congested = peer.forward.has_moved(self.options.ping_interval * pings_max);
-            bypass.look(if is_congested { u32::MAX } else { pings_max });
+            // Its packets wait in the same buffers as those of the busy lane.
+            bypass.look(2 * pings_max);
         }
         let Some(link) = peer.forward.link.get() else { return };
         let mut health = peer.forward.health.lock();
