@@ -38,7 +38,7 @@ pub(super) struct Sent {
     last: Option<LogId>,
     /// The commit index in it, as far as the follower has the log. Even one that waits for a snapshot accepts heartbeats.
     pub told: u64,
-    /// It only tells the commit index or offers entries, so openraft learns nothing from its answer.
+    /// It only carries the commit index or offers entries, so openraft learns nothing from its answer.
     only_tells: bool,
 }
 
