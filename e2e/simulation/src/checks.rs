@@ -31,7 +31,8 @@ impl Checks {
         self.replicas.look(cluster);
         let may_be_full = |(_, machine): (_, &Machine)| {
             let is_full = |(_, store, ..): &Parts| {
-                store.identity().memory_low || store.check_space().is_err() || store.identity().disk_low
+                let identity = store.identity();
+                identity.memory_low || identity.disk_low || store.check_space().is_err()
             };
             machine.inspect(is_full).unwrap_or(machine.is_up())
         };

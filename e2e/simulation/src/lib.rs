@@ -16,6 +16,7 @@
 mod checks;
 mod clients;
 mod cluster;
+mod larger_disk;
 pub mod machine;
 mod nemesis;
 pub mod plan;

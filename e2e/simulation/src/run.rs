@@ -3,6 +3,7 @@
 use crate::checks::{self, Checks};
 use crate::clients::{self, Records};
 use crate::cluster::Cluster;
+use crate::larger_disk;
 use crate::machine::{self, network};
 use crate::nemesis::Nemesis;
 use crate::plan::{FAULTS_BEGIN, FAULTS_END, Plan, WORK_END};
@@ -54,10 +55,12 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
     let mut cluster = Cluster::new(records.clone(), directory.to_owned(), checks::tap);
     let (mut nemesis, mut checks, has_read) =
         (Nemesis::new(plan.faults), Checks::default(), Rc::new(Cell::new(false)));
+    let mut enlargement = None;
     while trace::with(|trace| trace.violation.is_none()) {
         let now = time::tick();
         if now.is_multiple_of(checks::INTERVAL) && records.is_set_up.get() {
             checks.look(&cluster);
+            enlargement = enlargement.or_else(|| larger_disk::enlarge_if_needed(&cluster, &checks.replicas));
             let unsettled = match has_read.get() {
                 true => checks.unsettled(&cluster),
                 false => Some("the last reads, watches or expiries have not ended".to_owned()),
@@ -103,7 +106,7 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
     Report {
         simulated: time::tick(),
         operations: records.operations.get(),
-        faults: nemesis.done,
+        faults: nemesis.done.into_iter().chain(enlargement).collect(),
         reached: trace.counts.into_iter().map(|(path, count)| (path.to_owned(), count)).collect(),
         asked: (0..Mistake::ALL.len()).filter(|at| Plot::here().was_asked(Mistake::ALL[*at])).collect(),
         longest_wait: checks.progress.longest_wait,

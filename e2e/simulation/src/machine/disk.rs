@@ -142,11 +142,17 @@ impl Disk {
     }
 
     pub(crate) fn size(&self) -> DiskSize {
-        if let Some((volume, files)) = self.volume.zip(self.content.lock().files.as_ref()) {
-            return DiskSize { free: files.free_bytes(), total: volume.total_bytes };
+        if let Some(files) = &self.content.lock().files {
+            return DiskSize { free: files.free_bytes(), total: files.total_bytes };
         }
         let free = if self.has(|fault| fault == DiskFault::Full) { LOW_BYTES } else { TOTAL_BYTES / 2 };
         DiskSize { free, total: TOTAL_BYTES }
+    }
+
+    pub(crate) fn enlarge(&self, factor: u64) {
+        if let Some(files) = &mut self.content.lock().files {
+            files.total_bytes *= factor;
+        }
     }
 
     /// Compacts both databases, as far as there is room for that.

@@ -37,7 +37,7 @@ type Sizes = [u64; Family::ALL.len()];
 /// What the two databases have on a volume, and in their memtables.
 #[derive(Clone)]
 pub(super) struct Files {
-    total_bytes: u64,
+    pub total_bytes: u64,
     /// The size of a full memtable of the log. The write-ahead file is as large as the memtables of its database.
     pub buffer_bytes: u64,
     memtables: Sizes,

@@ -1,0 +1,32 @@
+//! Enlarges a disk in the one case in which a full group cannot be emptied otherwise.
+//!
+//! One of three voters lags, another has started from an older copy, and neither has room for a snapshot. Only the leader
+//! has the current data then, so the nodes delete nothing to make room, and the manual advises a larger disk.
+
+use crate::checks::Replicas;
+use crate::cluster::{Cluster, Machine, Parts};
+use crate::plan::FAULTS_END;
+use crate::time::{self, Ms};
+use crate::trace;
+use dtkv_node_base::ids::GroupId;
+
+/// Until then, the nodes may still find room by themselves.
+const NOT_BEFORE: Ms = FAULTS_END + 15_000;
+/// The other disks are at most four times as large.
+const FACTOR: u64 = 5;
+
+/// Returns what it has done, if anything.
+pub(crate) fn enlarge_if_needed(cluster: &Cluster, replicas: &Replicas) -> Option<String> {
+    let group = cluster.records.setup.filled_group().filter(|_| time::tick() >= NOT_BEFORE)?;
+    let is_oversized = |(_, store, ..): &Parts| store.group(GroupId(group)).is_ok_and(|it| it.is_oversized());
+    let lacks_room = |machine: &Machine| machine.inspect(is_oversized).unwrap_or(false);
+    let has_gone_back = |node| replicas.get(group, node).is_some_and(|status| status.gone_back);
+    let stuck = || cluster.nodes().filter(|(_, machine)| lacks_room(machine));
+    let (restored, _) = stuck().find(|(node, _)| has_gone_back(*node))?;
+    let (lagging, machine) = stuck().find(|(node, _)| *node != restored)?;
+    machine.disk.enlarge(FACTOR);
+    let done =
+        format!("the disk of n{lagging} is enlarged: neither it nor n{restored} has room for a snapshot");
+    trace::event(&done);
+    Some(done)
+}
