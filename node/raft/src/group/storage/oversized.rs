@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 /// A change by this part of the state is worth another attempt.
 const CHANGE_PART: u64 = 16;
-/// Something else may have taken the room during the attempt. So another follows after this many times its duration.
+/// A snapshot never takes this many times its size. If there was more room, something else has taken it.
+const COPIES_MAX: u64 = 6;
+/// That may have happened with less room too. So another attempt follows after this many times the duration of the last.
 const PAUSE_FACTOR: u32 = 10;
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
@@ -38,7 +40,8 @@ impl Attempt {
         // The sender's checkpoint may predate a removal, and be larger than it has said.
         let state_bytes = self.state_bytes.max(received_bytes);
         let pause = ((now - self.at) * PAUSE_FACTOR).min(PAUSE_MAX);
-        Oversized { index, state_bytes, room_bytes: self.room_bytes, retry_at: now + pause }
+        let room_bytes = self.room_bytes.min(received_bytes.saturating_mul(COPIES_MAX));
+        Oversized { index, state_bytes, room_bytes, retry_at: now + pause }
     }
 }
 
@@ -68,6 +71,8 @@ mod tests {
         for changed in [attempt(1_499, 1_000, 11), attempt(1_600, 1_101, 11), attempt(1_600, 1_000, 110)] {
             assert!(failed.allows(changed), "{changed:?}");
         }
+        let crowded_out = attempt(1_600, 9_000, 0).failed(7, 900, after(10));
+        assert!(crowded_out.allows(attempt(1_600, 9_000, 11)));
         let outdated = attempt(5, 1_000, 0).failed(7, 900, after(10));
         assert!(outdated.allows(attempt(5, 1_000, 11)));
     }

@@ -58,7 +58,7 @@ pub struct SnapshotReceiver {
 
 impl Group {
     /// Whether the replica stays behind, because a snapshot did not fit on the disk.
-    pub(crate) fn is_oversized(&self) -> bool {
+    pub fn is_oversized(&self) -> bool {
         self.0.oversized.lock().is_some_and(|snapshot| self.applied_index() < snapshot.index)
     }
 
