@@ -21,6 +21,8 @@ const WINDOW_BYTES_MIN: usize = 16 << 10;
 /// A proposal that takes longer was delayed. Two syncs of a second must fit. It is the same for all groups, or those with
 /// a longer time would crowd the others out.
 const COMMIT_TIME_MAX: Duration = Duration::from_millis(2_500);
+/// The same for a proposal whose callers have all given up. Shorter timeouts must not close the window of a long link.
+const LATE_COMMIT_TIME_MAX: Duration = Duration::from_secs(1);
 /// In a group that spares others, it was delayed if it took twice as long as the fastest one, and this much more, ...
 const DELAY_MAX: Duration = Duration::from_millis(1);
 /// ... besides the time for its own bytes at about 1 Gbit/s.
@@ -85,6 +87,17 @@ impl FairShare {
     }
 }
 
+/// A proposal that was committed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Commit {
+    pub bytes: usize,
+    pub took: Duration,
+    /// Whether the deadlines of all its frames had passed.
+    pub is_late: bool,
+    /// What the group had in flight, including this proposal.
+    pub in_flight_bytes: usize,
+}
+
 /// The window of one group.
 #[derive(Debug)]
 pub(super) struct Window {
@@ -93,11 +106,19 @@ pub(super) struct Window {
     /// How long the fastest proposal took since the group began to spare others, and when it ended.
     fastest: Option<(Duration, Instant)>,
     narrowed_at: Option<Instant>,
+    /// The first tick since the last commit at which much was in flight.
+    waiting_since: Option<Instant>,
 }
 
 impl Default for Window {
     fn default() -> Window {
-        Window { bytes: Share::Alone.bytes_max(), share: Share::Alone, fastest: None, narrowed_at: None }
+        Window {
+            bytes: Share::Alone.bytes_max(),
+            share: Share::Alone,
+            fastest: None,
+            narrowed_at: None,
+            waiting_since: None,
+        }
     }
 }
 
@@ -116,9 +137,11 @@ impl Window {
         if self.share == Share::Sparing { usize::MAX } else { self.bytes / 2 }
     }
 
-    /// To be called before [`Window::note`]. Halving the unused part of the window would not shorten a delay.
-    pub fn trim(&mut self, in_flight_bytes: usize, took: Duration, now: Instant) {
-        if took > COMMIT_TIME_MAX && self.may_narrow(took, now) {
+    /// Closes the window while nothing is committed. A burst would otherwise fill it before the first delay is known.
+    pub fn tick(&mut self, in_flight_bytes: usize, now: Instant) {
+        if in_flight_bytes < WINDOW_BYTES_MIN {
+            self.waiting_since = None;
+        } else if now > *self.waiting_since.get_or_insert(now) + COMMIT_TIME_MAX {
             self.bytes = self.bytes.min(in_flight_bytes);
         }
     }
@@ -130,20 +153,25 @@ impl Window {
 
     /// Notes a proposal that was committed now. Returns how long the group should rest, if even one proposal at a time
     /// delays the small writes of others. It does not spare them if its own writes are `overdue`.
-    pub fn note(
-        &mut self,
-        (bytes, took): (usize, Duration),
-        now: Instant,
-        overdue: impl FnOnce() -> bool,
-    ) -> Option<Duration> {
+    pub fn note(&mut self, commit: Commit, now: Instant, overdue: impl FnOnce() -> bool) -> Option<Duration> {
+        let Commit { bytes, took, is_late, in_flight_bytes } = commit;
+        let time_max = if is_late { LATE_COMMIT_TIME_MAX } else { COMMIT_TIME_MAX };
+        self.waiting_since = None;
         let spares = self.share == Share::Sparing && !overdue();
         self.fastest.take_if(|(fastest, at)| !spares || took <= *fastest || now >= *at + REMEMBERED);
         let (fastest, _) = *self.fastest.get_or_insert((took, now));
         let undelayed = 2 * fastest + DELAY_MAX + Duration::from_nanos(bytes as u64 * NANOS_PER_BYTE);
-        if took <= if spares { undelayed } else { COMMIT_TIME_MAX } {
+        if took <= if spares { undelayed } else { time_max } {
             self.bytes += bytes / GROWTH_PART;
         } else if self.may_narrow(took, now) {
-            (self.bytes, self.narrowed_at) = ((self.bytes / 2).max(bytes / 4), Some(now));
+            self.bytes /= 2;
+            if took > time_max {
+                // Only the used part of the window has caused the delay.
+                let part = time_max.div_duration_f64(took).min(0.5);
+                self.bytes = self.bytes.min((in_flight_bytes as f64 * part) as usize);
+            }
+            self.bytes = self.bytes.max(bytes / 4);
+            self.narrowed_at = Some(now);
         }
         self.bytes = self.bytes.clamp(WINDOW_BYTES_MIN, self.share.bytes_max());
         let rest = || took.mul_f64(bytes as f64 / self.bytes as f64 - 1.0).min(REST_MAX);
@@ -166,9 +194,13 @@ mod tests {
         window
     }
 
+    fn commit(bytes: usize, took: Duration) -> Commit {
+        Commit { bytes, took, is_late: false, in_flight_bytes: 8 * FRAME }
+    }
+
     /// Returns the rest in ms.
     fn note(window: &mut Window, bytes: usize, took: Duration, now: Instant) -> u128 {
-        window.note((bytes, took), now, || false).map_or(0, |rest| rest.as_millis())
+        window.note(commit(bytes, took), now, || false).map_or(0, |rest| rest.as_millis())
     }
 
     #[test]
@@ -223,8 +255,30 @@ mod tests {
         note(&mut window, FRAME, MS, now);
         (1..10).for_each(|turn| _ = note(&mut window, FRAME, 10 * MS, now + turn * 10 * MS));
         assert!(window.bytes() < FRAME);
-        assert!((0..64).all(|_| window.note((FRAME, 10 * MS), now + SPARED, || true).is_none()));
+        assert!((0..64).all(|_| window.note(commit(FRAME, 10 * MS), now + SPARED, || true).is_none()));
         assert_eq!(window.bytes(), 8 * FRAME);
+    }
+
+    #[test]
+    fn a_burst_closes_the_window_before_its_commit_and_then_narrows_it_by_its_delay() {
+        let (mut window, now) = (Window::default(), clock::now());
+        window.tick(8 * FRAME, now);
+        window.tick(8 * FRAME, now + COMMIT_TIME_MAX);
+        assert_eq!(window.bytes(), 32 * FRAME);
+        window.tick(8 * FRAME, now + 2 * COMMIT_TIME_MAX);
+        assert_eq!(window.bytes(), 8 * FRAME);
+        note(&mut window, FRAME, 8 * COMMIT_TIME_MAX, now + 8 * COMMIT_TIME_MAX);
+        window.tick(FRAME / 2, now + 9 * COMMIT_TIME_MAX);
+        assert_eq!(window.bytes(), FRAME);
+    }
+
+    #[test]
+    fn a_shorter_delay_counts_if_all_callers_have_given_up() {
+        for (ms, is_late, frames) in [(1_500, false, 32), (1_500, true, 4), (900, true, 32)] {
+            let mut window = Window::default();
+            window.note(Commit { is_late, ..commit(FRAME, ms * MS) }, clock::now(), || false);
+            assert_eq!(window.bytes(), frames * FRAME, "{ms} ms, late: {is_late}");
+        }
     }
 
     /// Groups with endless backlogs share a link for ten minutes. Returns the part of the
@@ -247,8 +301,10 @@ mod tests {
             }
             let (group, proposed, committed) = flights.pop_front().expect("no window is closed");
             now = committed;
-            windows[group].1 -= BYTES;
-            assert_eq!(note(&mut windows[group].0, BYTES, now - proposed, now), 0);
+            let (window, in_flight) = &mut windows[group];
+            let commit = Commit { in_flight_bytes: *in_flight, ..commit(BYTES, now - proposed) };
+            assert_eq!(window.note(commit, now, || false), None);
+            *in_flight -= BYTES;
             if now > start + half {
                 used[group] += on_wire.div_duration_f64(half);
                 longest = longest.max(now - proposed);

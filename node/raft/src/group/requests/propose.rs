@@ -12,7 +12,7 @@ use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
 use crate::group::consensus::types::{Applied, Commands, Responder, TypeConfig};
 use crate::group::metrics::ReplicaMetrics;
-use crate::group::requests::fair_share::{Share, Window};
+use crate::group::requests::fair_share::{Commit, Share, Window};
 use crate::group::requests::reply::{Deadlines, FrameResult, Reply, ReplySlot};
 use crate::group::storage::replica::Replica;
 use bytes::{Bytes, BytesMut};
@@ -134,10 +134,10 @@ impl Queue {
 
     /// Under overload, the oldest frame is always close to its deadline. If those were proposed, the link would be full and
     /// every caller would fail. Returns the shed frames whose deadline has passed.
-    fn shed(&mut self, now: Instant, may_decide_ttl: impl Fn(&[u8]) -> bool) -> Vec<Waiting> {
+    fn shed(&mut self, now: Instant, decides_ttl: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
         let is_hopeless = |frame: &Waiting| now < frame.deadline && frame.is_hopeless(self.commit_time, now);
         if self.waiting.iter().any(is_hopeless) {
-            let is_shed = |frame: &Waiting| is_hopeless(frame) && !may_decide_ttl(&frame.ops);
+            let is_shed = |frame: &Waiting| is_hopeless(frame) && !decides_ttl(frame);
             let (shed, kept): (VecDeque<_>, _) = self.waiting.drain(..).partition(is_shed);
             self.waiting = kept;
             self.shed.extend(shed);
@@ -151,7 +151,7 @@ impl Queue {
 
     /// Takes the waiting frames whose deadline has passed. Those whose operations decide whether a TTL ends keep their places,
     /// or a long backlog would end the TTLs of live owners, or none at all.
-    fn take_expired(&mut self, now: Instant, decides_ttl: impl Fn(&[u8]) -> bool) -> VecDeque<Waiting> {
+    fn take_expired(&mut self, now: Instant, decides_ttl: impl Fn(&Waiting) -> bool) -> VecDeque<Waiting> {
         let is_late = |frame: &Waiting| frame.deadline <= now;
         if !self.waiting.iter().any(is_late) || planted::has(Mistake::ExpiredWriteKept) {
             return VecDeque::new();
@@ -162,7 +162,7 @@ impl Queue {
                 // It would overtake a renewal that found no room.
                 return kept_bytes > LATE_BYTES_MAX && frame.is_expiry();
             }
-            if !decides_ttl(&frame.ops) {
+            if !decides_ttl(frame) {
                 return true;
             }
             kept_bytes += frame.ops.len() + size_of::<Waiting>();
@@ -233,8 +233,13 @@ impl Proposals {
     /// Answers the frames whose deadline has passed; returns how many. Those that are dropped fail definitely.
     pub fn expire(&self, now: Instant) -> usize {
         let mut queue = self.queue.lock();
-        let mut unproposed = queue.shed(now, |ops| self.replica.may_decide_ttl(ops));
-        unproposed.extend(queue.take_expired(now, |ops| self.replica.decides_ttl(ops)));
+        let in_flight_bytes = queue.in_flight_bytes;
+        queue.window.tick(in_flight_bytes, now);
+        let decides_ttl = |frame: &Waiting| {
+            self.replica.decides_ttl(&frame.ops, frame.deadline.saturating_duration_since(now))
+        };
+        let mut unproposed = queue.shed(now, decides_ttl);
+        unproposed.extend(queue.take_expired(now, decides_ttl));
         drop(queue);
         for frame in &unproposed {
             let message = format!(
@@ -307,7 +312,9 @@ impl Proposals {
         while let Some(frames) = queue.ready.pop_front() {
             MutexGuard::unlocked(&mut queue, || {
                 let bytes = frames.iter().map(|frame| frame.ops.len()).sum();
-                let flight = Arc::new(Flight { proposals: self.clone(), bytes, took: OnceLock::new() });
+                let deadline = frames.iter().map(|frame| frame.deadline).max();
+                let flight =
+                    Arc::new(Flight { proposals: self.clone(), bytes, deadline, took: OnceLock::new() });
                 entries_of(frames).into_iter().for_each(|frames| self.submit(frames, flight.clone()));
             });
         }
@@ -357,19 +364,24 @@ impl Proposals {
         Failure { retry_after_ms: Some(10), ..Failure::new(Reason::GroupNotReady, message) }
     }
 
-    fn proposal_done(self: &Arc<Self>, bytes: usize, took: Option<Duration>) {
+    fn proposal_done(self: &Arc<Self>, flight: &Flight) {
         let mut queue = self.queue.lock();
         queue.in_flight = queue.in_flight.saturating_sub(1);
         let Queue { window, waiting, paused, in_flight_bytes, commit_time, .. } = &mut *queue;
         let now = clock::now();
-        if let Some(took) = took {
-            window.trim(*in_flight_bytes, took, now);
-            *commit_time = took;
+        let commit = flight.took.get().map(|took| Commit {
+            bytes: flight.bytes,
+            took: *took,
+            is_late: flight.deadline.is_some_and(|deadline| deadline <= now),
+            in_flight_bytes: *in_flight_bytes,
+        });
+        if let Some(commit) = commit {
+            *commit_time = commit.took;
         }
-        *in_flight_bytes -= bytes;
+        *in_flight_bytes -= flight.bytes;
         let overdue = || waiting.iter().any(|frame| frame.overdue_at() <= now);
         // Without a runtime, the node has stopped.
-        if let Some(rest) = took.and_then(|took| window.note((bytes, took), now, overdue))
+        if let Some(rest) = commit.and_then(|commit| window.note(commit, now, overdue))
             && *paused == 0
             && let Ok(runtime) = Handle::try_current()
         {
@@ -446,13 +458,15 @@ fn merge(frames: &[Waiting]) -> (Bytes, u32) {
 struct Flight {
     proposals: Arc<Proposals>,
     bytes: usize,
+    /// The latest deadline of its frames.
+    deadline: Option<Instant>,
     /// The time until its first entry was committed, if it was.
     took: OnceLock<Duration>,
 }
 
 impl Drop for Flight {
     fn drop(&mut self) {
-        self.proposals.proposal_done(self.bytes, self.took.get().copied());
+        self.proposals.proposal_done(self);
     }
 }
 
@@ -635,7 +649,7 @@ mod tests {
         for (number, (bytes, arrives, ends)) in (0..).zip([(9, 0, 10), (0, 0, 10), (9, 0, 12), (9, 7, 9)]) {
             queue.push(Waiting { arrived_at: at(arrives), deadline: at(ends), ..waiting(number, bytes) });
         }
-        assert!(queue.shed(at(7), <[u8]>::is_empty).is_empty());
+        assert!(queue.shed(at(7), |frame| frame.ops.is_empty()).is_empty());
         assert_eq!(Vec::from_iter(queue.waiting.drain(..).map(|frame| frame.count)), [1, 2, 3]);
         assert_eq!(Vec::from_iter(queue.shed(at(10), |_| false).iter().map(|frame| frame.count)), [0]);
     }
@@ -643,8 +657,8 @@ mod tests {
     #[test]
     fn one_delay_limits_merged_proposals_to_a_part_of_what_was_in_flight() {
         let (mut queue, took, now) = (Queue::default(), Duration::from_secs(3), clock::now());
-        queue.window.trim(400_000, took, now);
-        queue.window.note((50_000, took), now, || false);
+        let commit = Commit { bytes: 50_000, took, is_late: false, in_flight_bytes: 400_000 };
+        queue.window.note(commit, now, || false);
         queue.waiting.extend((0..8).map(|_| waiting(1, 50_000)));
         let batches = std::iter::from_fn(|| take_batch(&mut queue));
         assert_eq!(Vec::from_iter(batches.map(|batch| batch.len())), [2, 2]);
@@ -659,7 +673,7 @@ mod tests {
                 Op::new(*kind, b"key", &vec![0; *bytes]).pack(&mut ops);
                 queue.push(Waiting { ops: ops.into(), ..waiting(number, 0) });
             }
-            queue.take_expired(clock::now(), |ops| Tree::new().decides_ttl(ops, 0));
+            queue.take_expired(clock::now(), |frame| Tree::new().decides_ttl(&frame.ops, 0));
             Vec::from_iter(queue.waiting.iter().map(|frame| frame.count))
         };
         let kinds = [Kind::Put, Kind::UpdateLease, Kind::KeepAlive, Kind::UpdateTtl, Kind::Expire];

@@ -407,15 +407,10 @@ impl Replica {
         due.unwrap_or_default()
     }
 
-    /// Whether these operations may end a TTL, or keep one from ending.
-    pub fn decides_ttl(&self, ops: &[u8]) -> bool {
-        let clock_ms = self.clock_ms();
+    /// Whether these operations may end a TTL, or keep one from ending, within this time.
+    pub fn decides_ttl(&self, ops: &[u8], within: Duration) -> bool {
+        let clock_ms = self.clock_ms().saturating_add(within.as_millis() as u64);
         self.state().is_ok_and(|state| state.machine.tree.decides_ttl(ops, clock_ms))
-    }
-
-    /// Whether they may do so at any later time.
-    pub fn may_decide_ttl(&self, ops: &[u8]) -> bool {
-        self.state().is_ok_and(|state| state.machine.tree.decides_ttl(ops, u64::MAX))
     }
 
     /// The nodes for one log entry whose TTL has not started.
