@@ -143,6 +143,8 @@ struct Peer {
     contact: Mutex<Contact>,
     /// Whether it said in its last hello that it answers roll calls. True until it has said hello.
     answers_roll_calls: AtomicBool,
+    /// Whether its release knows receipts for snapshots.
+    sends_snapshot_receipts: AtomicBool,
     /// The newest data format that it knows; 0 before the first contact.
     data_format: AtomicU32,
 }
@@ -454,6 +456,7 @@ impl Shared {
             tunnels: tunnel::Tunnels::default(),
             contact: Mutex::default(),
             answers_roll_calls: AtomicBool::new(true),
+            sends_snapshot_receipts: AtomicBool::new(false),
             data_format: AtomicU32::new(0),
         });
         if !self.stop.is_cancelled() {
@@ -513,6 +516,7 @@ impl Shared {
         self.heard(node);
         if let Some(peer) = self.peer(node) {
             peer.answers_roll_calls.store(theirs.answers_roll_calls, Ordering::Relaxed);
+            peer.sends_snapshot_receipts.store(theirs.takes_snapshot_receipts, Ordering::Relaxed);
             peer.data_format.store(theirs.data_format, Ordering::Relaxed);
             peer.append.retry();
             peer.control.retry();

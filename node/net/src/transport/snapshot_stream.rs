@@ -35,6 +35,10 @@ pub type Records = Box<dyn Iterator<Item = io::Result<(Box<[u8]>, Box<[u8]>)>> +
 const CHUNK_BYTES: usize = 256 << 10;
 /// Number of chunks that are read ahead.
 const CHUNKS_AHEAD: usize = 1;
+/// Further records wait until the receiver has accepted the snapshot, or refused ones would fill a narrow link.
+const UNACCEPTED_BYTES_MAX: usize = 4 << 10;
+/// The receipt may have been lost, so they wait no longer than this.
+const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a peer that has refused snapshots is offered one of them.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 /// After a snapshot that has taken longer, the next one waits for that interval, so that other senders get their share.
@@ -220,7 +224,10 @@ struct Outgoing {
     shared: Arc<Shared>,
     progress: Arc<Progress>,
     header: Option<pb::SnapshotHeader>,
+    /// Notified by the first receipt. None after that, or if the receiver sends none.
+    accepted: Option<Arc<Notify>>,
     chunks: Chunks,
+    record_bytes: usize,
     end: Option<pb::SnapshotEnd>,
 }
 
@@ -243,6 +250,10 @@ impl Outgoing {
         };
         match chunk {
             Ok(Chunk { bytes, records }) => {
+                self.record_bytes += bytes.len();
+                if let Some(accepted) = self.accepted.take_if(|_| self.record_bytes > UNACCEPTED_BYTES_MAX) {
+                    let _ = tokio::time::timeout(ACCEPTANCE_TIMEOUT, accepted.notified()).await;
+                }
                 self.shared.metrics.snapshot_sent_bytes.inc_by(bytes.len() as u64);
                 if let Some(end) = &mut self.end {
                     end.records += records;
@@ -266,6 +277,7 @@ pub(super) struct OnItsWay {
     pub moved_at: Instant,
     /// Of the newest connection.
     meter: Arc<Meter>,
+    accepted: Arc<Notify>,
 }
 
 impl Shared {
@@ -274,6 +286,7 @@ impl Shared {
         if let Some(snapshot) = self.snapshots_outgoing.lock().get_mut(&(from, group)) {
             snapshot.moved_at = clock::now();
             snapshot.meter.add(1);
+            snapshot.accepted.notify_one();
         }
     }
 }
@@ -285,10 +298,10 @@ struct Marked {
 }
 
 impl Marked {
-    fn new(shared: &Arc<Shared>, key: (NodeId, GroupId), meter: Arc<Meter>) -> Marked {
+    fn new(shared: &Arc<Shared>, key: (NodeId, GroupId), meter: Arc<Meter>, accepted: Arc<Notify>) -> Marked {
         let mut outgoing = shared.snapshots_outgoing.lock();
         let count = outgoing.get(&key).map_or(0, |earlier| earlier.count) + 1;
-        outgoing.insert(key, OnItsWay { count, moved_at: clock::now(), meter });
+        outgoing.insert(key, OnItsWay { count, moved_at: clock::now(), meter, accepted });
         Marked { shared: shared.clone(), key }
     }
 
@@ -342,7 +355,8 @@ pub(super) async fn send(
     };
     let dialled = shared.dial_or_tunnel(&peer, &address).await;
     let Dialled { mut client, meter, .. } = dialled.map_err(|why| unreachable(to, why.text))?;
-    let marked = Marked::new(&shared, (to, group), meter);
+    let accepted = Arc::new(Notify::new());
+    let marked = Marked::new(&shared, (to, group), meter, accepted.clone());
     let chunks = Chunks::new(shared.clone(), records);
     let progress = Arc::new(Progress::default());
     let idle_max = shared.options.snapshot_idle_timeout;
@@ -352,7 +366,9 @@ pub(super) async fn send(
         shared,
         progress: progress.clone(),
         header: Some(header),
+        accepted: peer.sends_snapshot_receipts.load(Ordering::Relaxed).then_some(accepted),
         chunks,
+        record_bytes: 0,
         end: Some(pb::SnapshotEnd::default()),
     };
     let reply = tokio::select! {
@@ -419,14 +435,17 @@ pub(super) async fn receive(
     })
 }
 
+/// The first receipt accepts the snapshot.
 async fn send_receipts(shared: &Arc<Shared>, meter: &Meter, to: NodeId, group: GroupId) -> Infallible {
     let receipt =
         pb::Message { group_id: group.0, body: Some(Body::SnapshotReceipt(true)), ..Default::default() };
+    // If the lane is down, the sender still sees its buffer drain.
+    let send = || drop(shared.watch(to).control.send(receipt.clone()));
+    send();
     loop {
         tokio::time::sleep(shared.options.ping_interval).await;
         if meter.has_moved() {
-            // If the lane is down, the sender still sees its buffer drain.
-            drop(shared.watch(to).control.send(receipt.clone()));
+            send();
         }
     }
 }

@@ -70,6 +70,18 @@ async fn no_connection_is_cut_while_it_moves() {
 }
 
 #[tokio::test]
+async fn a_refused_snapshot_sends_no_records() {
+    let (a, b) = narrow_pair().await;
+    let sent_bytes = || a.transport.0.metrics.snapshot_sent_bytes.get();
+    for _ in 0..10 {
+        a.transport.send_snapshot(b.id(), header(404), iterate(records(500))).await.unwrap_err();
+    }
+    assert_eq!(sent_bytes(), 0);
+    a.transport.send_snapshot(b.id(), header(1), iterate(records(500))).await.unwrap();
+    assert!(sent_bytes() > 0);
+}
+
+#[tokio::test]
 async fn a_renewal_overtakes_an_upload() {
     let (a, b) = narrow_pair().await;
     b.transport.set_forward_handler(Arc::new(|calls, reply| {
