@@ -11,6 +11,7 @@ use crate::trace::ProcessId;
 use dtkv_client::v1::Role;
 use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::ids::GroupId;
+use std::collections::BTreeMap;
 
 /// An entry may cross a connection so many times.
 pub(super) const CROSSINGS_MAX: u64 = 2;
@@ -20,6 +21,8 @@ pub(super) struct Owed {
     links: Links,
     /// The time for the bytes that were owed at each look.
     history: Vec<(Ms, Ms)>,
+    /// By group and node: the largest state since that replica fell behind. A removal does not shrink a snapshot on its way.
+    largest_states: BTreeMap<(u32, ProcessId), u64>,
 }
 
 impl Owed {
@@ -32,10 +35,14 @@ impl Owed {
         }
         let time_for = |bytes: u64, rate: Option<u64>| rate.map_or(0, |rate| bytes * 1_000 / rate);
         let mut time = time_for(cluster.records.requested_bytes.get(), self.links.bytes_per_second);
+        let before = std::mem::take(&mut self.largest_states);
         // Groups that no rule watches use the same links.
-        for Lack { from, to, bytes } in
+        for Lack { group, from, to, entry_bytes, state_bytes, needs_snapshot } in
             replicas.groups().into_iter().flat_map(|group| lacks(cluster, replicas, group))
         {
+            let largest = before.get(&(group, to)).map_or(state_bytes, |bytes| state_bytes.max(*bytes));
+            self.largest_states.insert((group, to), largest);
+            let bytes = entry_bytes + if needs_snapshot { largest } else { 0 };
             let is_clean = network::with(|network| network.rules.is_clean(from, to));
             let rates = self.links.bytes_per_second.into_iter().chain(fault_rate.filter(|_| !is_clean));
             time += time_for(bytes, rates.min());
@@ -59,9 +66,12 @@ fn lowest_rate_of_faults() -> Option<u64> {
 
 /// What one replica has to send to another.
 struct Lack {
+    group: u32,
     from: ProcessId,
     to: ProcessId,
-    bytes: u64,
+    entry_bytes: u64,
+    state_bytes: u64,
+    needs_snapshot: bool,
 }
 
 /// What the running members of a group need to reach its newest log, as far as it can get to them.
@@ -77,9 +87,9 @@ fn lacks(cluster: &Cluster, replicas: &Replicas, group: u32) -> Vec<Lack> {
     let is_cut = |node| network::with(|it| it.rules.is_cut(source, node) && it.rules.is_cut(node, source));
     let lacking = behind.filter(|(node, _)| !is_cut(*node)).map(|(to, status)| {
         let entries = disk_format::log_range(GroupId(group), status.last_index + 1, newest.last_index + 1);
-        let snapshot = if status.last_index < newest.purged_index { newest.tree_bytes } else { 0 };
-        let bytes = snapshot + bytes_of(&cluster.machines[&source].disk, Family::Log, &entries) as u64;
-        Lack { from: source, to, bytes }
+        let needs_snapshot = status.last_index < newest.purged_index;
+        let entry_bytes = bytes_of(&cluster.machines[&source].disk, Family::Log, &entries) as u64;
+        Lack { group, from: source, to, entry_bytes, state_bytes: newest.tree_bytes, needs_snapshot }
     });
     lacking.collect()
 }
