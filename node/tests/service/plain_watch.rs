@@ -185,3 +185,20 @@ async fn every_end_has_a_typed_reason() {
     };
     assert_eq!(tokio::join!(end, node.stop()).0, Reason::Stopping);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_of_new_events_needs_no_history_to_begin() {
+    let (node, group) = start(0).await;
+    let writer = tokio::spawn(async move {
+        loop {
+            group.put("busy", "v").await.expect("written");
+        }
+    });
+    for _ in 0..200 {
+        let mut stream = open(&node, events_of(&["busy"], None)).await;
+        assert_eq!(find(&mut stream, |_| true).await.end, None);
+    }
+    writer.abort();
+    assert!(writer.await.is_err_and(|error| error.is_cancelled()));
+    node.stop().await;
+}

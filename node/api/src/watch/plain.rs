@@ -19,6 +19,7 @@ use crate::calls::{self, Needs};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, check_key_or_root};
+use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -44,6 +45,10 @@ pub(crate) trait Plain: Message + Clone + Default + 'static {
     fn keys(&self) -> Vec<Bytes>;
     /// Checks the keys, and arranges them as the other methods expect.
     fn prepare(&mut self) -> Result<(), Failure>;
+    /// Whether it asks only for new events, and has no position yet.
+    fn is_from_now(&self) -> bool {
+        false
+    }
     /// The packed watches that serve it on this replica, and where their events begin.
     fn begin(&mut self, group: &Group) -> (Vec<v1::WatchCreate>, v1::WatchCursor);
     fn response(&self, changes: Changes<'_>) -> Self::Response;
@@ -139,7 +144,7 @@ impl<W: Plain> Watcher<W> {
             },
             None => self.connect(self.deadline().min(self.service.deadline_of(self.caller))).await?,
         };
-        if forwards && W::end(&response).is_some_and(|end| end.code() == Code::Compacted) {
+        if forwards && is_compacted::<W>(&response) {
             response = self.find_history().await.unwrap_or(response);
         }
         self.request.advance(&mut response, u32::try_from(interval.as_millis()).unwrap_or(u32::MAX));
@@ -158,10 +163,20 @@ impl<W: Plain> Watcher<W> {
         let mut route = Route::new(&service, self.caller, group, Needs::AnyReplica, deadline, bytes);
         let mut target = route.first().await?;
         loop {
-            match self.open(target, deadline).await {
+            // A watch that has not begun misses nothing, so it must not keep the position of a replica that has failed it.
+            let from_now = self.request.is_from_now().then(|| self.request.clone());
+            let failure = match self.open(target, deadline).await {
+                Ok(response) if from_now.is_some() && is_compacted::<W>(&response) => {
+                    let message = format!("the history of {group} was cut while the watch began; try again");
+                    Failure::new(Reason::GroupNotReady, message)
+                }
                 Ok(response) => return Ok(response),
-                Err(failure) => target = route.after(target, failure).await?,
+                Err(failure) => failure,
+            };
+            if let Some(request) = from_now {
+                self.request = request;
             }
+            target = route.after(target, failure).await?;
         }
     }
 
@@ -217,6 +232,10 @@ impl<W: Plain> Watcher<W> {
         self.source = Some(source);
         Ok(response)
     }
+}
+
+fn is_compacted<W: Plain>(response: &W::Response) -> bool {
+    W::end(response).is_some_and(|end| end.code() == Code::Compacted)
 }
 
 fn check_keys<'a>(keys: impl ExactSizeIterator<Item = &'a Bytes> + Clone) -> Result<(), Failure> {

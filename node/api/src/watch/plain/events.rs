@@ -40,6 +40,10 @@ impl Plain for WatchEventsRequest {
         Ok(())
     }
 
+    fn is_from_now(&self) -> bool {
+        self.cursor.is_none()
+    }
+
     fn begin(&mut self, group: &Group) -> (Vec<v1::WatchCreate>, WatchCursor) {
         let now = WatchCursor { index: group.applied_index() + 1, ..WatchCursor::default() };
         let cursor = *self.cursor.get_or_insert(now);
