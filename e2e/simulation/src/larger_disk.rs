@@ -14,14 +14,22 @@ use dtkv_node_base::ids::GroupId;
 const NOT_BEFORE: Ms = FAULTS_END + 15_000;
 /// The other disks are at most four times as large.
 const FACTOR: u64 = 5;
+/// No node may need more room for a snapshot than this many times its size.
+const COPIES_MAX: u64 = 3;
 
 /// Returns what it has done, if anything.
 pub(crate) fn enlarge_if_needed(cluster: &Cluster, replicas: &Replicas) -> Option<String> {
     let group = cluster.records.setup.filled_group().filter(|_| time::tick() >= NOT_BEFORE)?;
     let is_oversized = |(_, store, ..): &Parts| store.group(GroupId(group)).is_ok_and(|it| it.is_oversized());
-    let lacks_room = |machine: &Machine| machine.inspect(is_oversized).unwrap_or(false);
+    let snapshot_bytes =
+        replicas.of(group).map(|(_, status)| status).max_by_key(|it| it.applied_index)?.tree_bytes;
+    let lacks_room = |node, machine: &Machine| {
+        let old_bytes = replicas.get(group, node).map_or(0, |status| status.tree_bytes);
+        let is_small = machine.disk.size().total < old_bytes + COPIES_MAX * snapshot_bytes;
+        is_small && machine.inspect(is_oversized).unwrap_or(false)
+    };
     let has_gone_back = |node| replicas.get(group, node).is_some_and(|status| status.gone_back);
-    let stuck = || cluster.nodes().filter(|(_, machine)| lacks_room(machine));
+    let stuck = || cluster.nodes().filter(|(node, machine)| lacks_room(*node, machine));
     let (restored, _) = stuck().find(|(node, _)| has_gone_back(*node))?;
     let (lagging, machine) = stuck().find(|(node, _)| *node != restored)?;
     machine.disk.enlarge(FACTOR);
