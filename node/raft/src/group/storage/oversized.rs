@@ -20,6 +20,8 @@ pub struct Attempt {
     pub state_bytes: u64,
     /// How much of the disk it may take.
     pub room_bytes: u64,
+    /// Whether it follows one that has run out of room.
+    pub is_retry: bool,
     /// When it begins.
     pub at: Instant,
 }
@@ -40,7 +42,9 @@ impl Attempt {
         // The sender's checkpoint may predate a removal, and be larger than it has said.
         let state_bytes = self.state_bytes.max(received_bytes);
         let pause = ((now - self.at) * PAUSE_FACTOR).min(PAUSE_MAX);
-        let room_bytes = self.room_bytes.min(received_bytes.saturating_mul(COPIES_MAX));
+        let used_max = received_bytes.saturating_mul(COPIES_MAX);
+        // Only once, because snapshots that take each other's room would retry without a pause.
+        let room_bytes = if self.is_retry { self.room_bytes } else { self.room_bytes.min(used_max) };
         Oversized { index, state_bytes, room_bytes, retry_at: now + pause }
     }
 }
@@ -62,8 +66,12 @@ mod tests {
     fn the_next_attempt_needs_a_smaller_state_or_more_room_or_a_long_pause() {
         let start = dtkv_node_base::clock::now();
         let after = |seconds| start + Duration::from_secs(seconds);
-        let attempt =
-            |state_bytes, room_bytes, seconds| Attempt { state_bytes, room_bytes, at: after(seconds) };
+        let attempt = |state_bytes, room_bytes, seconds| Attempt {
+            state_bytes,
+            room_bytes,
+            is_retry: false,
+            at: after(seconds),
+        };
         let failed = attempt(1_600, 1_000, 0).failed(7, 900, after(10));
         for same in [attempt(1_500, 1_100, 109), attempt(0, 1_000, 11)] {
             assert!(!failed.allows(same), "{same:?}");
@@ -73,6 +81,8 @@ mod tests {
         }
         let crowded_out = attempt(1_600, 9_000, 0).failed(7, 900, after(10));
         assert!(crowded_out.allows(attempt(1_600, 9_000, 11)));
+        let again = Attempt { is_retry: true, ..attempt(1_600, 9_000, 0) }.failed(7, 900, after(10));
+        assert!(!again.allows(attempt(1_600, 9_000, 11)));
         let outdated = attempt(5, 1_000, 0).failed(7, 900, after(10));
         assert!(outdated.allows(attempt(5, 1_000, 11)));
     }

@@ -97,7 +97,8 @@ impl Group {
             )));
         }
         let room_bytes = engine.room_for_snapshot(self.bytes_replaced_by(&header));
-        let attempt = Attempt { state_bytes: header.state_bytes, room_bytes, at: clock::now() };
+        let is_retry = self.is_oversized();
+        let attempt = Attempt { state_bytes: header.state_bytes, room_bytes, is_retry, at: clock::now() };
         if self.0.oversized.lock().is_some_and(|last| !last.allows(attempt)) {
             // After OVERLOADED, the sender would not back off.
             return Err(Failure::precondition(self.lacks_disk_for_snapshot().message));
