@@ -21,7 +21,8 @@ const WINDOW_BYTES_MIN: usize = 16 << 10;
 /// A proposal that takes longer was delayed. Two syncs of a second must fit. It is the same for all groups, or those with
 /// a longer time would crowd the others out.
 const COMMIT_TIME_MAX: Duration = Duration::from_millis(2_500);
-/// The same for a proposal whose callers have all given up. Shorter timeouts must not close the window of a long link.
+/// Takes its place if all callers of the proposal have given up, because the group then gains nothing from its share.
+/// Still shorter timeouts must not close the window of a long link.
 const LATE_COMMIT_TIME_MAX: Duration = Duration::from_secs(1);
 /// In a group that spares others, it was delayed if it took twice as long as the fastest one, and this much more, ...
 const DELAY_MAX: Duration = Duration::from_millis(1);
@@ -161,9 +162,11 @@ impl Window {
         self.fastest.take_if(|(fastest, at)| !spares || took <= *fastest || now >= *at + REMEMBERED);
         let (fastest, _) = *self.fastest.get_or_insert((took, now));
         let undelayed = 2 * fastest + DELAY_MAX + Duration::from_nanos(bytes as u64 * NANOS_PER_BYTE);
+        // With so little in flight, the group has not caused a long delay, and its next burst must not pay for it.
+        let is_bystander = took > time_max && in_flight_bytes < WINDOW_BYTES_MIN;
         if took <= if spares { undelayed } else { time_max } {
             self.bytes += bytes / GROWTH_PART;
-        } else if self.may_narrow(took, now) {
+        } else if !is_bystander && self.may_narrow(took, now) {
             self.bytes /= 2;
             if took > time_max {
                 // Only the used part of the window has caused the delay.
@@ -279,6 +282,14 @@ mod tests {
             window.note(Commit { is_late, ..commit(FRAME, ms * MS) }, clock::now(), || false);
             assert_eq!(window.bytes(), frames * FRAME, "{ms} ms, late: {is_late}");
         }
+    }
+
+    #[test]
+    fn a_stall_during_a_small_write_leaves_the_window_open() {
+        let mut window = Window::default();
+        let commit = Commit { bytes: 100, took: 2 * COMMIT_TIME_MAX, is_late: true, in_flight_bytes: 100 };
+        window.note(commit, clock::now(), || false);
+        assert_eq!(window.bytes(), 32 * FRAME);
     }
 
     /// Groups with endless backlogs share a link for ten minutes. Returns the part of the
