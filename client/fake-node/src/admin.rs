@@ -111,6 +111,9 @@ impl Admin for Service {
     }
 
     async fn list_nodes(&self, _: Request<ListNodesRequest>) -> Rpc<ListNodesResponse> {
+        if self.0.settings.lock().loses_list_of_nodes {
+            return Err(status(failure(Reason::Timeout)));
+        }
         let world = &self.0.world;
         let ids: Vec<u64> = world.addresses.lock().keys().copied().collect();
         let describe = |id: u64| NodeStatus {

@@ -76,6 +76,8 @@ pub struct Settings {
     pub leftovers: Vec<GroupStatus>,
     /// It fails the requests for its replicas, and answers all others.
     pub misses_surveys: bool,
+    /// It fails the requests for the nodes that it knows, and answers all others.
+    pub loses_list_of_nodes: bool,
     /// The answer to `ListKeyspaces`. Without one, the node does not know that call.
     pub catalog: Option<Result<ListKeyspacesResponse, Failure>>,
     /// The node that wins an election right after this one has transferred leadership.

@@ -47,8 +47,11 @@ impl Admin {
                     sleep(POLL_INTERVAL).await;
                 }
                 let (known, answer) = tokio::join!(node.list_nodes(), answer);
-                // A node that has not joined a cluster answers, but may know no other nodes.
-                (address, known.map(|known| known.nodes).unwrap_or_default(), answer)
+                match known {
+                    Ok(known) => (address, known.nodes, answer),
+                    // Without its list, the node would seem to be the whole cluster.
+                    Err(error) => (address, Vec::new(), answer.map(|answer| answer.and(Err(error)))),
+                }
             }
         };
         let mut round = Round::new();

@@ -42,6 +42,19 @@ async fn interrupted_initialization_is_completed() {
 }
 
 #[tokio::test]
+async fn a_node_whose_list_of_nodes_is_lost_is_not_the_whole_cluster() {
+    let (_world, nodes) = World::start(3, 1);
+    let admin = Client::connect([nodes[0].address.as_str()]).await.unwrap().admin();
+    nodes.iter().for_each(|node| node.settings().loses_list_of_nodes = true);
+    assert!(admin.nodes().await.unwrap_err().is_definite());
+    assert!(admin.groups().await.unwrap_err().is_definite());
+
+    nodes[0].settings().loses_list_of_nodes = false;
+    let answers: Vec<bool> = admin.nodes().await.unwrap().iter().map(|node| node.identity.is_ok()).collect();
+    assert_eq!(answers, [true, false, false]);
+}
+
+#[tokio::test]
 async fn too_few_nodes_are_refused_before_anything_happens() {
     let (world, nodes) = empty_nodes(1);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
