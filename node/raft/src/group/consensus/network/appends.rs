@@ -39,12 +39,12 @@ pub(super) struct Sent {
     /// The commit index in it, as far as the follower has the log. Even one that waits for a snapshot accepts heartbeats.
     pub told: u64,
     /// It only carries the commit index or offers entries, so openraft learns nothing from its answer.
-    only_tells: bool,
+    is_notice: bool,
 }
 
 impl Sent {
     /// Must be called before the request is sent.
-    pub fn of(rpc: &AppendEntriesRequest<TypeConfig>, only_tells: bool) -> Sent {
+    pub fn of(rpc: &AppendEntriesRequest<TypeConfig>, is_notice: bool) -> Sent {
         let last = last_of(rpc);
         Sent {
             term: rpc.vote.leader_id.term,
@@ -52,7 +52,7 @@ impl Sent {
             prev: rpc.prev_log_id,
             last,
             told: rpc.leader_commit.zip(last).map_or(0, |(commit, last)| commit.index().min(last.index())),
-            only_tells,
+            is_notice,
         }
     }
 }
@@ -197,7 +197,7 @@ where
                         return Poll::Ready(Some(Err(protocol_error("no request"))));
                     };
                     let result = self.client.append_result(&sent, &reply);
-                    if !(sent.only_tells && matches!(result, Ok(Ok(_)))) {
+                    if !(sent.is_notice && matches!(result, Ok(Ok(_)))) {
                         return Poll::Ready(Some(result));
                     }
                     if self.is_offered {
