@@ -19,11 +19,9 @@ use crate::calls::{self, Needs};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, check_key_or_root};
-use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
-use dtkv_node_raft::group::Group;
 use feed::{Changes, Feed};
 use futures::{StreamExt, stream};
 use permit::Permit;
@@ -45,12 +43,10 @@ pub(crate) trait Plain: Message + Clone + Default + 'static {
     fn keys(&self) -> Vec<Bytes>;
     /// Checks the keys, and arranges them as the other methods expect.
     fn prepare(&mut self) -> Result<(), Failure>;
-    /// Whether it asks only for new events, and has no position yet.
-    fn is_from_now(&self) -> bool {
-        false
-    }
-    /// The packed watches that serve it on this replica, and where their events begin.
-    fn begin(&mut self, group: &Group) -> (Vec<v1::WatchCreate>, v1::WatchCursor);
+    /// The packed watches that serve it.
+    fn watches(&self) -> Vec<v1::WatchCreate>;
+    /// Where its events continue. None if it needs no earlier ones.
+    fn resumes_at(&self) -> Option<v1::WatchCursor>;
     fn response(&self, changes: Changes<'_>) -> Self::Response;
     /// Advances the request past a response, and completes the response for the client.
     fn advance(&mut self, response: &mut Self::Response, progress_interval_ms: u32);
@@ -109,7 +105,7 @@ impl Service {
         let mut request: W = calls::decode(request)?;
         request.prepare()?;
         let mut permit = Permit::new(self.0.access.vouched(W::METHOD, identity), &request)?;
-        let mut feed = Feed::open(self, &mut request, stamp)?;
+        let mut feed = Feed::open(self, &request, stamp)?;
         let mut response = self.unless_stopping(feed.next(&request, Duration::ZERO)).await?;
         if !wait.is_zero() && W::end(&response).is_none() && request.can_wait(&response) {
             response =
@@ -144,7 +140,7 @@ impl<W: Plain> Watcher<W> {
             },
             None => self.connect(self.deadline().min(self.service.deadline_of(self.caller))).await?,
         };
-        if forwards && is_compacted::<W>(&response) {
+        if forwards && W::end(&response).is_some_and(|end| end.code() == Code::Compacted) {
             response = self.find_history().await.unwrap_or(response);
         }
         self.request.advance(&mut response, u32::try_from(interval.as_millis()).unwrap_or(u32::MAX));
@@ -163,20 +159,10 @@ impl<W: Plain> Watcher<W> {
         let mut route = Route::new(&service, self.caller, group, Needs::AnyReplica, deadline, bytes);
         let mut target = route.first().await?;
         loop {
-            // A watch that has not begun misses nothing, so it must not keep the position of a replica that has failed it.
-            let from_now = self.request.is_from_now().then(|| self.request.clone());
-            let failure = match self.open(target, deadline).await {
-                Ok(response) if from_now.is_some() && is_compacted::<W>(&response) => {
-                    let message = format!("the history of {group} was cut while the watch began; try again");
-                    Failure::new(Reason::GroupNotReady, message)
-                }
+            match self.open(target, deadline).await {
                 Ok(response) => return Ok(response),
-                Err(failure) => failure,
-            };
-            if let Some(request) = from_now {
-                self.request = request;
+                Err(failure) => target = route.after(target, failure).await?,
             }
-            target = route.after(target, failure).await?;
         }
     }
 
@@ -197,7 +183,7 @@ impl<W: Plain> Watcher<W> {
 
     async fn open(&mut self, target: Target, deadline: Instant) -> Result<W::Response, Failure> {
         let source = match target {
-            Target::Here => Supplier::Here(Feed::open(&self.service, &mut self.request, self.caller.stamp)?),
+            Target::Here => Supplier::Here(Feed::open(&self.service, &self.request, self.caller.stamp)?),
             Target::Peer(peer) => Supplier::Peer(peer),
         };
         self.read(source, Duration::ZERO, deadline).await
@@ -232,10 +218,6 @@ impl<W: Plain> Watcher<W> {
         self.source = Some(source);
         Ok(response)
     }
-}
-
-fn is_compacted<W: Plain>(response: &W::Response) -> bool {
-    W::end(response).is_some_and(|end| end.code() == Code::Compacted)
 }
 
 fn check_keys<'a>(keys: impl ExactSizeIterator<Item = &'a Bytes> + Clone) -> Result<(), Failure> {

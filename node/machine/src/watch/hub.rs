@@ -122,6 +122,11 @@ impl Hub {
         self.history.lock().oldest()
     }
 
+    /// The index of the last entry that has been published.
+    pub(super) fn applied(&self) -> u64 {
+        self.history.lock().applied()
+    }
+
     /// Bytes of history.
     pub fn history_bytes(&self) -> u64 {
         self.history.lock().bytes()
@@ -206,7 +211,7 @@ impl Hub {
     pub fn take_ahead(&self) -> Vec<Ahead> {
         let mut ahead = std::mem::take(&mut *self.ahead.lock());
         if !ahead.is_empty() {
-            let applied = self.history.lock().applied();
+            let applied = self.applied();
             ahead.retain(|watch| watch.waits_at(applied));
         }
         ahead

@@ -2,8 +2,8 @@
 //!
 //! A state watch is either marked or not. Its state is read when it is sent, so the cost does not depend on
 //! how often it changes. An event watch is either *live*: the hub queues each of its events here; or it is
-//! *catching up*: the hub skips it, and the stream reads the history. An event watch begins by catching up,
-//! and does so again when the queue is full.
+//! *catching up*: the hub skips it, and the stream reads the history. An event watch catches up if it begins at an
+//! index, and when the queue is full.
 //!
 //! There is no gap between catching up and live. A watch becomes live when it has read the history to its end,
 //! under the lock of the outbox. The hub dispatches only what is in the history, and needs the same lock, so all
@@ -128,6 +128,16 @@ enum Mode {
     },
 }
 
+impl Mode {
+    /// The index must have been read under the lock of the outbox, so that the hub has not passed it.
+    fn go_live_at(&mut self, index: u64) {
+        if let Mode::Events { next, is_live, .. } = self {
+            *next = Position::of_entry(index + u64::from(planted::has(Mistake::RegistrationGap)));
+            *is_live = true;
+        }
+    }
+}
+
 fn bit(kind: i32) -> u8 {
     1u8.checked_shl(kind as u32).unwrap_or(0)
 }
@@ -154,6 +164,19 @@ impl Outbox {
     /// Leaves out the first events of the cursor's entry, which the client already has. Call it before the first poll.
     pub fn skip(&self, known: v1::WatchCursor) {
         self.state.lock().known = known;
+    }
+
+    /// Lets all event watches begin with the next entry, and returns its index. Without this, each watch of new events
+    /// begins where it was added. All watches must belong to this hub. Call it before the first poll.
+    pub fn align(&self, hub: &Hub) -> u64 {
+        let mut state = self.state.lock();
+        let first = hub.applied() + 1;
+        state.queue = Queue::default();
+        state.catching_up.clear();
+        for watch in state.watches.values_mut() {
+            watch.mode.go_live_at(first);
+        }
+        first
     }
 
     /// Adds a watch. True if the hub must be started.
@@ -258,16 +281,20 @@ impl Outbox {
 
     /// Starts a watch, which the hub notifies of every change after the index of the registration. False if
     /// the watch has already ended.
-    fn begin(&self, created: v1::WatchCreated, from: Option<u64>) -> bool {
-        let (id, applied) = (created.watch_id, created.index);
+    fn begin(&self, mut created: v1::WatchCreated, from: Option<u64>) -> bool {
+        let id = created.watch_id;
         let mut state = self.state.lock();
         let Some(watch) = state.watches.get_mut(&id) else { return false };
-        match &mut watch.mode {
-            Mode::State { .. } => state.marked.push_back(id),
-            Mode::Events { next, .. } => {
-                let first = if planted::has(Mistake::RegistrationGap) { applied + 2 } else { applied + 1 };
-                *next = Position::of_entry(from.unwrap_or(first).max(1));
+        match (&mut watch.mode, from) {
+            (Mode::State { .. }, _) => state.marked.push_back(id),
+            (Mode::Events { next, .. }, Some(from)) => {
+                *next = Position::of_entry(from.max(1));
                 state.catch_up(id);
+            }
+            (mode, None) => {
+                // The history may already have dropped what was applied since the registration.
+                created.index = watch.hub.applied();
+                mode.go_live_at(created.index + 1);
             }
         }
         state.created.push_back(created);

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use dtkv_contract::v1::{self, WatchCursor, WatchEventsRequest, WatchEventsResponse};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_raft::group::Group;
 
 impl Plain for WatchEventsRequest {
     const METHOD: &str = "WatchEvents";
@@ -40,27 +39,25 @@ impl Plain for WatchEventsRequest {
         Ok(())
     }
 
-    fn is_from_now(&self) -> bool {
-        self.cursor.is_none()
-    }
-
-    fn begin(&mut self, group: &Group) -> (Vec<v1::WatchCreate>, WatchCursor) {
-        let now = WatchCursor { index: group.applied_index() + 1, ..WatchCursor::default() };
-        let cursor = *self.cursor.get_or_insert(now);
+    fn watches(&self) -> Vec<v1::WatchCreate> {
         let create = |key: &Bytes| v1::WatchCreate {
             key: key.clone(),
             mode: v1::WatchMode::WatchEvents.into(),
-            index: Some(cursor.index),
+            index: self.cursor.map(|cursor| cursor.index),
             keys_only: self.keys_only,
             kinds: self.kinds.clone(),
-            generation: cursor.generation,
+            generation: self.cursor.map_or(0, |cursor| cursor.generation),
             ..Default::default()
         };
-        (self.keys.iter().map(create).collect(), cursor)
+        self.keys.iter().map(create).collect()
+    }
+
+    fn resumes_at(&self) -> Option<WatchCursor> {
+        self.cursor
     }
 
     fn response(&self, changes: Changes<'_>) -> WatchEventsResponse {
-        let mut cursor = self.cursor.unwrap_or_default();
+        let mut cursor = self.cursor.unwrap_or(changes.start);
         let mut events = Vec::with_capacity(changes.deliveries.len());
         for (_, event, lock) in changes.deliveries {
             cursor.skip = if event.index == cursor.index { cursor.skip + 1 } else { 1 };

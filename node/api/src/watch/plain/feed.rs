@@ -21,6 +21,8 @@ pub struct Changes<'a> {
     pub deliveries: Vec<(usize, Delivery<'a>, bool)>,
     /// The bytes that they borrow from.
     pub packed: &'a Bytes,
+    /// Where the events of the feed began.
+    pub start: v1::WatchCursor,
     /// With these, every event up to this index has been delivered.
     pub progress: Option<u64>,
     pub generation: u64,
@@ -31,25 +33,27 @@ pub struct Changes<'a> {
 pub(super) struct Feed {
     group: Group,
     outbox: Arc<Outbox>,
+    start: v1::WatchCursor,
     _open: Gauged,
 }
 
 impl Feed {
-    pub fn open(service: &Service, request: &mut impl Plain, shard_stamp: u64) -> Result<Feed, Failure> {
+    pub fn open(service: &Service, request: &impl Plain, shard_stamp: u64) -> Result<Feed, Failure> {
         let group = service.0.store.group(request.group())?;
-        // Check readiness before the request takes its position from this replica.
-        check_ready(&group)?;
-        let (creates, known) = request.begin(&group);
+        let start = request.resumes_at().unwrap_or_default();
         let _open = Gauged::new(&service.0.options.watch_metrics.streams);
-        let feed = Feed { group, outbox: service.new_outbox(), _open };
+        let mut feed = Feed { group, outbox: service.new_outbox(), start, _open };
         feed.outbox.keep_order();
-        feed.outbox.skip(known);
-        for (watch_id, create) in (0..).zip(creates) {
+        feed.outbox.skip(start);
+        for (watch_id, create) in (0..).zip(request.watches()) {
             service.create_watch(
                 &feed.group,
                 &v1::WatchCreate { watch_id, shard_stamp, ..create },
                 &feed.outbox,
             )?;
+        }
+        if request.resumes_at().is_none() {
+            feed.start.index = feed.group.align_watches(&feed.outbox);
         }
         Ok(feed)
     }
@@ -79,6 +83,7 @@ impl Feed {
         let mut changes = Changes {
             deliveries: Vec::new(),
             packed: &packed.deliveries,
+            start: self.start,
             progress: None,
             generation: self.group.generation(),
             end: packed.ended.first().map(end).transpose()?,

@@ -5,7 +5,6 @@ use dtkv_contract::packed::delivery::DeliveryKind;
 use dtkv_contract::v1::{self, WatchStateRequest, WatchStateResponse};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_raft::group::Group;
 
 /// A request, with what the stream has sent so far. Nodes forward it in this form.
 #[derive(Clone, prost::Message)]
@@ -56,7 +55,7 @@ impl Plain for StateWatch {
             .in_field("keys"))
     }
 
-    fn begin(&mut self, _: &Group) -> (Vec<v1::WatchCreate>, v1::WatchCursor) {
+    fn watches(&self) -> Vec<v1::WatchCreate> {
         let create = |watched: &v1::WatchedKey| v1::WatchCreate {
             key: watched.key.clone(),
             mode: v1::WatchMode::WatchState.into(),
@@ -65,7 +64,11 @@ impl Plain for StateWatch {
             generation: self.request.generation,
             ..Default::default()
         };
-        (self.request.keys.iter().map(create).collect(), v1::WatchCursor::default())
+        self.request.keys.iter().map(create).collect()
+    }
+
+    fn resumes_at(&self) -> Option<v1::WatchCursor> {
+        None
     }
 
     fn response(&self, changes: Changes<'_>) -> WatchStateResponse {

@@ -137,3 +137,28 @@ fn progress_waits_until_all_ended_watches_are_reported() {
         stream.progress.is_empty()
     });
 }
+
+#[test]
+fn a_watch_of_new_events_needs_no_history_before_its_first_response() {
+    let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
+    fixture.watch_events(&stream, 1, "", None);
+    fixture.apply(&[put_large("a")]);
+    fixture.dispatch();
+    assert_eq!(stream.take(1).len(), 1);
+    assert!(stream.ended.is_empty() && stream.without_values.is_empty());
+}
+
+#[test]
+fn aligned_watches_begin_with_the_same_entry() {
+    let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
+    fixture.watch_events(&stream, 1, "a", None);
+    fixture.apply(&[put("a"), put("b")]);
+    fixture.dispatch();
+    fixture.watch_events(&stream, 2, "b", None);
+    fixture.apply(&[put("a"), put("b")]);
+    assert_eq!(stream.outbox.align(&fixture.hub), 3);
+    fixture.apply(&[put_large("a"), put_large("b")]);
+    fixture.dispatch();
+    assert_eq!([1, 2].map(|id| stream.take(id).len()), [1, 1]);
+    assert!(stream.ended.is_empty());
+}

@@ -33,6 +33,11 @@ impl Group {
         Ok(())
     }
 
+    /// See [`Outbox::align`].
+    pub fn align_watches(&self, outbox: &Outbox) -> u64 {
+        outbox.align(self.0.replica.hub())
+    }
+
     /// Ends watches for an index that the group has not reached. This replica may just be behind, so the
     /// leader decides.
     pub(in crate::group) fn judge_watches(&self) {
