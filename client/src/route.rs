@@ -27,8 +27,14 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(1000);
 /// How long to wait for further nodes once one has answered.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 /// These errors carry no information about the node's groups.
-const REFUSALS: [Reason; 4] =
-    [Reason::ClusterMismatch, Reason::Unauthenticated, Reason::Forbidden, Reason::Overloaded];
+const REFUSALS: [Reason; 6] = [
+    Reason::Stopping,
+    Reason::Internal,
+    Reason::ClusterMismatch,
+    Reason::Unauthenticated,
+    Reason::Forbidden,
+    Reason::Overloaded,
+];
 
 /// The known nodes, groups and leaders. Pure.
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! Steps of several requests: initialize a cluster, create or destroy a group. Each is safe to repeat.
 
 use super::beginning::Beginning;
-use super::known::Census;
+use super::known::{Census, members_fell_silent};
 use super::{Admin, NodeAdmin};
 use crate::channel::{Address, parse_address};
 use crate::error::Error;
@@ -145,6 +145,10 @@ impl Admin {
         let (cluster_id, is_new) = choose_cluster_id(&members, init.cluster_id.as_deref())?;
         progress(InitProgress::ClusterId { cluster_id: cluster_id.clone(), is_new });
         let mut census = if is_new { None } else { Some(self.census().await?) };
+        let has_joined = members.iter().any(|member| !member.identity.cluster_id.is_empty());
+        if has_joined && census.as_ref().is_some_and(|census| census.nodes.is_empty()) {
+            return Err(members_fell_silent());
+        }
         // An interrupted call may have left some of these nodes empty, but it creates no group before all have joined.
         if let Some(census) = census.as_mut().filter(|census| census.has_no_groups()) {
             census.empty.retain(|id| !ids.contains(id));

@@ -159,6 +159,11 @@ fn is_completed_by(group: &GroupInfo, wanted: &GroupPlacement) -> bool {
     began_here || wanted.members.iter().all(has_replica)
 }
 
+/// Only nodes without a cluster have answered, so it would seem to have no groups.
+pub(super) fn members_fell_silent() -> Error {
+    Error::did_not_happen(Reason::GroupNotReady, "the nodes of the cluster have stopped answering; try again")
+}
+
 fn members(nodes: Vec<NodeInfo>) -> Vec<IdentityResponse> {
     let answers = nodes.into_iter().filter(|node| !node.tombstone).flat_map(|node| node.identity);
     answers.filter(|node| !node.cluster_id.is_empty()).collect()
@@ -167,13 +172,17 @@ fn members(nodes: Vec<NodeInfo>) -> Vec<IdentityResponse> {
 impl Admin {
     pub(super) async fn census(&self) -> Result<Census, Error> {
         let admin = self.clone().with_shards();
-        let (nodes, report) = tokio::try_join!(admin.nodes(), admin.groups())?;
+        let (nodes, (report, hosts)) = tokio::try_join!(admin.nodes(), admin.groups_and_hosts())?;
         let known = KnownGroups::new(&Reports::new(&nodes, &report));
         let silent = nodes.iter().filter(|node| !node.tombstone && node.identity.is_err());
         let silent = silent.map(|node| node.address.node_id).collect();
         let answers = nodes.iter().filter(|node| !node.tombstone).flat_map(|node| &node.identity);
         let empty = answers.filter(|node| node.cluster_id.is_empty()).map(|node| node.node_id).collect();
-        Ok(Census { nodes: members(nodes), silent, empty, report, known })
+        let nodes = members(nodes);
+        if !nodes.is_empty() && !nodes.iter().any(|node| hosts.contains(&node.node_id)) {
+            return Err(members_fell_silent());
+        }
+        Ok(Census { nodes, silent, empty, report, known })
     }
 
     /// Records groups that have just been created or restored, with the number of voters that was asked for. Nodes that

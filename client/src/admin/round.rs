@@ -27,13 +27,15 @@ pub(super) struct Round<T> {
     /// The nodes that each node knows, including itself.
     pub known: BTreeMap<Address, Vec<NodeStatus>>,
     waiting: BTreeSet<Address>,
+    /// Why a node that has answered did not return the nodes that it knows.
+    lost_list: Option<Error>,
 }
 
 impl Admin {
     /// Sends a request to every node, including those that only other nodes know.
     ///
     /// # Errors
-    /// If no node answers.
+    /// If no node answers, or the lists that name the other nodes are lost.
     pub(super) async fn ask_all<T, F>(&self, ask: impl Fn(NodeAdmin) -> F) -> Result<Round<T>, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -47,11 +49,7 @@ impl Admin {
                     sleep(POLL_INTERVAL).await;
                 }
                 let (known, answer) = tokio::join!(node.list_nodes(), answer);
-                match known {
-                    Ok(known) => (address, known.nodes, answer),
-                    // Without its list, the node would seem to be the whole cluster.
-                    Err(error) => (address, Vec::new(), answer.map(|answer| answer.and(Err(error)))),
-                }
+                (address, known, answer)
             }
         };
         let mut round = Round::new();
@@ -67,7 +65,11 @@ impl Admin {
             }
             let next = timeout_at(began + self.timeout, contacts.next()).await;
             let Ok(Some((address, known, answer))) = next else { break };
-            round.note(&address, answer);
+            match (&known, answer) {
+                (Err(error), Some(Ok(_))) => round.note_lost_list(&address, error),
+                (_, answer) => round.note(&address, answer),
+            }
+            let known = known.map(|known| known.nodes).unwrap_or_default();
             if !known.is_empty() {
                 router.absorb(&address, &known, &[]);
                 round.known.insert(address.clone(), known);
@@ -85,6 +87,7 @@ impl<T> Round<T> {
             failures: BTreeMap::new(),
             known: BTreeMap::new(),
             waiting: BTreeSet::new(),
+            lost_list: None,
         }
     }
 
@@ -101,6 +104,12 @@ impl<T> Round<T> {
             None => return,
         }
         self.waiting.remove(address);
+    }
+
+    /// The node counts as silent. Without its list, it would seem to be the whole cluster.
+    fn note_lost_list(&mut self, address: &Address, error: &Error) {
+        self.note(address, Some(Err(error.clone())));
+        self.lost_list = Some(error.clone());
     }
 
     fn is_over(&self, waited: Duration) -> bool {
@@ -134,7 +143,12 @@ impl<T> Round<T> {
             let message = format!("no node answers: {}", failures.join("; "));
             return Err(Error::did_not_happen(Reason::Unspecified, message));
         }
-        Ok(self)
+        // A node that has not joined knows only itself, so its list cannot replace a lost one.
+        let knows_peers = self.known.values().any(|nodes| nodes.len() > 1);
+        match self.lost_list.take() {
+            Some(error) if !knows_peers => Err(error.context("the nodes of the cluster cannot be listed")),
+            _ => Ok(self),
+        }
     }
 }
 
@@ -171,6 +185,17 @@ mod tests {
         assert!(!round([u64::MAX, u64::MAX]).is_over(long), "no node had contact");
         let error = &round([9_000, 8_000]).end(long).unwrap().failures["n3:9332"];
         assert!(error.message().contains("the other nodes cannot reach it either") && error.is_definite());
+    }
+
+    #[test]
+    fn a_node_that_knows_only_itself_does_not_replace_a_lost_list() {
+        for (known, is_enough) in [(vec![4], false), (vec![1, 4], true)] {
+            let mut round = Round::new();
+            round.note_lost_list(&"n1:9332".into(), &Error::did_not_happen(Reason::Timeout, "lost"));
+            round.note(&"n4:9332".into(), Some(Ok(())));
+            round.known.insert("n4:9332".into(), known.into_iter().map(|id| status(id, 0)).collect());
+            assert_eq!(round.end(Duration::ZERO).is_ok(), is_enough);
+        }
     }
 
     #[test]
