@@ -165,7 +165,8 @@ impl Window {
         // With so little in flight, the group has not caused a long delay, and its next burst must not pay for it.
         let is_bystander = took > time_max && in_flight_bytes < WINDOW_BYTES_MIN;
         if took <= if spares { undelayed } else { time_max } {
-            self.bytes += bytes / GROWTH_PART;
+            let is_held_back = !spares && in_flight_bytes >= self.bytes;
+            self.bytes += if is_held_back { fast_growth(bytes, took) } else { bytes / GROWTH_PART };
         } else if !is_bystander && self.may_narrow(took, now) {
             self.bytes /= 2;
             if took > time_max {
@@ -180,6 +181,12 @@ impl Window {
         let rest = || took.mul_f64(bytes as f64 / self.bytes as f64 - 1.0).min(REST_MAX);
         (spares && self.bytes < bytes).then(rest)
     }
+}
+
+/// A full window up to doubles in a round trip, but only as far as commits would stay in time for impatient callers.
+fn fast_growth(bytes: usize, took: Duration) -> usize {
+    let spare_part = LATE_COMMIT_TIME_MAX.div_duration_f64(took) - 1.0;
+    ((bytes as f64 * spare_part) as usize).clamp(bytes / GROWTH_PART, bytes)
 }
 
 #[cfg(test)]
@@ -290,6 +297,17 @@ mod tests {
         let commit = Commit { bytes: 100, took: 2 * COMMIT_TIME_MAX, is_late: true, in_flight_bytes: 100 };
         window.note(commit, clock::now(), || false);
         assert_eq!(window.bytes(), 32 * FRAME);
+    }
+
+    #[test]
+    fn a_full_window_doubles_only_while_commits_are_fast() {
+        for (took, is_full, eighths) in [(400, true, 16), (800, true, 10), (2_000, true, 9), (400, false, 9)]
+        {
+            let mut window = Window { bytes: FRAME, ..Window::default() };
+            let in_flight_bytes = if is_full { FRAME } else { FRAME - 1 };
+            window.note(Commit { in_flight_bytes, ..commit(FRAME, took * MS) }, clock::now(), || false);
+            assert_eq!(window.bytes(), FRAME / 8 * eighths, "{took} ms");
+        }
     }
 
     /// Groups with endless backlogs share a link for ten minutes. Returns the part of the
