@@ -229,7 +229,8 @@ fn judge_disk((node, disk): (NodeId, DiskReport), demand: Demand, needed: u64) -
 fn oversized(node: NodeId, group: GroupId) -> Failure {
     let message = format!(
         "the disk of {node} was too full for a snapshot of {group}, which cannot grow until {node} has one. Enlarge that \
-         disk, or bring back any missing voters and then remove keys or move the replica"
+         disk, or bring back any missing voters and then remove keys or move the replica. If it has room by now, wait for \
+         the next attempt"
     );
     Failure::overloaded(message, SPACE_RETRY_AFTER_MS)
 }
