@@ -21,7 +21,9 @@ impl Tree {
         for _ in 0..limit {
             let Some(children) = self.detached.last_mut() else { return };
             match children.pop() {
-                Some(slot) if self.slab[slot].live && self.is_detached(slot) => self.free(slot),
+                Some(slot) if self.slab.get(slot).is_some_and(|node| node.live) && self.is_detached(slot) => {
+                    self.free(slot)
+                }
                 // It was freed early, and another node may have its slot.
                 Some(_) => {}
                 None => drop(self.detached.pop()),

@@ -177,6 +177,9 @@ impl Tree {
                 self.drain_node(slot, into);
             }
         }
+        if self.changes.frozen.is_empty() {
+            self.changes.frozen.shrink_to_fit();
+        }
         self.changes.frozen.is_empty()
     }
 
@@ -197,8 +200,7 @@ impl Tree {
     }
 
     fn is_frozen(&self, slot: Slot) -> bool {
-        let mark = self.slab[slot].mark;
-        mark != Mark::CLEAN && mark != self.changes.current
+        self.slab.get(slot).is_some_and(|node| node.mark != Mark::CLEAN && node.mark != self.changes.current)
     }
 
     fn drain_node(&mut self, slot: Slot, into: &mut Dirty) {

@@ -3,6 +3,7 @@
 use super::node::Node;
 use dtkv_node_base::work;
 use hashbrown::HashTable;
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::{Index, IndexMut};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -11,38 +12,86 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Slot(pub(super) u32);
 
-const CHUNK_BITS: u32 = 10;
-const CHUNK: usize = 1 << CHUNK_BITS;
+impl Slot {
+    /// The number of its chunk, and its place there.
+    #[inline]
+    fn parts(self) -> (usize, usize) {
+        (self.0 as usize / CHUNK, self.0 as usize % CHUNK)
+    }
+}
 
-/// Nodes in chunks. A growing slab never moves a full chunk, so it causes no pause and no doubled peak.
+/// Nodes in a chunk. The small trees of tests must free chunks too.
+const CHUNK: usize = if cfg!(test) { 2 } else { 1024 };
+
+/// Nodes in chunks. A growing slab never moves a full chunk, so it causes no pause and no doubled peak. A chunk gives
+/// its memory back with its last node.
 #[derive(Default)]
 pub(super) struct Slab {
-    chunks: Vec<Vec<Node>>,
-    free: Vec<Slot>,
+    chunks: Vec<Chunk>,
+    /// The chunks with room. New nodes go to the first, so that the later ones can become empty.
+    open: BTreeSet<usize>,
+}
+
+#[derive(Default)]
+struct Chunk {
+    nodes: Vec<Node>,
+    free: Vec<u16>,
+}
+
+impl Chunk {
+    fn is_full(&self) -> bool {
+        self.nodes.len() == CHUNK && self.free.is_empty()
+    }
+
+    /// Returns the place of the node.
+    fn insert(&mut self, node: Node) -> usize {
+        let Some(at) = self.free.pop().map(usize::from) else {
+            self.nodes.push(node);
+            return self.nodes.len() - 1;
+        };
+        self.nodes[at] = node;
+        at
+    }
 }
 
 impl Slab {
     pub(super) fn insert(&mut self, node: Node) -> Slot {
-        if let Some(slot) = self.free.pop() {
-            self[slot] = node;
-            return slot;
+        let number = self.open.first().copied().unwrap_or(self.chunks.len());
+        if number == self.chunks.len() {
+            self.chunks.push(Chunk::default());
+            self.open.insert(number);
         }
-        if self.chunks.last().is_none_or(|chunk| chunk.len() == CHUNK) {
-            // The first chunk grows as needed, because a dtkv node may host thousands of small groups.
-            let capacity = if self.chunks.is_empty() { 0 } else { CHUNK };
-            self.chunks.push(Vec::with_capacity(capacity));
+        let chunk = &mut self.chunks[number];
+        // The first chunk grows as needed, because a dtkv node may host thousands of small groups.
+        if number > 0 && chunk.nodes.is_empty() {
+            chunk.nodes.reserve_exact(CHUNK);
         }
-        let base = (self.chunks.len() - 1) << CHUNK_BITS;
-        let last = self.chunks.len() - 1;
-        let chunk = &mut self.chunks[last];
-        chunk.push(node);
+        let at = chunk.insert(node);
+        if chunk.is_full() {
+            self.open.remove(&number);
+        }
         // 2^32 nodes would take more than 500 GB in one group, so the number fits.
-        Slot((base + chunk.len() - 1) as u32)
+        Slot((number * CHUNK + at) as u32)
     }
 
-    /// Frees the slot. The caller ensures that nothing refers to it any more.
+    /// Frees the slot. Whoever still refers to it must use [`Slab::get`].
     pub(super) fn release(&mut self, slot: Slot) {
-        self.free.push(slot);
+        let (number, at) = slot.parts();
+        let chunk = &mut self.chunks[number];
+        if chunk.is_full() {
+            self.open.insert(number);
+        }
+        chunk.free.push(at as u16);
+        if chunk.free.len() == chunk.nodes.len() {
+            *chunk = Chunk::default();
+        }
+    }
+
+    /// For a slot that may have been released. It then has no node, a removed one, or another one.
+    #[inline]
+    pub(super) fn get(&self, slot: Slot) -> Option<&Node> {
+        let (number, at) = slot.parts();
+        self.chunks[number].nodes.get(at)
     }
 }
 
@@ -51,14 +100,16 @@ impl Index<Slot> for Slab {
 
     #[inline]
     fn index(&self, slot: Slot) -> &Node {
-        &self.chunks[(slot.0 >> CHUNK_BITS) as usize][slot.0 as usize & (CHUNK - 1)]
+        let (number, at) = slot.parts();
+        &self.chunks[number].nodes[at]
     }
 }
 
 impl IndexMut<Slot> for Slab {
     #[inline]
     fn index_mut(&mut self, slot: Slot) -> &mut Node {
-        &mut self.chunks[(slot.0 >> CHUNK_BITS) as usize][slot.0 as usize & (CHUNK - 1)]
+        let (number, at) = slot.parts();
+        &mut self.chunks[number].nodes[at]
     }
 }
 
@@ -78,6 +129,8 @@ impl KeyHash {
 }
 
 const SHARD_BITS: u32 = 6;
+/// A table shrinks when it has this much memory for each key, which is about ten times what it needs.
+const SPARSE_BYTES_PER_KEY: usize = 128;
 
 /// Maps full keys to slots; never iterated. The seed is random, so that clients cannot choose keys that
 /// collide. The index is split into shards because a growing table moves all its entries at once: a
@@ -118,8 +171,37 @@ impl KeyIndex {
 
     pub(super) fn remove(&mut self, key: &[u8], slot: Slot) {
         let hash = self.hash(key);
-        if let Ok(entry) = self.shards[hash.shard()].find_entry(hash.spread(), |(_, s)| *s == slot) {
+        let table = &mut self.shards[hash.shard()];
+        if let Ok(entry) = table.find_entry(hash.spread(), |(_, s)| *s == slot) {
             entry.remove();
         }
+        if table.allocation_size() > SPARSE_BYTES_PER_KEY * (table.len() + 1) {
+            table.shrink_to(2 * table.len(), |(h, _)| h.spread());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tree::{ApplyContext, Tree};
+    use dtkv_contract::packed::{Kind, Op};
+
+    #[test]
+    fn an_emptied_tree_gives_its_memory_back() {
+        let mut tree = Tree::new();
+        let mut sizes = Vec::new();
+        for (index, kind) in [(1, Kind::Put), (2, Kind::Remove)] {
+            let mut ops = Vec::new();
+            (0..10_000).for_each(|key| Op::new(kind, key.to_string().as_bytes(), b"").pack(&mut ops));
+            let at = ApplyContext { index, time_ms: 1, clock_ms: 1, format: 0 };
+            tree.apply(at, &ops, &mut Vec::new()).unwrap();
+            tree.take_dirty();
+            let slots: usize = tree.slab.chunks.iter().map(|chunk| chunk.nodes.capacity()).sum();
+            let index_bytes: usize = tree.index.shards.iter().map(HashTable::allocation_size).sum();
+            sizes.push((slots, index_bytes));
+        }
+        let (full, emptied) = (sizes[0], sizes[1]);
+        assert!(emptied.0 < full.0 / 100 && emptied.1 < full.1 / 10, "{sizes:?}");
     }
 }
