@@ -467,6 +467,13 @@ impl Group {
             && (self.disk_state() != DiskState::Hanging || !self.is_leader())
     }
 
+    /// Whether the cause lies with this replica if it is not ready: it has stopped, or it hears another one that leads.
+    /// Otherwise its group waits for a leader or a quorum, through whichever node it is called.
+    pub fn is_at_fault(&self) -> bool {
+        let hears_leader = self.has_leader() && self.0.contact.is_recent(self.0.options.silence_max());
+        self.is_stopped() || hears_leader && !self.is_leader()
+    }
+
     /// Whether the group goes on without this replica: its leader leaves it out, or it has no leader although the nodes
     /// of a majority are reachable and do not lack one. Such a replica must not make its whole node not ready.
     pub fn is_orphaned(&self) -> bool {

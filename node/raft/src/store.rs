@@ -292,14 +292,16 @@ impl Store {
     /// Whether the disk responds and every replica is ready. Replicas that their groups have most likely
     /// removed do not count, and neither do damaged ones: their calls are forwarded, and the other groups need the node.
     pub fn is_ready(&self) -> bool {
+        self.is_ready_among(|_| true)
+    }
+
+    /// The same, if only some of the replicas count.
+    pub fn is_ready_among(&self, counts: impl Fn(&Group) -> bool) -> bool {
+        let passes =
+            |group: &Group| group.is_ready() || !counts(group) || group.is_orphaned() || group.is_damaged();
         !self.is_disk_stalled()
             && self.0.failed.read().is_empty()
-            && self
-                .0
-                .groups
-                .read()
-                .values()
-                .all(|group| group.is_ready() || group.is_orphaned() || group.is_damaged())
+            && self.0.groups.read().values().all(passes)
     }
 
     /// Waits until a replica that has run for at least `steady_after` stops by itself, and returns its group

@@ -27,7 +27,7 @@ pub fn check(service: &Service, method: &Method, is_late: bool) -> HttpResult {
         return Err(problem.with_header("allow", allowed.to_owned()));
     }
     // A node without a cluster is ready, so that an operator can reach it, but it has nothing for clients.
-    if is_late || service.0.store.cluster_id().is_empty() || !service.is_ready() {
+    if is_late || service.0.store.cluster_id().is_empty() || !service.is_serving() {
         let detail = "this node cannot serve now; use another one. dtkv status shows why";
         return Err(ProblemDetails::new(StatusCode::SERVICE_UNAVAILABLE, "NOT_SERVING", detail));
     }

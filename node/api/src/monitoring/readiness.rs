@@ -3,6 +3,7 @@
 use crate::monitoring::statuses;
 use crate::service::Service;
 use dtkv_health::WAIT_MS_MAX;
+use dtkv_node_base::ids::NodeId;
 use dtkv_node_raft::group::Group;
 
 /// Maximum number of groups that a reason names.
@@ -14,8 +15,39 @@ impl Service {
         self.obstacle().is_none()
     }
 
+    /// Whether this node serves as well as any other would. A group without a quorum does not count, unless that may be
+    /// among the nodes that this one cannot reach.
+    pub(crate) fn is_serving(&self) -> bool {
+        let is_in_minority = self.is_in_minority();
+        self.own_obstacle().is_none()
+            && self.0.store.is_ready_among(|group| is_in_minority || group.is_at_fault())
+    }
+
+    fn is_in_minority(&self) -> bool {
+        let transport = &self.0.transport;
+        let links = transport.links();
+        let reached =
+            links.iter().filter(|link| link.connected && transport.can_forward(NodeId(link.node_id))).count();
+        reached + 1 < links.len() - reached
+    }
+
     /// Why this node is not ready.
     pub(super) fn obstacle(&self) -> Option<String> {
+        self.own_obstacle().or_else(|| self.awaited_groups())
+    }
+
+    fn awaited_groups(&self) -> Option<String> {
+        let store = &self.0.store;
+        if store.is_ready() {
+            return None;
+        }
+        let waiting = statuses(store).into_iter().filter(|status| !status.ready).take(NAMED_GROUPS_MAX);
+        let named: String = waiting.map(|status| format!(" g{}", status.group_id)).collect();
+        Some(format!("waiting for{}", if named.is_empty() { " its groups" } else { &named }))
+    }
+
+    /// What keeps this node from serving any group.
+    fn own_obstacle(&self) -> Option<String> {
         let store = &self.0.store;
         if self.0.stopping.is_cancelled() {
             return Some("stopping".to_owned());
@@ -32,12 +64,7 @@ impl Service {
         if self.is_cut_off() {
             return Some("it cannot open connections to any other node".to_owned());
         }
-        if store.is_ready() {
-            return None;
-        }
-        let waiting = statuses(store).into_iter().filter(|status| !status.ready).take(NAMED_GROUPS_MAX);
-        let named: String = waiting.map(|status| format!(" g{}", status.group_id)).collect();
-        Some(format!("waiting for{}", if named.is_empty() { " its groups" } else { &named }))
+        None
     }
 
     /// Whether the node needs others but can call none. Its replicas may still receive entries, and so be ready, but it
