@@ -65,7 +65,9 @@ impl Address {
 impl Service {
     /// Keeps the copy of the catalog and the usage of keyspaces up to date.
     pub async fn follow_keyspaces(&self) -> Infallible {
-        futures::future::join3(self.follow_catalog(), self.announce_catalog(), self.follow_usage()).await.0
+        let catalog =
+            futures::future::join3(self.follow_catalog(), self.compare_copies(), self.announce_catalog());
+        futures::future::join(catalog, self.follow_usage()).await.1
     }
 
     /// Answers a client's call for a keyspace or, without one, for the group in its request.

@@ -29,6 +29,8 @@ use tokio::time::{sleep, timeout_at};
 /// The methods with which a node reads the catalog from another one, and learns that there is one.
 pub(crate) const READ: &str = "Catalog";
 pub(crate) const FOLLOW: &str = "FollowCatalog";
+/// The method with which it asks for the copy of another node.
+pub(crate) const COPY: &str = "CatalogCopy";
 
 const CATALOG: GroupId = GroupId(CATALOG_GROUP);
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,6 +41,8 @@ const READ_TIME_MAX: Duration = Duration::from_secs(4);
 #[derive(Default)]
 pub(crate) struct Follower {
     is_announced: AtomicBool,
+    /// A caller has waited for the catalog in vain since the copies were last compared.
+    was_missed: AtomicBool,
     /// When the last fresh read began, and its result. Locked while the copy changes, so that it never goes back.
     last_read: Mutex<Option<(Instant, Result<(), Failure>)>>,
 }
@@ -52,6 +56,13 @@ struct Question {
     index: u64,
     #[prost(bool, tag = "3")]
     is_fresh: bool,
+}
+
+impl Question {
+    /// Only the leader of the catalog can say which of two generations is the newer one.
+    fn is_older_than(&self, generation: u64, index: u64) -> bool {
+        [0, generation].contains(&self.generation) && self.index < index
+    }
 }
 
 impl Service {
@@ -114,6 +125,7 @@ impl Service {
             Ok(Err(failure)) => failure.message,
             Err(_) => "it did not answer before the deadline".to_owned(),
         };
+        self.0.catalog.was_missed.store(true, Relaxed);
         let message =
             format!("the catalog of keyspaces cannot be read; try again, and see dtkv status: {why}");
         Err(Failure::new(Reason::GroupNotReady, message))
@@ -156,6 +168,44 @@ impl Service {
         }
     }
 
+    /// While the catalog has no leader, the replicas that are left may know less than the copy of some other node.
+    pub(super) async fn compare_copies(&self) -> Infallible {
+        loop {
+            sleep(FOLLOW_INTERVAL).await;
+            let was_missed = self.0.catalog.was_missed.swap(false, Relaxed);
+            let is_stuck =
+                self.0.store.group(CATALOG).is_ok_and(|group| group.is_of_keyspaces() && !group.is_ready());
+            if was_missed || is_stuck {
+                futures::future::join_all(self.peers().map(|peer| self.take_newer_copy(peer))).await;
+            }
+        }
+    }
+
+    async fn take_newer_copy(&self, peer: NodeId) {
+        let hop = Hop::own(peer, COPY, GroupId(0), READ_TIME_MAX);
+        let Ok(copy) = self.forward::<CatalogCopy>(hop, &self.question(false)).await else { return };
+        if copy.last_number == 0 {
+            return;
+        }
+        let _turn = self.0.catalog.last_read.lock().await;
+        if self.question(false).is_older_than(copy.generation, copy.index) {
+            // After a failure, the next change is saved.
+            let _ = self.0.store.save_catalog(copy).await;
+        }
+    }
+
+    /// Answers [`COPY`], with nothing unless this node's copy is newer.
+    pub(crate) fn answer_copy(&self, question: Bytes) -> Result<Vec<u8>, Failure> {
+        let own = self.0.store.catalog();
+        let is_newer = decode::<Question>(question)?.is_older_than(own.generation, own.index);
+        Ok(if is_newer { own.to_copy().encode_to_vec() } else { Vec::new() })
+    }
+
+    fn question(&self, is_fresh: bool) -> Question {
+        let known = self.0.store.catalog();
+        Question { generation: known.generation, index: known.index, is_fresh }
+    }
+
     /// For the nodes that have no shard. Every replica does it, because the catalog may have no leader.
     pub(super) async fn announce_catalog(&self) -> Infallible {
         loop {
@@ -179,8 +229,7 @@ impl Service {
 
     /// None if it equals the copy.
     async fn read_catalog(&self, is_fresh: bool) -> Result<Option<CatalogCopy>, Failure> {
-        let (known, deadline) = (self.0.store.catalog(), clock::now() + READ_TIME_MAX);
-        let question = Question { generation: known.generation, index: known.index, is_fresh };
+        let (question, deadline) = (self.question(is_fresh), clock::now() + READ_TIME_MAX);
         let needs = if is_fresh { Needs::FreshRead } else { Needs::AnyReplica };
         let mut route = Route::new(self, Caller::default(), CATALOG, needs, deadline, 0);
         let mut target = route.first().await?;
@@ -198,9 +247,8 @@ impl Service {
             };
             match answer {
                 Ok(copy) => {
-                    return Ok(
-                        ((copy.generation, copy.index) != (known.generation, known.index)).then_some(copy)
-                    );
+                    return Ok(((copy.generation, copy.index) != (question.generation, question.index))
+                        .then_some(copy));
                 }
                 Err(failure) => target = route.after(target, failure).await?,
             }

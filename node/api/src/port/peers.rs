@@ -91,6 +91,7 @@ impl Service {
             frame::METHOD => Box::pin(self.answer_peers_frame(pass(), request, timeout)).await,
             LOCATE => Box::pin(self.offer_way(group, request)).await,
             catalog::READ => Box::pin(self.answer_catalog(request, self.deadline(Some(timeout)))).await,
+            catalog::COPY => self.answer_copy(request),
             catalog::FOLLOW => Ok(self.note_catalog()),
             quota::METHOD => self.answer_usage(request),
             PROBE => Ok(Vec::new()),
