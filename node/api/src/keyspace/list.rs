@@ -58,7 +58,8 @@ impl Router<'_> {
         question: impl Fn(Bytes, Room) -> C::Request,
         mut read: impl FnMut(u32, C::Response) -> Page,
     ) -> Result<Page, Failure> {
-        let _hold = self.service.hold_page()?;
+        // Reserved as pages arrive, so that listings which wait for a stopped shard take no more than they have.
+        let (mut holds, mut unreserved) = (Vec::new(), LIST_BYTES_MAX);
         loop {
             let ask = |(shard, after, room)| {
                 self.ask::<C>(shard, question(after, room)).map_ok(move |page| (shard, page))
@@ -69,7 +70,13 @@ impl Router<'_> {
             }
             let mut answers = stream::iter(asked).buffer_unordered(at_once);
             while let Some((shard, answer)) = answers.next().await.transpose()? {
-                merge.add(shard, read(shard, answer));
+                let page = read(shard, answer);
+                let bytes = page.nodes.iter().map(bytes_of).sum::<usize>().min(unreserved);
+                if bytes > 0 {
+                    holds.push(self.service.0.budget.take(bytes)?);
+                    unreserved -= bytes;
+                }
+                merge.add(shard, page);
             }
         }
     }

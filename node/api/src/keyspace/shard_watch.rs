@@ -91,7 +91,7 @@ impl ShardWatch {
             };
             let response = match waiting {
                 Some(response) => response,
-                None => self.read_again().await,
+                None => Box::pin(self.read_again()).await,
             };
             let next = response.as_ref().ok().map(|response| response.cursor);
             turn.send((self.position.shard, response));

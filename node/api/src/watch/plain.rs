@@ -26,6 +26,7 @@ use feed::{Changes, Feed};
 use futures::{StreamExt, stream};
 use permit::Permit;
 use prost::Message;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 /// The responses of a watch. The first one is ready at once.
@@ -123,25 +124,33 @@ impl<W: Plain> Watcher<W> {
     async fn next(&mut self, permit: &mut Permit) -> Result<W::Response, Failure> {
         let service = self.service.clone();
         permit.identity().clone_into(&mut self.identity);
-        let result = service.unless_stopping(permit.during(self.find_next())).await;
+        let result = {
+            // Each future that wraps another by value would hold it twice.
+            let next = pin!(self.find_next());
+            let permitted = pin!(permit.during(next));
+            service.unless_stopping(permitted).await
+        };
         self.is_over = !result.as_ref().is_ok_and(|response| W::end(response).is_none());
         result.map_err(|failure| Failure { outcome_unknown: false, ..failure })
     }
 
+    /// Its rare steps are boxed, or every idle watch would carry their state.
     async fn find_next(&mut self) -> Result<W::Response, Failure> {
         let interval = self.service.0.options.watch.progress_interval;
         let forwards = self.caller.forwarding == Forwarding::On;
         let mut response = match self.source.take() {
             Some(source) => match self.read(source, interval, self.deadline() + interval).await {
                 Err(failure) if forwards && may_retry(Needs::AnyReplica, &failure) => {
-                    self.connect(self.deadline()).await?
+                    Box::pin(self.connect(self.deadline())).await?
                 }
                 result => result?,
             },
-            None => self.connect(self.deadline().min(self.service.deadline_of(self.caller))).await?,
+            None => {
+                Box::pin(self.connect(self.deadline().min(self.service.deadline_of(self.caller)))).await?
+            }
         };
         if forwards && W::end(&response).is_some_and(|end| end.code() == Code::Compacted) {
-            response = self.find_history().await.unwrap_or(response);
+            response = Box::pin(self.find_history()).await.unwrap_or(response);
         }
         self.request.advance(&mut response, u32::try_from(interval.as_millis()).unwrap_or(u32::MAX));
         Ok(response)
@@ -212,7 +221,7 @@ impl<W: Plain> Watcher<W> {
                     timeout: wait,
                     deadline,
                 };
-                self.service.forward(hop, &self.request).await?
+                Box::pin(self.service.forward(hop, &self.request)).await?
             }
         };
         self.source = Some(source);
