@@ -56,6 +56,8 @@ pub(crate) struct Caller {
     pub deadline: Option<Instant>,
     /// A little later: when the caller gets a timeout, even if the work has not ended.
     pub cutoff: Option<Instant>,
+    /// When it stops waiting for a group to get a leader, if that is before the deadline.
+    pub waits_until: Option<Instant>,
     pub once: Once,
     /// What it takes the shard for; 0 if it does not say.
     pub stamp: u64,
@@ -90,6 +92,7 @@ impl Caller {
                 details,
                 deadline,
                 cutoff,
+                waits_until: None,
                 once: None,
                 stamp: stamp.clone().unwrap_or(0),
             },

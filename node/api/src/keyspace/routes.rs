@@ -5,9 +5,14 @@ use crate::calls::txn::read_op;
 use crate::calls::{self, Call};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Code};
+use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::planted::{self, Mistake};
 use futures::future::BoxFuture;
+use std::time::Duration;
+
+/// How long a heartbeat for several shards waits for one without a leader. Enough for a fail-over on a local network.
+const HEARTBEAT_WAIT: Duration = Duration::from_secs(1);
 
 /// A unary call that can name a keyspace.
 pub(crate) trait Routed: Call<Request: Clone> + 'static {
@@ -43,7 +48,8 @@ routes! {
     TryLock => router.ask::<Self>(router.shard_of_write(Some(&request.key), &None)?, request.clone());
     Mkdir => router.mkdir(request);
     Txn => router.ask::<Self>(router.shard_of_txn(request)?, request.clone());
-    KeepAlive | DropOwner => router.write_owned::<Self>(request);
+    KeepAlive => router.keep_alive(request);
+    DropOwner => router.write_owned::<Self>(request);
     BatchPut => router.batch_put(request);
     BatchRemove => router.batch_remove(request);
     BatchGet => router.batch_get::<Self>(request, false);
@@ -83,6 +89,17 @@ impl Router<'_> {
         }
         let shard = self.shard_of_write((!does_nothing).then_some(&request.key), &request.guard)?;
         self.ask::<calls::Mkdir>(shard, request.clone()).await
+    }
+
+    /// A stopped shard must not delay the next heartbeat, or the keys on the sound ones would expire.
+    async fn keep_alive(
+        mut self,
+        request: &<calls::KeepAlive as Call>::Request,
+    ) -> Result<v1::OwnedResponse, Failure> {
+        if self.keyspace.shards > 1 && self.address.partition.is_none() {
+            self.caller.waits_until = Some(clock::now() + HEARTBEAT_WAIT);
+        }
+        self.write_owned::<calls::KeepAlive>(request).await
     }
 
     async fn write_owned<C: Routed<Response = v1::OwnedResponse>>(

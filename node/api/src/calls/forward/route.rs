@@ -32,7 +32,6 @@ pub(crate) struct Route<'a> {
     /// Size of the request, which counts against the node's budget while it waits.
     bytes: usize,
     pause: Duration,
-    waits: bool,
 }
 
 /// Whether another attempt is both safe and promising. Overload is left to the client, which must slow down.
@@ -54,12 +53,12 @@ impl<'a> Route<'a> {
         deadline: Instant,
         bytes: usize,
     ) -> Route<'a> {
-        Route { service, caller, group, needs, deadline, bytes, pause: Duration::ZERO, waits: true }
+        Route { service, caller, group, needs, deadline, bytes, pause: Duration::ZERO }
     }
 
     /// Retries once, but does not wait for a leader: for callers that would rather try another node.
     pub fn without_waiting(self) -> Route<'a> {
-        Route { waits: false, ..self }
+        Route { caller: Caller { waits_until: Some(clock::now()), ..self.caller }, ..self }
     }
 
     /// The target of the first attempt.
@@ -126,7 +125,8 @@ impl<'a> Route<'a> {
             return Err(Failure::stopping("this node"));
         }
         let is_late = clock::now() + self.pause + ATTEMPT_TIME_MIN >= self.deadline;
-        if is_late || !self.waits && !self.pause.is_zero() {
+        let has_waited = self.caller.waits_until.is_some_and(|until| clock::now() >= until);
+        if is_late || has_waited && !self.pause.is_zero() {
             return Err(for_caller(failure));
         }
         tokio::time::sleep(self.pause).await;
