@@ -170,7 +170,7 @@ impl Shared {
         }
         if error.reason() == Reason::QuotaExceeded && error.is_definite() && !frame.is_unknown() {
             let accepted;
-            (accepted, frame.sequence) = frame.take_not_growing();
+            (accepted, frame.sequence) = frame.take_modest();
             if let Some(accepted) = accepted {
                 self.give_back(lane, accepted, Duration::ZERO);
             }

@@ -91,7 +91,7 @@ impl Lock {
     /// - `InvalidRequest`: this object already holds the lock, is closed, or runs another operation. Use
     ///   [`Lock::update_lease`] to renew a lock.
     /// - `OutcomeUnknown`: [`Lock::state`] is then [`LockState::Unknown`].
-    /// - `DidNotHappen`.
+    /// - `DidNotHappen`, also if the wait ends while a full keyspace or node refuses the place in the queue.
     pub async fn try_lock(&self, hold: Duration, wait: Duration) -> Result<Option<LockToken>, Error> {
         let inner = &self.inner;
         ttl_ms(hold)?;
@@ -107,13 +107,17 @@ impl Lock {
         let sent = Instant::now();
         // From here on, the store can have an entry that must be removed if this call fails or is dropped.
         let entry = EntryGuard { inner, is_left: true };
+        let mut refusal = None;
         let granted = match inner.ask(hold, wait).await {
             Ok(OpAnswer::Token(Code::Success | Code::LockBySelf, token)) => inner.granted(token, sent + hold),
             Ok(OpAnswer::Token(Code::LockByOther, _)) if wait.is_zero() => None,
             Ok(OpAnswer::Token(Code::LockByOther, _)) => {
-                let wait = Wait::new(sent, hold, wait);
+                let mut wait = Wait::new(sent, hold, wait);
                 tokio::select! {
-                    granted = inner.wait_for_grant(wait) => granted,
+                    granted = inner.wait_for_grant(&mut wait) => {
+                        refusal = wait.into_refusal().filter(|_| granted.is_none());
+                        granted
+                    }
                     _ = unlocks.changed() => None,
                 }
             }
@@ -132,7 +136,7 @@ impl Lock {
         if granted.is_some() || inner.unlock(None).await.is_ok() {
             entry.keep();
         }
-        Ok(granted)
+        refusal.map_or(Ok(granted), Err)
     }
 
     /// Releases the lock, or leaves its queue; a waiting [`Lock::try_lock`] then returns `None`. Returns whether this

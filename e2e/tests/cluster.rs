@@ -85,6 +85,7 @@ mod cluster {
         mod client;
         mod commands;
         mod growth;
+        mod isolation;
         mod limits;
         mod lost_shards;
         mod plain;

@@ -262,26 +262,28 @@ impl Frame {
     /// A full node refuses a frame of writes as a whole. Takes out those that it is most likely to accept, unless all are
     /// alike. The frame must not have been applied; it loses its number, which is returned.
     pub fn take_urgent(&mut self) -> (Option<Frame>, Option<u64>) {
-        self.take_least(need)
+        self.take_up_to(|least, _| least)
     }
 
-    /// Like [`Frame::take_urgent`], for the writes that a keyspace accepts over its quota.
-    pub fn take_not_growing(&mut self) -> (Option<Frame>, Option<u64>) {
-        self.take_least(|op| grows(op).into())
+    /// Like [`Frame::take_urgent`], but leaves only the writes that need the most. At a quota, those fail at once.
+    pub fn take_modest(&mut self) -> (Option<Frame>, Option<u64>) {
+        self.take_up_to(|_, most| most - 1)
     }
 
-    fn take_least(&mut self, need: fn(&Op<'_>) -> u8) -> (Option<Frame>, Option<u64>) {
+    /// `limit` gets the least and the most that a write of the frame needs, which differ.
+    fn take_up_to(&mut self, limit: fn(u8, u8) -> u8) -> (Option<Frame>, Option<u64>) {
         let sequence = self.unnumber();
         let bytes = self.ops();
         let (scope, mut rest) = bytes.split_at(if sequence.is_some() { Scope::PACKED_BYTES } else { 0 });
         let writes: Vec<_> = packed::ops(rest).flatten().map(|op| (need(&op), op.packed_len())).collect();
-        let least = writes.iter().map(|(need, _)| *need).min();
-        if writes.len() != self.entries.len() || writes.iter().all(|(need, _)| Some(*need) == least) {
+        let needs = || writes.iter().map(|(need, _)| *need);
+        let (least, most) = (needs().min().unwrap_or(0), needs().max().unwrap_or(0));
+        if writes.len() != self.entries.len() || least == most {
             return (None, sequence);
         }
         let mut parts = [(); 2].map(|()| (scope.to_vec(), Vec::new()));
         for ((need, length), entry) in writes.into_iter().zip(self.entries.drain(..)) {
-            let (ops, entries) = &mut parts[usize::from(Some(need) == least)];
+            let (ops, entries) = &mut parts[usize::from(need <= limit(least, most))];
             ops.extend_from_slice(rest.split_off(..length).unwrap_or_default());
             entries.push(entry);
         }

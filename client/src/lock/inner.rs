@@ -45,6 +45,8 @@ pub(super) struct Wait {
     over: Instant,
     /// When to renew the entry in the queue, which expires after `hold`.
     renew_at: Option<Instant>,
+    /// Why the last renewal was refused, if the store had no room for it.
+    refusal: Option<Error>,
 }
 
 /// Longest wait, because an `Instant` can overflow.
@@ -52,7 +54,7 @@ const WAIT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 impl Wait {
     pub(super) fn new(asked: Instant, hold: Duration, wait: Duration) -> Wait {
-        let mut wait = Wait { asked, hold, over: asked + wait.min(WAIT_MAX), renew_at: None };
+        let mut wait = Wait { asked, hold, over: asked + wait.min(WAIT_MAX), renew_at: None, refusal: None };
         wait.renewed(asked);
         wait
     }
@@ -60,6 +62,12 @@ impl Wait {
     /// The entry was renewed with a request sent at `asked`.
     fn renewed(&mut self, asked: Instant) {
         self.renew_at = Some(asked + self.hold / 3).filter(|_| asked + self.hold < self.over);
+        self.refusal = None;
+    }
+
+    /// Why the wait has failed, unless another client had the lock.
+    pub(super) fn into_refusal(self) -> Option<Error> {
+        self.refusal
     }
 
     async fn until_renewal(&self) {
@@ -185,6 +193,9 @@ impl Inner {
             Err(error) => {
                 tracing::debug!(%error, "cannot renew the place in the queue of a lock; trying again");
                 wait.renew_at = Some(Instant::now() + wait.hold / 10);
+                if matches!(error.reason(), Reason::QuotaExceeded | Reason::Overloaded) {
+                    wait.refusal = Some(error);
+                }
                 None
             }
         }
@@ -192,7 +203,7 @@ impl Inner {
 
     /// Waits until this client's entry holds the lock or the wait is over. A watch of the entry reports the grant. The
     /// entry is read after each event, and periodically in case the watch is late.
-    pub(super) async fn wait_for_grant(self: &Arc<Self>, mut wait: Wait) -> Option<LockToken> {
+    pub(super) async fn wait_for_grant(self: &Arc<Self>, wait: &mut Wait) -> Option<LockToken> {
         let mut pushes = Some(self.group.watch(&self.entry));
         loop {
             let interval = if pushes.is_some() { POLL_INTERVAL } else { POLL_INTERVAL_UNWATCHED };
@@ -201,7 +212,7 @@ impl Inner {
                 () = tokio::time::sleep(interval) => {}
                 () = tokio::time::sleep_until(wait.over) => return None,
                 () = wait.until_renewal() => {
-                    if let Some(token) = self.renew_place(&mut wait).await {
+                    if let Some(token) = self.renew_place(wait).await {
                         return Some(token);
                     }
                     continue;

@@ -70,6 +70,24 @@ async fn client_leaves_the_queue_after_the_wait_when_dropped_and_by_unlock() {
 }
 
 #[tokio::test]
+async fn waiter_that_loses_its_place_to_a_quota_names_the_quota() {
+    let (_world, nodes) = World::start(1, 1);
+    let (holder, waiter) = (lock(&nodes).await, lock(&nodes).await);
+    holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
+    let has_asked = AtomicBool::new(false);
+    nodes[0].script(move |frame| {
+        let asks = dtkv_client::packed::ops(&frame.ops).flatten().any(|op| op.kind == Kind::TryLock);
+        match asks && has_asked.swap(true, Ordering::SeqCst) {
+            true => Act::Fail(failure(Reason::QuotaExceeded)),
+            false => Act::Serve,
+        }
+    });
+    let error = waiter.try_lock(Duration::from_millis(300), Duration::from_secs(3)).await.unwrap_err();
+    assert_eq!((error.kind(), error.reason()), (ErrorKind::DidNotHappen, Reason::QuotaExceeded));
+    assert_eq!(waiter.state(), LockState::NotLocked);
+}
+
+#[tokio::test]
 async fn client_that_waits_longer_than_its_hold_keeps_its_place() {
     let (world, nodes) = World::start(1, 1);
     let (holder, early, late) = (lock(&nodes).await, lock(&nodes).await, lock(&nodes).await);

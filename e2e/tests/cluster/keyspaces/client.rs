@@ -103,6 +103,7 @@ async fn batches_listings_owners_and_locks_work_across_shards() -> Result<()> {
 
     cluster.client().admin().keyspace_set_quota(&name, 1 << 20).await?;
     let full = wait_until("the quota", PATIENCE, async || {
+        store.remove("job.a.more").await?;
         Ok(store.put("job.a.more", "v").await.err().ok_or("room"))
     })
     .await?;

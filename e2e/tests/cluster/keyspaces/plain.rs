@@ -11,6 +11,7 @@ use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use serde_json::json;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 fn carts(path: &str) -> String {
     format!("/v1/keyspaces/carts/{path}")
@@ -113,8 +114,10 @@ async fn a_quota_counts_the_shards_of_other_nodes_and_keys_are_served_without_th
         (Curl::new(&cluster, of_bob).await?, carts("keys/cart.alice"), carts("keys/cart.bob"));
     let large = format!("-d {}", "x".repeat(10_000));
     let large_once = format!("-H 'Idempotency-Key: large' {large}");
+    let length = AtomicUsize::new(2);
     let bob_gets = async |status| {
-        wait_until("the quota", PATIENCE, async || curl.expect("-d v", &bob, status).await.map(drop)).await
+        let larger = || format!("-d {}", "v".repeat(length.fetch_add(1, Ordering::Relaxed)));
+        wait_until("the quota", PATIENCE, async || curl.expect(&larger(), &bob, status).await.map(drop)).await
     };
     curl.steps(&[
         ("-d v", &bob, 201, ""),
@@ -126,7 +129,7 @@ async fn a_quota_counts_the_shards_of_other_nodes_and_keys_are_served_without_th
     ensure!(cluster.metric(of_bob, "dtkv_keyspace_quota_bytes{keyspace=\"carts\"}").await? == 10_000.0);
     ensure!(cluster.metric(of_bob, "dtkv_keyspace_quota_refusals_total").await? >= 1.0);
     curl.steps(&[
-        ("-d v", &alice, 507, "bytes, and its quota is 10000"),
+        (&format!("{large}x"), &alice, 507, "bytes, and its quota is 10000"),
         (&large_once, &alice, 201, ""),
         (&large, "/v1/keyspaces/neighbour/keys/a", 201, ""),
         ("", &bob, 200, "v"),

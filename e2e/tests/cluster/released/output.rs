@@ -128,7 +128,8 @@ async fn use_every_metric(cluster: &mut Cluster) -> Result<()> {
     })
     .await?;
     wait_until("a quota to refuse a write", patience, async || {
-        let put = cluster.client().keyspace("listed").put("large", vec![1; 2_000]).await;
+        let key = format!("large{}", rand::random::<u32>());
+        let put = cluster.client().keyspace("listed").put(key, vec![1; 2_000]).await;
         Ok(put.is_err_and(|error| error.reason() == Reason::QuotaExceeded))
     })
     .await?;

@@ -158,7 +158,10 @@ impl Teams {
         let status =
             edit(&self.bank, json!({"quota": "1Ki"}), "QuotaExceeded").await?.status.unwrap_or_default();
         ensure!((status.shards, status.enforced) == (Some(2), Some(true)), "{status:?}");
-        let put = async || refused(dtkv(&self.bank, WRITER, "put cart.alice.pen 1").await, "quota").map(Some);
+        let put = async || {
+            let line = format!("put cart.alice.pen{} 1", rand::random::<u32>());
+            refused(dtkv(&self.bank, WRITER, &line).await, "quota").map(Some)
+        };
         poll_slowly("growth is refused", LONG, put).await?;
         println!("{}", self.bank.namespace.kubectl(&["get", "dtkvk", "-o=wide"]).await?);
         edit(&self.bank, json!({"destroy": "carts"}), "Destroyed").await?;

@@ -1,21 +1,27 @@
-//! Refuses writes that add data to a keyspace which has reached its quota.
+//! Refuses writes that add data to a keyspace which has reached its quota. Like a full node, it keeps a `reserve` for
+//! the writes that keep applications alive.
 //!
 //! The leader of a shard decides, by the last known sizes of the other shards. The machine cannot: it knows only its own
 //! shard, and replicas free removed directories at their own pace. Sizes are fetched only for keyspaces in use.
+
+mod reserve;
 
 use crate::admission::{self, scope};
 use crate::calls::decode;
 use crate::calls::forward::Hop;
 use crate::service::Service;
 use bytes::Bytes;
+use dtkv_contract::packed::{Kind, single_ops};
 use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_machine::tree::Demand;
 use dtkv_node_raft::group::Group;
 use parking_lot::Mutex;
 use prost::Message;
+use reserve::Reserve;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -40,6 +46,8 @@ struct Usage {
     bytes: BTreeMap<u32, u64>,
     /// When a write last made the node look at its own replicas.
     looked: Option<Instant>,
+    /// While the keyspace is full.
+    reserve: Option<Reserve>,
 }
 
 /// In a question, all sizes are 0.
@@ -52,6 +60,11 @@ struct Sizes {
 impl Usage {
     fn of(&self, keyspace: &Keyspace) -> u64 {
         self.bytes.range(keyspace.group_ids()).map(|(_, bytes)| bytes).sum()
+    }
+
+    fn drop_outdated_reserve(&mut self, keyspace: &Keyspace) {
+        let used = self.of(keyspace);
+        self.reserve.take_if(|reserve| !reserve.lasts(keyspace.quota_bytes, used));
     }
 }
 
@@ -70,12 +83,28 @@ impl Service {
         if used < *quota_bytes || scope::first(ops).is_some_and(|scope| group.remembers(&scope)) {
             return Ok(());
         }
-        self.0.metrics.quota_refusals.with_label_values(&[name]).inc_by(group.is_leader().into());
+        // Other nodes only refer to the leader.
+        if !group.is_leader() {
+            return Ok(());
+        }
+        let until_then = match group.demand_of(ops)? {
+            Demand::Growth => "Until then, it accepts no writes that grow the data",
+            _ if self.take_reserve(keyspace, group.bytes_added_by(ops)?, ops) => return Ok(()),
+            _ => "Its reserve for locks and registrations has no room for this write either",
+        };
+        self.0.metrics.quota_refusals.with_label_values(&[name]).inc();
         let message = format!(
-            "keyspace {name} uses {used} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. Until \
-             then, only reads, removes and renewals are served"
+            "keyspace {name} uses {used} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. {until_then}"
         );
         Err(group.refuse_write(Failure::new(Reason::QuotaExceeded, message)))
+    }
+
+    fn take_reserve(&self, keyspace: &Keyspace, added: u64, ops: &[u8]) -> bool {
+        let has_lock = single_ops(ops).any(|op| op.kind == Kind::TryLock);
+        let mut all = self.0.quotas.0.lock();
+        let usage = all.entry(keyspace.name.clone()).or_default();
+        let used = usage.of(keyspace);
+        usage.reserve.get_or_insert_with(|| Reserve::new(keyspace.quota_bytes)).admit(used, added, has_lock)
     }
 
     fn usage(&self, keyspace: &Keyspace, own: &Group) -> u64 {
@@ -95,6 +124,7 @@ impl Service {
         let usage = all.entry(keyspace.name.clone()).or_default();
         usage.bytes.extend(local.by_group);
         usage.looked = Some(now);
+        usage.drop_outdated_reserve(keyspace);
         usage.of(keyspace)
     }
 
@@ -133,6 +163,7 @@ impl Service {
                 return false;
             };
             usage.bytes.retain(|id, _| keyspace.group_ids().contains(id));
+            usage.drop_outdated_reserve(keyspace);
             if usage.looked.is_some_and(|at| at.elapsed() < IN_USE)
                 || usage.of(keyspace) >= keyspace.quota_bytes
             {

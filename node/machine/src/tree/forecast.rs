@@ -1,7 +1,7 @@
 //! Estimates from the current tree what operations will cost, before they are applied.
 
 use super::Tree;
-use dtkv_contract::cost::{GET_OVERHEAD_BYTES, parent_bytes};
+use dtkv_contract::cost::{GET_OVERHEAD_BYTES, grows, parent_bytes};
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::{BATCH_BYTES_MAX, CREATED_NODE_BYTES};
 use dtkv_contract::operation::Growth;
@@ -37,14 +37,32 @@ impl Tree {
             Growth::WithNewValue if !op.has_new_value => return Demand::Nothing,
             _ => {}
         }
-        let nearest = self.nearest(op.key);
-        let is_no_larger =
-            **nearest.key() == *op.key && nearest.value().map_or(0, |value| value.len()) >= op.value.len();
-        let parents = self.made_path(op).map_or(0, |path| parent_bytes(path, nearest.key().len() + 1));
-        let is_registration =
-            op.ttl_ms.is_some() && op.key.len() + op.value.len() + parents <= REGISTRATION_BYTES_MAX;
-        let stays_small = is_no_larger || is_registration || op.kind == Kind::TryLock;
+        let is_registration = op.ttl_ms.is_some() && self.bytes_with_parents(op) <= REGISTRATION_BYTES_MAX;
+        let stays_small = self.is_no_larger(op) || is_registration || op.kind == Kind::TryLock;
         if stays_small && !planted::has(Mistake::ReserveNotUsed) { Demand::Reserve } else { Demand::Growth }
+    }
+
+    /// About how much these operations add at most. One that only replaces what is there counts nothing.
+    pub fn bytes_added_by(&self, ops: &[u8]) -> usize {
+        let adds = |op: &Op<'_>| match op.kind {
+            Kind::TryLock => !self.has_lock_entry(op),
+            _ => grows(op) && !self.is_no_larger(op),
+        };
+        single_ops(ops).filter(adds).map(|op| CREATED_NODE_BYTES + self.bytes_with_parents(&op)).sum()
+    }
+
+    fn is_no_larger(&self, op: &Op<'_>) -> bool {
+        let nearest = self.nearest(op.key);
+        **nearest.key() == *op.key && nearest.value().map_or(0, |value| value.len()) >= op.value.len()
+    }
+
+    fn bytes_with_parents(&self, op: &Op<'_>) -> usize {
+        let missing = |path| parent_bytes(path, self.nearest(op.key).key().len() + 1);
+        op.key.len() + op.value.len() + self.made_path(op).map_or(0, missing)
+    }
+
+    fn has_lock_entry(&self, op: &Op<'_>) -> bool {
+        op.session.is_some_and(|(client, _)| self.find(&entry_key(op.key, &client)).is_some())
     }
 
     /// Whether these operations may end a TTL, or keep one from ending. A small write may renew the node that it names,
@@ -54,9 +72,7 @@ impl Tree {
         single_ops(ops).any(|op| match op.kind {
             Kind::UpdateTtl | Kind::UpdateLease | Kind::KeepAlive | Kind::Expire => true,
             // Only a holder or a waiter renews anything. Another caller would get the lock after it has given up.
-            Kind::TryLock => {
-                op.session.is_some_and(|(client, _)| self.find(&entry_key(op.key, &client)).is_some())
-            }
+            Kind::TryLock => self.has_lock_entry(&op),
             // They must not be dropped behind such a renewal.
             Kind::Unlock | Kind::DropOwner => true,
             _ if op.value.len() > REGISTRATION_BYTES_MAX => false,

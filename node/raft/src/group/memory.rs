@@ -27,6 +27,14 @@ impl Group {
         Ok(self.0.replica.state()?.machine.tree.demand_of(ops))
     }
 
+    /// About how much these operations add to the tree at most.
+    ///
+    /// # Errors
+    /// While the replica has no state.
+    pub fn bytes_added_by(&self, ops: &[u8]) -> Result<u64, Failure> {
+        Ok(self.0.replica.state()?.machine.tree.bytes_added_by(ops) as u64)
+    }
+
     /// About how much memory the state would take; None unless the replica is unloaded.
     pub fn unloaded_bytes(&self) -> Option<u64> {
         self.0.replica.unloaded_bytes()

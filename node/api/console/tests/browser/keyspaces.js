@@ -77,8 +77,9 @@ test("keys work within partitions, and nothing is offered or requested that is r
 
 test("a full keyspace shows as a problem, and a write to it is not repeated", async (page) => {
   const large = { method: "PUT", body: "v".repeat(70_000) };
+  let number = 0;
   await eventually(async () =>
-    assert.equal((await fetch(`${origin}/v1/keyspaces/config/keys/large`, large)).status, 507),
+    assert.equal((await fetch(`${origin}/v1/keyspaces/config/keys/large${number++}`, large)).status, 507),
   );
   await open(page, "/cluster");
   await sees(region(page, "Health"), /config.*quota/);

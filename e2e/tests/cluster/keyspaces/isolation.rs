@@ -1,0 +1,82 @@
+//! What keeps working beside a full quota or a stopped group.
+
+use crate::cluster::http::curl::Curl;
+use anyhow::{Context, Result, ensure};
+use dtkv_client::admin::NewKeyspace;
+use dtkv_client::v1::failure::Reason;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
+use std::time::Duration;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+async fn wait_for_status(address: &str, path: &str, status: u16) -> Result<()> {
+    let what = format!("{status} for {path}");
+    wait_until(&what, PATIENCE, async || Ok(http_get(address, path).await?.0 == status)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_keyspace_keeps_its_applications_alive_within_a_reserve() -> Result<()> {
+    let cluster = Cluster::start("reserve", "it creates a catalog", ClusterOptions::new(1, 1)).await?;
+    cluster.client().admin().keyspace_create(&NewKeyspace::new("full").quota_bytes(10_000)).await?;
+    let store = cluster.client().keyspace("full");
+    store.put("flag", "false").await?;
+    store.put("large", vec![0; 900_000]).await?;
+
+    let register = async |number: u32| store.put_temp(format!("web{number}"), vec![0; 4_000], HOUR).await;
+    let (grown, registered) = tokio::join!(store.put("new", "v"), register(0));
+    ensure!(grown.is_err_and(|error| error.reason() == Reason::QuotaExceeded));
+    registered?;
+    let mut count = 1;
+    let refusal = loop {
+        match register(count).await {
+            Ok(_) => count += 1,
+            Err(error) => break error,
+        }
+        ensure!(count < 100, "the reserve has no end");
+    };
+    ensure!(count > 50 && refusal.message().contains("reserve"), "after {count}: {refusal}");
+
+    register(0).await?;
+    store.put("flag", "true").await?;
+    store.lock("leader")?.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopped_shard_holds_up_neither_load_balancers_nor_heartbeats() -> Result<()> {
+    let mut cluster = Cluster::start("stopped-shard", "it kills nodes", ClusterOptions::new(3, 1)).await?;
+    let new = NewKeyspace::new("pairs").partition_depth(1).shards(8).replicas(2);
+    cluster.client().admin().keyspace_create(&new).await?;
+    let (http, client) = (cluster.node(1).http_address(), cluster.node(1).client_address());
+
+    cluster.node_mut(3).kill()?;
+    wait_for_status(&http, "/readyz", 503).await?;
+    wait_for_status(&client, "/v1/health", 200).await?;
+    let curl = Curl::new(&cluster, 1).await?;
+    let heartbeat = [("-X PATCH", "/v1/keyspaces/pairs/owners/me?timeout=60s", 503, "of 8 shards have done")];
+    tokio::time::timeout(Duration::from_secs(30), curl.steps(&heartbeat))
+        .await
+        .context("the heartbeat")??;
+
+    cluster.node_mut(2).kill()?;
+    wait_for_status(&client, "/v1/health", 503).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_returning_node_learns_of_a_keyspace_while_the_catalog_has_no_quorum() -> Result<()> {
+    const NEW: &str = "/v1/keyspaces/new";
+    let mut cluster = Cluster::start("old-copy", "it kills nodes", ClusterOptions::new(4, 4)).await?;
+    let admin = cluster.client().admin();
+    admin.keyspace_create(&NewKeyspace::new("first")).await?;
+    cluster.node_mut(3).kill()?;
+    admin.keyspace_create(&NewKeyspace::new("new")).await?;
+    wait_for_status(&cluster.node(4).client_address(), NEW, 200).await?;
+
+    cluster.node_mut(1).kill()?;
+    cluster.node_mut(2).kill()?;
+    cluster.restart(3).await?;
+    wait_for_status(&cluster.node(3).client_address(), NEW, 200).await?;
+    cluster.finish()
+}
