@@ -484,7 +484,7 @@ impl Group {
         let is_unused = || {
             self.0.contact.age() > patience
                 && self.member_nodes().is_empty()
-                && (!self.has_gone_back() || self.lacks_source_of_entries())
+                && (!self.may_replace_voter() || self.lacks_source_of_entries())
                 && self.no_entries().is_none()
                 && !planted::has(Mistake::EmptyReplicaAwaited)
         };

@@ -20,6 +20,15 @@ use std::time::Duration;
 const ASK_INTERVAL: Duration = Duration::from_secs(2);
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// What the answers of all peers say about some groups.
+#[derive(Default)]
+struct Verdicts {
+    /// Their generation has ended for some peer, and is held by none.
+    ended: BTreeSet<u32>,
+    /// Their leader does not count this node as a member.
+    left_out: BTreeSet<u32>,
+}
+
 /// Asks again and again, for peers that were away when this node started.
 pub(super) async fn run(store: Weak<Inner>) {
     loop {
@@ -67,12 +76,16 @@ impl Store {
     }
 
     /// Answers the question of a peer.
-    pub(super) fn fates(&self, query: &peer::FateQuery) -> peer::Fates {
+    pub(super) fn fates(&self, asker: NodeId, query: &peer::FateQuery) -> peer::Fates {
         let mut fates = peer::Fates::default();
         for (&id, generation) in &query.generations {
             let group = self.group(GroupId(id));
-            if group.is_ok_and(|group| group.generation() == *generation && !group.has_gone_back()) {
+            if let Some(group) = group.ok().filter(|it| it.generation() == *generation && !it.has_gone_back())
+            {
                 fates.held.push(id);
+                if group.is_leader() && group.is_ready() && !group.member_nodes().contains(&asker) {
+                    fates.left_out.push(id);
+                }
             } else if self.tombstone_of(GroupId(id)).is_ok_and(|it| it.ended_generations.contains(generation))
             {
                 fates.ended.push(id);
@@ -87,8 +100,9 @@ impl Store {
             return;
         }
         let gone_back: Vec<Group> = self.groups().into_iter().filter(Group::has_gone_back).collect();
-        let ended =
-            self.ask_for_ended(gone_back.iter().map(|group| (group.id().0, group.generation()))).await;
+        let Verdicts { ended, left_out } =
+            self.ask_for_fates(gone_back.iter().map(|group| (group.id().0, group.generation()))).await;
+        gone_back.iter().for_each(|group| group.set_left_out(left_out.contains(&group.id().0)));
         for group in gone_back.iter().filter(|group| ended.contains(&group.id().0)) {
             if let Err(failure) = self.drop_replica(group).await {
                 tracing::warn!(group = %group.id(), %failure, "cannot drop the replica of a destroyed group");
@@ -112,7 +126,9 @@ impl Store {
     /// A disk that went back may have lost its tombstones. A generation that began again would count as ended.
     pub(super) async fn check_not_ended(&self, descriptor: &pb::Descriptor) -> Result<(), Failure> {
         let pb::Descriptor { group_id, generation, .. } = *descriptor;
-        if self.may_have_lost_replicas() && !self.ask_for_ended([(group_id, generation)]).await.is_empty() {
+        if self.may_have_lost_replicas()
+            && !self.ask_for_fates([(group_id, generation)]).await.ended.is_empty()
+        {
             let message =
                 format!("g{group_id} was destroyed with this layout: create it with a new layout hash");
             return Err(Failure::new(Reason::GroupDestroyed, message));
@@ -120,24 +136,24 @@ impl Store {
         Ok(())
     }
 
-    /// The groups whose generation has ended for some peer, and is held by none.
-    async fn ask_for_ended(&self, generations: impl IntoIterator<Item = (u32, u64)>) -> BTreeSet<u32> {
+    async fn ask_for_fates(&self, generations: impl IntoIterator<Item = (u32, u64)>) -> Verdicts {
         let query = peer::FateQuery { generations: generations.into_iter().collect() };
         if query.generations.is_empty() {
-            return BTreeSet::new();
+            return Verdicts::default();
         }
         let ask = |node| {
             let question = peer::Message { body: Some(Body::FateQuery(query.clone())), ..Default::default() };
             self.0.transport.call_within(ASK_TIMEOUT, node, peer::Lane::Control, question)
         };
-        let (mut ended, mut held) = (BTreeSet::new(), BTreeSet::new());
+        let (mut ended, mut held, mut left_out) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for answer in join_all(self.connected_peers().into_iter().map(ask)).await.into_iter().flatten() {
             if let Some(Body::Fates(fates)) = answer.body {
                 ended.extend(fates.ended);
                 held.extend(fates.held);
+                left_out.extend(fates.left_out);
             }
         }
-        &ended - &held
+        Verdicts { ended: &ended - &held, left_out }
     }
 
     pub(super) fn connected_peers(&self) -> Vec<NodeId> {

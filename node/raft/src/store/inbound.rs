@@ -46,7 +46,7 @@ impl Inbound for StoreInbound {
             return drop(tokio::spawn(store.note_end(end)));
         }
         if let Some(pb::message::Body::FateQuery(query)) = &message.body {
-            let body = Some(pb::message::Body::Fates(store.fates(query)));
+            let body = Some(pb::message::Body::Fates(store.fates(from, query)));
             return reply.send(pb::Message { call: message.call, body, ..Default::default() });
         }
         if let Some(pb::message::Body::RecordsQuery(checksum)) = message.body {

@@ -55,6 +55,8 @@ pub struct RollbackGuard {
     leads_from: Mutex<Option<pb::LogId>>,
     /// Not stored: after a restart, the replica asks its leader again.
     is_contradicted: AtomicBool,
+    /// The leader has last said that this replica is no member.
+    is_left_out: AtomicBool,
 }
 
 /// The progress of catching up, in one era.
@@ -134,6 +136,15 @@ impl Group {
     /// Whether a damaged table has cost the replica entries, and it knows no leader that has them.
     pub(in crate::group) fn lacks_source_of_entries(&self) -> bool {
         self.0.rollback_guard.has_lost_entries.load(Ordering::SeqCst) && !self.has_leader()
+    }
+
+    pub(crate) fn set_left_out(&self, is_left_out: bool) {
+        self.0.rollback_guard.is_left_out.store(is_left_out, Ordering::SeqCst);
+    }
+
+    /// Whether the replica has gone back, and may be a voter for all that it knows.
+    pub(in crate::group) fn may_replace_voter(&self) -> bool {
+        self.has_gone_back() && !self.0.rollback_guard.is_left_out.load(Ordering::SeqCst)
     }
 
     /// Whether the replica has gone back and committed other entries than its group. It must be replaced.

@@ -86,6 +86,19 @@ fn holds<F: Future<Output = ()>>(script: impl FnOnce(Play) -> F) {
 }
 
 #[test]
+fn only_a_leader_says_that_a_node_is_no_member() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.lead(1).await;
+        let generation = cluster.group(1).expect("it runs").generation();
+        let query = FateQuery { generations: [(GROUP.0, generation)].into() };
+        let left_out = |at, asker| cluster.store(at).expect("it runs").fates(NodeId(asker), &query).left_out;
+        eventually("n1 leaves n4 out", || async { left_out(1, 4) == [GROUP.0] }).await;
+        assert!(left_out(1, 2).is_empty() && left_out(2, 4).is_empty());
+    });
+}
+
+#[test]
 fn an_older_copy_that_votes_is_found() {
     finds(Mistake::GoneBackCounts, async |play: Play| {
         let cluster = &play.cluster;
@@ -416,7 +429,7 @@ fn an_older_copy_does_not_bring_back_a_destroyed_group() {
         destroy_group(cluster, &[2]).await;
         let query = FateQuery { generations: [(GROUP.0, generation)].into() };
         let peer = cluster.store(1).expect("it runs");
-        eventually("n1 has heard of it", || async { !peer.fates(&query).ended.is_empty() }).await;
+        eventually("n1 has heard of it", || async { !peer.fates(NodeId(2), &query).ended.is_empty() }).await;
         play.restore_disk(2, &copy).await;
         eventually("n2 drops its replica", || async { cluster.group(2).is_none() }).await;
     });
