@@ -15,12 +15,12 @@ impl Service {
         self.obstacle().is_none()
     }
 
-    /// Whether this node serves as well as any other would. A group without a quorum does not count, unless that may be
+    /// Whether this node serves as well as any other would. A group without a quorum does not count, unless that is probably
     /// among the nodes that this one cannot reach.
     pub(crate) fn is_serving(&self) -> bool {
-        let is_in_minority = self.is_in_minority();
+        let may_be_apart = self.is_in_minority() || !self.0.store.groups().iter().any(Group::is_ready);
         self.own_obstacle().is_none()
-            && self.0.store.is_ready_among(|group| is_in_minority || group.is_at_fault())
+            && self.0.store.is_ready_among(|group| may_be_apart || group.is_at_fault())
     }
 
     fn is_in_minority(&self) -> bool {
