@@ -53,17 +53,7 @@ impl Group {
         let begun = async {
             if damage.remedy == Remedy::Memory {
                 let replica = self.0.replica.clone();
-                match blocking(move || replica.check_room_to_store(replica.loaded_bytes())).await {
-                    // A copy takes less room, and shrinks with the group. The machine here applies no removal any more.
-                    Err(no_room) if !damage.is_only_unreadable() && self.member_nodes().len() > 1 => {
-                        if self.set_aside_if_doubted().await.is_ok() {
-                            let _ = self.request_copy(self.member_nodes(), false).await;
-                        }
-                        // Its advice holds until a copy has arrived.
-                        return Err(no_room);
-                    }
-                    checked => checked?,
-                }
+                blocking(move || replica.check_room_to_store(replica.loaded_bytes())).await?;
             }
             // First, so that no copy is sent in vain.
             if !damage.is_only_unreadable() {
