@@ -191,9 +191,9 @@ mod tests {
     fn an_emptied_tree_gives_its_memory_back() {
         let mut tree = Tree::new();
         let mut sizes = Vec::new();
-        for (index, kind) in [(1, Kind::Put), (2, Kind::Remove)] {
+        for (index, kind, value) in [(1, Kind::Put, &b"v"[..]), (2, Kind::Remove, b"")] {
             let mut ops = Vec::new();
-            (0..10_000).for_each(|key| Op::new(kind, key.to_string().as_bytes(), b"").pack(&mut ops));
+            (0..10_000).for_each(|key| Op::new(kind, key.to_string().as_bytes(), value).pack(&mut ops));
             let at = ApplyContext { index, time_ms: 1, clock_ms: 1, format: 0 };
             tree.apply(at, &ops, &mut Vec::new()).unwrap();
             tree.take_dirty();
