@@ -74,7 +74,7 @@ impl Slab {
         Slot((number * CHUNK + at) as u32)
     }
 
-    /// Frees the slot. Whoever still refers to it must use [`Slab::get`].
+    /// Frees the slot. Code that still refers to it must use [`Slab::get`].
     pub(super) fn release(&mut self, slot: Slot) {
         let (number, at) = slot.parts();
         let chunk = &mut self.chunks[number];
