@@ -112,14 +112,17 @@ async fn a_repair_from_memory_waits_for_room_and_keeps_the_machine() {
     let cluster = filled_with(&[1], &[1], options).await;
     store_applied(&cluster, 1).await;
     cluster.flip_bit(1, "state", "<g1:12>");
-    free.store(30 << 20, Ordering::Relaxed);
+    free.store(8 << 20, Ordering::Relaxed);
     let group = replica(&cluster, 1, 1);
     group.read_back().await;
     eventually("a blocked repair", || async { group.integrity().1.contains("to store the state again") })
         .await;
     assert!(group.is_repairing_from_memory());
-    free.store(1 << 30, Ordering::Relaxed);
+    let engine = cluster.store(1).0.engine.clone();
+    free.store(engine.disk_space().reserve_bytes - (1 << 20), Ordering::Relaxed);
     assert_has_all_keys(&cluster, 1, 1).await;
+    assert!(engine.is_disk_low(), "the repair has used the reserve");
+    drop(engine);
     drop(group);
     cluster.stop().await;
 }

@@ -135,16 +135,20 @@ impl Replica {
 
     /// Checks that a state of this size can be stored beside the old one. A write that does not fit would end the process.
     ///
+    /// Like a snapshot, it may use most of the reserve: a damaged replica applies no removal and keeps its log, so waiting
+    /// frees nothing.
+    ///
     /// # Errors
     /// When the disk has too little room.
     pub fn check_room_to_store(&self, state_bytes: u64) -> io::Result<()> {
-        let (needed, spare) = (REPAIR_COPIES * state_bytes, self.engine.spare_disk_bytes());
-        if needed <= spare {
+        self.engine.look_at_space();
+        let (needed, room) = (REPAIR_COPIES * state_bytes, self.engine.room_for_snapshot(0));
+        if needed <= room {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "the disk is too full to store the state again: that needs {needed} bytes beyond the reserve, and {spare} are \
-             free. Enlarge the disk or free some space without a restart, which would lose what is only in memory"
+            "the disk is too full to store the state again: that needs {needed} bytes, and {room} can be \
+             spared. Enlarge the disk or free some space without a restart, which would lose what is only in memory"
         )))
     }
 
@@ -161,7 +165,8 @@ impl Replica {
         self.check_room_to_store(self.loaded_bytes())?;
         let _disk = dtkv_host::thread::block_on(self.disk.lock());
         let mut state = self.state.write();
-        let damage = state.damage.as_mut().filter(|damage| damage.remedy == Remedy::Memory);
+        let has_machine = !state.is_dropped;
+        let damage = state.damage.as_mut().filter(|damage| has_machine && damage.remedy == Remedy::Memory);
         let damage = damage.ok_or_else(|| io::Error::other("the state in memory is not trusted"))?;
         // There is one attempt: the machine is gone if the replacement fails.
         damage.remedy = Remedy::Peers(Vec::new());
