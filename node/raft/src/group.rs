@@ -475,7 +475,7 @@ impl Group {
     }
 
     /// Whether the group goes on without this replica: its leader leaves it out, or it has no leader although the nodes
-    /// of a majority are reachable and do not lack one. Such a replica must not make its whole node not ready.
+    /// of a majority are reachable and do not lack one.
     pub fn is_orphaned(&self) -> bool {
         let patience = 5 * Duration::from_millis(self.0.options.election_timeout_max_ms);
         let is_alone = || self.0.contact.is_orphaned(patience) && !self.was_group_leaderless(patience);
@@ -490,6 +490,13 @@ impl Group {
         };
         self.fatal_error().is_none()
             && (self.no_entries() == Some(NoEntries::LeftOut) || is_alone() || is_unused())
+    }
+
+    /// Whether the node can be ready although this replica is not.
+    pub(crate) fn is_excused(&self) -> bool {
+        // A voter that went back counts for no quorum until it has its snapshot, so a rolling restart must wait for it.
+        let is_awaited = self.no_entries() == Some(NoEntries::LeftOut) && self.may_replace_voter();
+        self.is_damaged() || self.is_orphaned() && !is_awaited
     }
 
     /// Drops history for watches and cached log that exceed their limits. To be called for parked replicas as well.

@@ -297,8 +297,7 @@ impl Store {
 
     /// The same, if only some of the replicas count.
     pub fn is_ready_among(&self, counts: impl Fn(&Group) -> bool) -> bool {
-        let passes =
-            |group: &Group| group.is_ready() || !counts(group) || group.is_orphaned() || group.is_damaged();
+        let passes = |group: &Group| group.is_ready() || !counts(group) || group.is_excused();
         !self.is_disk_stalled()
             && self.0.failed.read().is_empty()
             && self.0.groups.read().values().all(passes)

@@ -4,7 +4,7 @@ use super::{Play, finds, play};
 use crate::store::records;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup};
 use crate::store::simulation::nemesis::set_members;
-use crate::store::simulation::network::{Fate, Flow};
+use crate::store::simulation::network::{Fate, Flow, Weather};
 use dtkv_checker::wait::eventually;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::ids::NodeId;
@@ -95,6 +95,24 @@ fn only_a_leader_says_that_a_node_is_no_member() {
         let left_out = |at, asker| cluster.store(at).expect("it runs").fates(NodeId(asker), &query).left_out;
         eventually("n1 leaves n4 out", || async { left_out(1, 4) == [GROUP.0] }).await;
         assert!(left_out(1, 2).is_empty() && left_out(2, 4).is_empty());
+    });
+}
+
+#[test]
+fn an_older_copy_is_not_ready_while_its_voter_awaits_a_snapshot() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        let copy = play.copy_disk(2).await;
+        cluster.lead(1).await;
+        cluster.crash(2).await;
+        cluster.outgrow_log(&[1, 3]).await;
+        cluster.network.set_weather(Weather { snapshots_broken: 1.0, ..Weather::default() });
+        play.restore_disk(2, &copy).await;
+        let is_left_out = || cluster.group(2).is_some_and(|group| group.has_leader() && group.is_orphaned());
+        eventually("n1 leaves n2 out", || async { is_left_out() }).await;
+        assert!(!cluster.store(2).expect("it runs").is_ready());
+        cluster.network.set_weather(Weather::default());
+        wait_counted(cluster, 2).await;
     });
 }
 
