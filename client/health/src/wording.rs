@@ -80,8 +80,9 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         .group("all data is lost; see dtkv group destroy --help"),
         NoSoundReplica => error(
             format!("{groups} cannot serve, because every running replica is damaged"),
-            "bring back any node that is away. If no sound replica is left, choose the state to keep with \
-             `dtkv group repair`. If that fails, or to restore a backup instead, see `dtkv group destroy --help`",
+            "if a repair waits for disk space, free some and do not restart the node. Bring back any node that is away. \
+             If no sound replica is left, choose the state to keep with `dtkv group repair`. If that fails, or to restore a \
+             backup instead, see `dtkv group destroy --help`",
         )
         .group("no sound replica answers; if none is left, choose a state with dtkv group repair"),
         NoLeader if detail.is_empty() => error(

@@ -457,6 +457,14 @@ impl Engine {
         if total_bytes == 0 { u64::MAX } else { free_bytes.saturating_sub(reserve_bytes) }
     }
 
+    /// Measures how much of the disk a state may take that is stored again. A damaged replica applies no removal and keeps
+    /// its log, so waiting frees nothing, and it may use as much of the reserve as a snapshot. A fixed reserve is left alone,
+    /// because it may not cover what RocksDB still has to write.
+    pub fn room_for_repair(&self) -> u64 {
+        let spare = self.spare_disk_bytes();
+        if self.0.options.disk_reserve_bytes.is_some() { spare } else { spare.max(self.room_for_snapshot(0)) }
+    }
+
     /// The data directory.
     pub fn path(&self) -> &std::path::Path {
         &self.0.options.path

@@ -13,7 +13,7 @@ pub(crate) const WORTHWHILE_BYTES: u64 = 1 << 20;
 /// Number of tables of the last level in one piece of a compaction of all state.
 const PIECE_TABLES: usize = 8;
 /// Greater than every key.
-const END: [u8; 32] = [0xff; 32];
+pub(crate) const END: [u8; 32] = [0xff; 32];
 
 /// What is known about each family.
 pub(super) struct Accounts {

@@ -5,10 +5,10 @@
 //!
 //! Recycled write-ahead files keep their size, too. They shrink as soon as the node is quiet or its disk is low.
 
-use crate::databases::Databases;
+use crate::databases::{Databases, Record};
 use crate::health::space::SpaceWatch;
 use crate::rocks::Rocks;
-use crate::rocks::room::WORTHWHILE_BYTES;
+use crate::rocks::room::{END, WORTHWHILE_BYTES};
 use crate::rocks::tuning::RECYCLED_FILES;
 use dtkv_host::thread::Thread;
 use dtkv_node_base::clock;
@@ -16,6 +16,7 @@ use dtkv_node_base::disk_format::{Family, group_log_range, group_state_range};
 use dtkv_node_base::ids::GroupId;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -140,6 +141,10 @@ impl Reclaimer {
 
     /// False: it had to stop. A snapshot that is being sent keeps the old tables, so each piece can leave less room.
     fn compact_in_pieces(&self, family: Family) -> bool {
+        if !self.has_room_to_compact(family) {
+            return false;
+        }
+        self.look_for_damage(family);
         for piece in self.rocks.pieces(family) {
             if self.state.lock().stopping || !self.has_room_to_compact(family) {
                 return false;
@@ -147,6 +152,13 @@ impl Reclaimer {
             self.rocks.compact(family, &piece);
         }
         true
+    }
+
+    /// A damaged block that a compaction meets ends the node, and with it the sound state in memory. One that a read
+    /// meets prevents the compaction, and begins a repair.
+    fn look_for_damage(&self, family: Family) {
+        let reads_on = |record: io::Result<Record>| record.is_ok() && !self.state.lock().stopping;
+        self.rocks.scan_snapshot(family, &[], &END[..], || true, reads_on);
     }
 
     fn has_room_to_compact(&self, family: Family) -> bool {

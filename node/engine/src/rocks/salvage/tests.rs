@@ -1,6 +1,7 @@
 use super::*;
 use crate::crash::{copy_unsynced_lost, flip_bit};
 use crate::{Engine, EngineError, EngineMetrics, WriteOp, advice};
+use dtkv_checker::wait::eventually;
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -104,6 +105,22 @@ fn after_a_read_has_found_damage_no_compaction_stops_the_writes() {
     engine.rocks().compact(Family::State, &(vec![0], vec![1]));
     engine.rocks().state.wait_for_compact(&Default::default()).unwrap();
     engine.write_state_blocking([WriteOp::delete(Family::State, [0])]).unwrap();
+}
+
+#[tokio::test]
+async fn a_low_disk_finds_damage_before_its_compaction_would_stop_the_writes() {
+    let (directory, engine) = filled();
+    drop(engine);
+    let low = EngineOptions { disk_reserve_bytes: Some(1 << 60), ..options(directory.path()) };
+    let engine = Engine::open(low, EngineMetrics::register(&prometheus::Registry::new())).unwrap();
+    let write = || {
+        engine.write_state_blocking([WriteOp::delete(Family::State, disk_format::progress_key(GROUPS[1]))])
+    };
+    write().unwrap();
+    flip_bit(directory.path(), "state", b"<g2:50>");
+    engine.rocks().keep_garbage(Family::State);
+    eventually("the damage is found", || async { engine.damage(Family::State).is_some() }).await;
+    write().unwrap();
 }
 
 /// No scan reads deleted records, so only the note on disk keeps the next start from failing in the same way.

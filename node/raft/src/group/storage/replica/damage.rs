@@ -135,14 +135,10 @@ impl Replica {
 
     /// Checks that a state of this size can be stored beside the old one. A write that does not fit would end the process.
     ///
-    /// Like a snapshot, it may use most of the reserve: a damaged replica applies no removal and keeps its log, so waiting
-    /// frees nothing.
-    ///
     /// # Errors
     /// When the disk has too little room.
     pub fn check_room_to_store(&self, state_bytes: u64) -> io::Result<()> {
-        self.engine.look_at_space();
-        let (needed, room) = (REPAIR_COPIES * state_bytes, self.engine.room_for_snapshot(0));
+        let (needed, room) = (REPAIR_COPIES * state_bytes, self.engine.room_for_repair());
         if needed <= room {
             return Ok(());
         }
