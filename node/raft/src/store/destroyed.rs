@@ -25,7 +25,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 struct Verdicts {
     /// Their generation has ended for some peer, and is held by none.
     ended: BTreeSet<u32>,
-    /// Their leader does not count this node as a member.
+    /// Their leader does not count this node as a voter.
     left_out: BTreeSet<u32>,
 }
 
@@ -83,7 +83,7 @@ impl Store {
             if let Some(group) = group.ok().filter(|it| it.generation() == *generation && !it.has_gone_back())
             {
                 fates.held.push(id);
-                if group.is_leader() && group.is_ready() && !group.member_nodes().contains(&asker) {
+                if group.is_leader() && group.is_ready() && !group.voter_nodes().contains(&asker) {
                     fates.left_out.push(id);
                 }
             } else if self.tombstone_of(GroupId(id)).is_ok_and(|it| it.ended_generations.contains(generation))

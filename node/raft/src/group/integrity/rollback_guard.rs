@@ -55,7 +55,7 @@ pub struct RollbackGuard {
     leads_from: Mutex<Option<pb::LogId>>,
     /// Not stored: after a restart, the replica asks its leader again.
     is_contradicted: AtomicBool,
-    /// The leader has last said that this replica is no member.
+    /// The leader has last said that this replica is no voter.
     is_left_out: AtomicBool,
 }
 

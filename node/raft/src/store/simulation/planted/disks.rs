@@ -108,7 +108,8 @@ fn an_older_copy_is_not_ready_while_its_voter_awaits_a_snapshot() {
         cluster.outgrow_log(&[1, 3]).await;
         cluster.network.set_weather(Weather { snapshots_broken: 1.0, ..Weather::default() });
         play.restore_disk(2, &copy).await;
-        let is_left_out = || cluster.group(2).is_some_and(|group| group.has_leader() && group.is_orphaned());
+        let is_left_out =
+            || cluster.group(2).is_some_and(|group| group.leader().is_some() && group.is_orphaned());
         eventually("n1 leaves n2 out", || async { is_left_out() }).await;
         assert!(!cluster.store(2).expect("it runs").is_ready());
         cluster.network.set_weather(Weather::default());
