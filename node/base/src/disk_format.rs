@@ -47,6 +47,13 @@ pub const FORMAT_EMPTY_VALUES: u32 = 8;
 /// keep-alive leaves inherited locks alone. Earlier releases would reach another state.
 pub const FORMAT_INHERITED_TTLS: u32 = 9;
 
+/// Since this format, an expiry can trim the sessions. Earlier releases would keep them.
+pub const FORMAT_TRIMMED_SESSIONS: u32 = 9;
+
+/// Since this format, a lock in a partition can lie in a temporary directory, and go with the directory that it guards.
+/// Earlier releases would refuse both. They would also refuse the retry of a numbered batch that spans partitions.
+pub const FORMAT_PARTITION_RULES: u32 = 9;
+
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.
 #[inline]

@@ -15,7 +15,7 @@ pub struct Guarded {
 /// Limits a command for an owner to one shard.
 #[derive(Args, Debug)]
 pub struct Partition {
-    /// In a keyspace: only on the shard that has this key, instead of all shards
+    /// In a keyspace: only the shard that has this key; for drop-owner, only its partition
     #[arg(long, value_name = "KEY")]
     pub partition: Option<String>,
 }
@@ -59,6 +59,9 @@ pub struct OwnedArgs {
 pub struct LockArgs {
     /// Dotted key of the lock
     pub key: String,
+    /// Create missing parent directories
+    #[arg(short = 'p', long)]
+    pub create_parents: bool,
     /// How long a grant lasts without renewal; dtkv renews it three times in this period
     #[arg(long, value_parser = parse_duration, default_value = "30s", value_name = "TIME")]
     pub hold: Duration,
@@ -82,8 +85,9 @@ impl LockArgs {
             format!("--hold={}", write_duration(self.hold)),
             format!("--wait={}", write_duration(self.wait)),
             format!("--grace={}", write_duration(self.grace)),
-            "--".to_string(),
         ];
+        words.extend(self.create_parents.then(|| "--create-parents".to_string()));
+        words.push("--".to_string());
         words.extend(self.command.iter().cloned());
         words
     }

@@ -10,7 +10,8 @@ use crate::context::Context;
 use crate::settings::Settings;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_client::{Lock, LockToken};
+use dtkv_client::v1::Code;
+use dtkv_client::{Error, Group, Lock, LockToken, MkdirOptions};
 use family::Family;
 use nix::sys::signal::Signal;
 use nix::unistd::getppid;
@@ -37,7 +38,7 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError
     let alone = context.alone().await?;
     let lock = alone.group().lock(&args.key)?;
     let granted = tokio::select! {
-        granted = lock.try_lock(args.hold, args.wait) => granted?,
+        granted = acquire(alone.group(), &lock, &args) => granted?,
         signal = signals.next() => {
             lock.unlock().await?;
             return Ok(exit_of(128 + signal as i32));
@@ -55,6 +56,19 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError
         eprintln!("dtkv: could not release {}; it stays locked until it expires: {error}", args.key);
     }
     result
+}
+
+async fn acquire(group: Group, lock: &Lock, args: &LockArgs) -> Result<Option<LockToken>, Error> {
+    let began = tokio::time::Instant::now();
+    match (lock.try_lock(args.hold, args.wait).await, args.key.rsplit_once('.')) {
+        (Err(error), Some((parent, _)))
+            if args.create_parents && error.code() == Some(Code::ParentDirNotExists) =>
+        {
+            group.mkdir_with(parent, MkdirOptions { create_parents: true }).await?;
+            lock.try_lock(args.hold, args.wait.saturating_sub(began.elapsed())).await
+        }
+        (result, _) => result,
+    }
 }
 
 /// Waits until all processes of the command have ended, and stops them if the lock cannot be kept.

@@ -8,6 +8,7 @@ use dtkv_contract::limits::{check_key, check_key_or_root};
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{self, Kind, Op};
 use dtkv_contract::v1::{Code, Shard};
+use dtkv_node_base::disk_format::FORMAT_PARTITION_RULES;
 use dtkv_node_base::planted::{self, Mistake};
 
 impl Tree {
@@ -29,6 +30,12 @@ impl Tree {
     #[inline]
     fn partitioned(&self) -> Option<&Shard> {
         self.shard().filter(|shard| shard.partition_depth > 0)
+    }
+
+    /// A lock guards only its own partition, so it has to lie inside what it guards: even if that is temporary, or is
+    /// to be removed.
+    pub(super) fn allows_inner_locks(&self, at: ApplyContext) -> bool {
+        self.partitioned().is_some() && at.format >= FORMAT_PARTITION_RULES
     }
 
     /// Whether a directory with this key is implicit.

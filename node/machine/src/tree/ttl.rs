@@ -108,6 +108,8 @@ pub(super) struct Ttls {
     owned: BTreeMap<ClientId, BTreeMap<Arc<[u8]>, Slot>>,
     /// Lock directory, ticket, entry. The first entry of a lock is its holder.
     pub(super) queues: BTreeSet<(Slot, u64, Slot)>,
+    /// The keys of all lock entries.
+    entry_keys: BTreeSet<Arc<[u8]>>,
     /// The entries of each client that wait for their lock.
     waiting: BTreeMap<ClientId, BTreeSet<Slot>>,
     /// The clients whose keep-alive the current log entry has applied, with what it has found.
@@ -140,6 +142,13 @@ impl Ttls {
     /// Returns all nodes with a TTL.
     pub(super) fn all(&self) -> impl Iterator<Item = Slot> {
         self.deadlines.iter().map(|(_, slot)| *slot)
+    }
+
+    /// Whether there is a lock below a directory other than the root.
+    pub(super) fn has_lock_below(&self, dir: &[u8]) -> bool {
+        let [from, to] = bounds_below(dir);
+        let keys = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
+        self.entry_keys.range::<[u8], _>(keys).next().is_some()
     }
 
     /// Returns the nodes with a TTL below a directory other than the root.
@@ -215,6 +224,7 @@ impl Tree {
         self.ttls.owned.entry(ttl.owner).or_default().insert(Arc::clone(&node.key), slot);
         if let Some(entry) = node.lock_entry() {
             self.ttls.queues.insert((node.parent, entry.ticket, slot));
+            self.ttls.entry_keys.insert(Arc::clone(&node.key));
             if entry.token == 0 {
                 self.ttls.waiting.entry(ttl.owner).or_default().insert(slot);
             }
@@ -234,6 +244,7 @@ impl Tree {
         }
         if let Some(entry) = node.lock_entry() {
             self.ttls.queues.remove(&(node.parent, entry.ticket, slot));
+            self.ttls.entry_keys.remove(&node.key);
             self.ttls.end_wait(&ttl.owner, slot);
         }
     }

@@ -45,7 +45,7 @@ impl Tree {
         let held = Ttl::begin(at, caller, hold_ms)?.labelled(at, op);
         check_lock_times(hold_ms, wait_ms)?;
         let name = entry_key(op.key, &held.owner);
-        let lock = match self.lock_place(op.key)? {
+        let lock = match self.lock_place(at, op.key)? {
             Ok(lock) => lock,
             Err(above) => self.create(at, above, op, NewNode::lock(None, None)),
         };
@@ -95,14 +95,14 @@ impl Tree {
     }
 
     /// Returns the lock, or as `Err` the directory in which to create it.
-    fn lock_place(&self, key: &[u8]) -> Result<Result<Slot, Slot>, Code> {
+    fn lock_place(&self, at: ApplyContext, key: &[u8]) -> Result<Result<Slot, Slot>, Code> {
         check_lock_key(key)?;
         let found = self.find(key);
         let parent = match found {
             Some(slot) => self.check_parent(self.slab[slot].parent)?,
             None => self.find_parent(key)?,
         };
-        if self.is_temp_or_below(parent) {
+        if self.is_temp_or_below(parent) && !self.allows_inner_locks(at) {
             return Err(Code::UnderTempDir);
         }
         match found {

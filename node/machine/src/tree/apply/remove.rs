@@ -26,14 +26,16 @@ impl Tree {
         let Some(slot) = self.find(op.key) else {
             return check_key(op.key).and(Err(Code::NotFound));
         };
-        self.check_removable(&[slot], caller)?;
+        self.check_removable(&[slot], caller, None)?;
         if self.slab[slot].child_count() > 0 && !(op.recursive && self.may_visit(slot)) {
             return Err(Code::HasChildren);
         }
         let below = self.below(slot);
         // Every lock has a holder, whose entry has a TTL.
         let (Below::Few(nodes) | Below::Many(nodes)) = &below;
-        let checked = self.check_removable(nodes, caller).and_then(|()| self.check_expected(op, Some(slot)));
+        let guard = op.guard.filter(|_| self.allows_inner_locks(at)).and_then(|(_, lock)| self.find(lock));
+        let checked =
+            self.check_removable(nodes, caller, guard).and_then(|()| self.check_expected(op, Some(slot)));
         // A transaction can still fail later.
         if !self.undo.is_open() {
             self.allowance.settle(checked.is_err());
@@ -55,9 +57,17 @@ impl Tree {
         may_visit
     }
 
-    /// A lock takes precedence over another client's temporary node in the error.
-    fn check_removable(&self, slots: &[Slot], caller: Option<ClientId>) -> Result<(), Code> {
-        let nodes = || slots.iter().map(|slot| &self.slab[*slot]);
+    /// A lock takes precedence over another client's temporary node in the error. The lock that guards the removal
+    /// can go, with its queue.
+    fn check_removable(
+        &self,
+        slots: &[Slot],
+        caller: Option<ClientId>,
+        guard: Option<Slot>,
+    ) -> Result<(), Code> {
+        let is_of_guard =
+            |slot: Slot| guard.is_some_and(|lock| slot == lock || self.slab[slot].parent == lock);
+        let nodes = || slots.iter().filter(|slot| !is_of_guard(**slot)).map(|slot| &self.slab[*slot]);
         if nodes().any(|node| node.lock) {
             return Err(Code::IsLockNode);
         }

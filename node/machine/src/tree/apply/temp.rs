@@ -12,6 +12,9 @@ use dtkv_contract::packed::expiry::{Expired, expired};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::planted::{self, Mistake};
 
+/// After this time, a temporary directory that a lock has kept is due again.
+const POSTPONED_MS: u64 = 1_000;
+
 impl Tree {
     pub(in crate::tree) fn put_temp(
         &mut self,
@@ -94,8 +97,7 @@ impl Tree {
                 if !ttl.has_started() {
                     self.renew(at, slot);
                 } else if is_expired(at, ttl, named) {
-                    self.remove_expired(at, slot);
-                    removed += 1;
+                    removed += u32::from(self.remove_expired(at, slot));
                 }
             }
         }
@@ -103,14 +105,33 @@ impl Tree {
         Ok(removed)
     }
 
-    /// Removes a node that has a TTL: a lock entry from its lock, a directory with everything below it.
-    pub(in crate::tree) fn remove_expired(&mut self, at: ApplyContext, slot: Slot) {
-        if self.slab[slot].lock {
-            return self.leave_lock(at, slot);
+    /// Removes a node that has a TTL: a lock entry from its lock, a directory with everything below it. Returns false for
+    /// a directory that contains a lock, whose holder relies on its hold time. It expires soon after the lock is gone.
+    pub(in crate::tree) fn remove_expired(&mut self, at: ApplyContext, slot: Slot) -> bool {
+        if self.contains_lock(slot) {
+            self.postpone(at, slot);
+            return false;
         }
-        // A temporary directory contains neither locks nor other temporary nodes.
-        let below = self.below(slot);
-        self.remove_subtree(at, slot, below);
+        if self.slab[slot].lock {
+            self.leave_lock(at, slot);
+        } else {
+            // A temporary directory contains no other temporary nodes.
+            let below = self.below(slot);
+            self.remove_subtree(at, slot, below);
+        }
+        true
+    }
+
+    pub(in crate::tree) fn contains_lock(&self, slot: Slot) -> bool {
+        self.slab[slot].child_count() > 0 && self.ttls.has_lock_below(&self.slab[slot].key)
+    }
+
+    /// The TTL keeps its length, for the next renewal.
+    fn postpone(&mut self, at: ApplyContext, slot: Slot) {
+        let Some(ttl) = &self.slab[slot].ttl else { return };
+        let start_ms = (at.clock_ms + POSTPONED_MS).saturating_sub(ttl.ttl_ms);
+        let postponed = Ttl { start_ms, ttl_index: ttl.next_index(at), label: None, ..**ttl };
+        self.set_ttl(slot, postponed);
     }
 }
 

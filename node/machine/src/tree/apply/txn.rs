@@ -26,7 +26,7 @@ impl Tree {
         let savepoint = self.open_savepoint();
         let mut branch = Vec::new();
         let ops = txn.branch(succeeded).map(|inner| Ok(annotation::inherit(inner?, op)));
-        let result = match self.apply_branch(at, ops, caller, &mut branch) {
+        let result = match self.apply_branch(at, ops, caller, op.guard, &mut branch) {
             Ok(()) => {
                 self.keep(savepoint);
                 TxnResult { code: Code::Success, succeeded, failed_op: None, results: &branch }
@@ -45,11 +45,12 @@ impl Tree {
         at: ApplyContext,
         ops: impl Iterator<Item = Result<Op<'a>, Malformed>>,
         caller: Option<ClientId>,
+        guard: Option<(u64, &[u8])>,
         results: &mut Vec<u8>,
     ) -> Result<(), (u16, Code)> {
         for (position, op) in (0..).zip(ops) {
             let applied = match op {
-                Ok(op) => self.apply_branch_op(at, &op, caller, results),
+                Ok(op) => self.apply_branch_op(at, &op, caller, guard, results),
                 Err(_) => Err(Code::ClientReqError),
             };
             applied.map_err(|code| (position, code))?;
@@ -63,6 +64,7 @@ impl Tree {
         at: ApplyContext,
         op: &Op<'_>,
         caller: Option<ClientId>,
+        guard: Option<(u64, &[u8])>,
         results: &mut Vec<u8>,
     ) -> Result<(), Code> {
         if op.kind == Kind::Get {
@@ -83,7 +85,7 @@ impl Tree {
             return Err(Code::ClientReqError);
         }
         self.check_options(op)?;
-        let code = self.apply_one(at, op, caller);
+        let code = self.apply_one(at, &Op { guard, ..*op }, caller);
         results.push(code as u8);
         if is_accepted(op.kind, code) { Ok(()) } else { Err(code) }
     }

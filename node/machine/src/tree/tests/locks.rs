@@ -298,3 +298,55 @@ fn a_queue_is_served_in_the_order_in_which_it_was_joined() {
     }
     assert_eq!(f.tree.node_count(), 1);
 }
+
+/// A shard in which `ME` owns the temporary directory `s.1`.
+fn with_session() -> Fixture {
+    let mut f = Fixture::new();
+    f.tree.define(dtkv_contract::v1::Shard { partition_depth: 2, ..Default::default() });
+    assert_eq!(f.apply(&by(ME, with_ttl(3_000, op(Kind::Mkdir, "s.1", "")))), Success);
+    f
+}
+
+#[test]
+fn a_temporary_partition_outlasts_its_ttl_and_its_owner_while_it_is_locked() {
+    let mut f = with_session();
+    assert_eq!(try_lock(&mut f, OTHER, "s.1.lock", 60_000, 0).0, Success);
+    f.clock_ms += 3_001;
+    assert_eq!(f.expire(), ["s.1"]);
+    assert!(f.expire().is_empty(), "it is not due again at once");
+    assert_eq!(f.apply_all(&[by(ME, op(Kind::DropOwner, "", ""))]), [0; 5]);
+    assert_eq!(unlock(&mut f, OTHER, "s.1.lock"), Success);
+    f.clock_ms += 1_001;
+    f.expire();
+    assert!(!f.exists("s"));
+}
+
+#[test]
+fn a_temporary_partition_goes_with_an_owner_that_also_holds_its_lock() {
+    let mut f = with_session();
+    f.format = 8;
+    assert_eq!(try_lock(&mut f, ME, "s.1.lock", 60_000, 0).0, UnderTempDir);
+    f.format = 9;
+    assert_eq!(try_lock(&mut f, ME, "s.1.lock", 60_000, 0).0, Success);
+    f.apply_all(&[by(ME, op(Kind::DropOwner, "", ""))]);
+    assert_eq!((f.exists("s"), f.tree.ttl_count()), (false, 0));
+}
+
+#[test]
+fn a_partition_is_removed_with_the_lock_that_guards_the_removal_and_with_no_other() {
+    let mut f = with_session();
+    let (_, token) = try_lock(&mut f, OTHER, "s.1.lock", 60_000, 0);
+    try_lock(&mut f, THIRD, "s.1.lock", 60_000, 60_000);
+    let remove = by(ME, Op { recursive: true, ..op(Kind::Remove, "s.1", "") });
+    let guarded = Op { guard: Some((token, b"s.1.lock")), ..remove };
+    refused(&mut f, &remove, IsLockNode);
+    try_lock(&mut f, THIRD, "s.1.second", 60_000, 0);
+    refused(&mut f, &guarded, IsLockNode);
+    unlock(&mut f, THIRD, "s.1.second");
+    f.format = 8;
+    refused(&mut f, &guarded, IsLockNode);
+    f.format = 9;
+    assert_eq!(f.apply(&guarded), Success);
+    assert_eq!((f.exists("s"), f.tree.ttl_count(), f.tree.ttls.has_lock_below(b"s")), (false, 0, false));
+    assert_eq!(f.apply(&guarded), Fenced);
+}

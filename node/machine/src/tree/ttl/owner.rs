@@ -97,9 +97,10 @@ impl Tree {
         op: &Op<'_>,
         caller: Option<ClientId>,
     ) -> Result<u32, Code> {
-        let owned = self.writable_slots(at, op, &caller.ok_or(Code::ClientReqError)?);
-        owned.iter().for_each(|slot| self.remove_expired(at, *slot));
-        Ok(owned.len() as u32)
+        let mut owned = self.writable_slots(at, op, &caller.ok_or(Code::ClientReqError)?);
+        // Directories with locks come last, because those may be the owner's.
+        owned.sort_by_cached_key(|slot| self.contains_lock(*slot));
+        Ok(owned.into_iter().map(|slot| u32::from(self.remove_expired(at, slot))).sum())
     }
 
     /// The nodes of the owner that the caller of this operation may write, in key order.
