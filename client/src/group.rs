@@ -138,7 +138,7 @@ impl Group {
     }
 
     /// Returns the same keyspace, in which [`Group::keep_alive`], [`Group::drop_owner`] and [`Group::owned`] go only to
-    /// the shard that has this key. They cover its partition, and all others on that shard. Other calls do not change.
+    /// the shard that has this key. A drop covers only its partition, and the other two cover the whole shard.
     #[must_use]
     pub fn in_partition(&self, key: impl AsRef<[u8]>) -> Group {
         Group { partition: Some(Bytes::copy_from_slice(key.as_ref())), ..self.clone() }

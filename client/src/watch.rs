@@ -354,6 +354,12 @@ impl EventWatch {
         self.0.inbox.cursor()
     }
 
+    /// Follows the numbers of the shards whose changes are held up, as the node has last reported them. A watch across
+    /// partitions goes on with the others. It later catches up, or returns [`Change::Resynced`].
+    pub fn missing_shards(&self) -> tokio::sync::watch::Receiver<Vec<u32>> {
+        self.0.inbox.missing.subscribe()
+    }
+
     /// Returns the group of the key.
     pub fn group(&self) -> &Group {
         &self.0.group

@@ -311,7 +311,8 @@ pub static OPERATIONS: [Operation; 15] = [
         ..KEEP_ALIVE
     },
     KEEP_ALIVE,
-    Operation { kind: Kind::DropOwner, ..KEEP_ALIVE },
+    // It covers what is at or below its key.
+    Operation { kind: Kind::DropOwner, key: KeyRule::NodeOrRoot, ..KEEP_ALIVE },
     Operation {
         kind: Kind::Txn,
         key: KeyRule::None,

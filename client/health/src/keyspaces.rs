@@ -7,6 +7,8 @@ use crate::shards::{is_outdated_shard, shards_of, unlisted, usage, used_bytes};
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::keyspace::State;
+use dtkv_text::text::size;
+use std::collections::BTreeMap;
 
 pub(super) fn faults(reports: &Reports) -> Vec<Fault> {
     let Some(listed) = &reports.keyspaces else { return Vec::new() };
@@ -36,4 +38,26 @@ fn fault(entry: &Keyspace, reports: &Reports) -> Option<Fault> {
         },
     };
     Some(Fault { keyspace: Some(entry.name.clone()), ..Fault::new(kind, [], detail) })
+}
+
+/// Adds to the faults of full nodes which keyspace takes the most there.
+pub(super) fn name_largest(faults: &mut [Fault], reports: &Reports) {
+    let mut known = BTreeMap::new();
+    for fault in faults.iter_mut().filter(|fault| matches!(fault.kind, MemoryFull | DiskFull)) {
+        let Some(&node) = fault.nodes.first() else { continue };
+        if let Some((bytes, name)) = *known.entry(node).or_insert_with(|| largest_on(node, reports)) {
+            fault.detail += &format!(", and its largest keyspace is {name} with {}", size(bytes));
+        }
+    }
+}
+
+fn largest_on(node: u64, reports: &Reports) -> Option<(u64, &str)> {
+    let bytes_of = |entry| {
+        let replicas = shards_of(entry, &reports.groups).iter().flat_map(|shard| &shard.replicas);
+        let own = replicas.filter(|replica| replica.node_id == node);
+        own.map(|replica| replica.unloaded_bytes.max(replica.used_bytes + replica.answers_bytes)).sum::<u64>()
+    };
+    let sizes =
+        reports.keyspaces.as_ref()?.keyspaces.iter().map(|entry| (bytes_of(entry), entry.name.as_str()));
+    sizes.max().filter(|(bytes, _)| *bytes > 0)
 }

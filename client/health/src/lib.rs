@@ -127,6 +127,7 @@ pub fn assess(reports: &Reports) -> Health {
     );
     faults.extend(absent);
     faults.extend(keyspaces::faults(reports));
+    keyspaces::name_largest(&mut faults, reports);
     let mut health = Health::default();
     for fault in &faults {
         let Some(warning) = wording::words(fault, "").of_subject else { continue };
@@ -140,6 +141,7 @@ pub fn assess(reports: &Reports) -> Health {
         }
     }
     health.cluster_warnings.dedup();
+    let first_of_groups = faults.len();
     for group in &reports.groups {
         let (judged, found) = groups::judge(group, reports, &broken, &known);
         health.groups.insert(group.group_id, judged);
@@ -148,6 +150,7 @@ pub fn assess(reports: &Reports) -> Health {
             faults.extend(found);
         }
     }
+    keyspaces::name_largest(&mut faults[first_of_groups..], reports);
     health.findings = finding::merge(&faults, &reports.groups);
     health
 }

@@ -2,7 +2,7 @@
 
 use crate::GroupInfo;
 use dtkv_contract::keyspace::{CATALOG_GROUP, numbers_of};
-use dtkv_contract::v1::{Keyspace, ListKeyspacesResponse};
+use dtkv_contract::v1::{GroupStatus, Keyspace, ListKeyspacesResponse};
 use dtkv_text::text::size;
 use std::collections::BTreeSet;
 
@@ -13,10 +13,13 @@ pub(super) fn usage(used: u64, quota: u64) -> String {
     }
 }
 
-/// By the leader, or else by the most recent replica.
+/// The leader, or else the most recent replica.
+pub(super) fn newest(group: &GroupInfo) -> Option<&GroupStatus> {
+    group.replicas.iter().max_by_key(|it| (Some(it.node_id) == group.leader, it.applied_index))
+}
+
 pub(super) fn used_bytes(group: &GroupInfo) -> u64 {
-    let newest = group.replicas.iter().max_by_key(|it| (Some(it.node_id) == group.leader, it.applied_index));
-    newest.map_or(0, |replica| replica.used_bytes)
+    newest(group).map_or(0, |replica| replica.used_bytes)
 }
 
 /// The reported shards of a keyspace. `groups` are sorted by id.

@@ -9,6 +9,7 @@ use crate::dispatch::frame::Waiter;
 use crate::dispatch::lane::{Size, of_kind};
 use crate::dispatch::{ended, round_up};
 use crate::error::Error;
+use crate::keyspace::partition;
 use crate::packed::{self, Kind, Op};
 use crate::retry::is_misdirected;
 use crate::v1::failure::Reason;
@@ -244,6 +245,20 @@ impl Shards {
         Ok(OpResult { index: response.index, lag_ms: response.lag_ms, answer })
     }
 
+    /// A drop covers only the partition that the caller has named.
+    async fn change_owned_on(&self, map: &Map, shard: &Shard, op: Op<'_>) -> Result<OpResult, Error> {
+        let named = self.group.partition.as_deref().filter(|_| op.kind == Kind::DropOwner);
+        if let Some(key @ [_, ..]) = named.and_then(|key| partition::of(key, map.keyspace.partition_depth)) {
+            crate::limits::check_key(key).map_err(Error::refused)?;
+            match call_part(self.group_of(Some(shard)), Op { key, ..op }).await {
+                // A leader of 0.24.0 or earlier can only cover its whole shard.
+                Err(error) if error.is_definite() && error.message().contains("does not take a key") => {}
+                result => return result,
+            }
+        }
+        call_part(self.group_of(Some(shard)), op).await
+    }
+
     /// Keep-alive and drop-owner. If a shard has changed, all are called again, so that no new one is missed.
     async fn change_owned(&self, mut map: Arc<Map>, op: &Op<'_>) -> Result<OpResult, Error> {
         let (mut count, mut code) = (0_u32, Code::Success);
@@ -252,8 +267,7 @@ impl Shards {
                 Some(key) => vec![self.shard_of(map.clone(), key).await?],
                 None => map.shards.clone(),
             };
-            let calls: Vec<_> =
-                shards.iter().map(|shard| call_part(self.group_of(Some(shard)), *op)).collect();
+            let calls: Vec<_> = shards.iter().map(|shard| self.change_owned_on(&map, shard, *op)).collect();
             let (mut index, mut failures) = (0, Vec::new());
             for result in join_all(calls).await {
                 match result {

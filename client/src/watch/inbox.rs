@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 /// Maximum number of changes in the buffer of one watch.
@@ -139,6 +139,8 @@ pub(crate) struct EventInbox {
     pub closed: CancellationToken,
     /// For a watch across partitions: the caller has made room.
     room: Notify,
+    /// The shards that such a watch lacks.
+    pub missing: watch::Sender<Vec<u32>>,
 }
 
 #[derive(Default)]
@@ -178,6 +180,7 @@ impl EventInbox {
             commands,
             closed: CancellationToken::new(),
             room: Notify::new(),
+            missing: watch::Sender::default(),
         }
     }
 

@@ -13,11 +13,13 @@ use crate::route::Way;
 use crate::v1::failure::Reason;
 use crate::v1::{self, Code, WatchKeyspaceRequest, WatchKeyspaceResponse};
 use bytes::Bytes;
+use dtkv_contract::metadata::{MISSING_SHARDS, MISSING_SHARDS_ALLOW};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Streaming;
+use tonic::metadata::MetadataValue;
 
 /// A stream whose caller takes no events for so long is closed, because it would fill the window of its connection.
 const FULL_MAX: Duration = Duration::from_millis(100);
@@ -187,6 +189,9 @@ impl Watch {
     fn deliver(&mut self, changes: Vec<Change>, response: &WatchKeyspaceResponse) {
         let cursor = Bytes::copy_from_slice(&response.cursor);
         self.start = Start::Cursor(cursor.clone());
+        if *self.inbox.missing.borrow() != response.missing_shards {
+            self.inbox.missing.send_replace(response.missing_shards.clone());
+        }
         self.inbox.put_all(changes, Mark { cursor, shard: response.shard });
     }
 
@@ -196,6 +201,10 @@ impl Watch {
         let mut request = way.request(WatchKeyspaceRequest { keys: vec![key], cursor, keys_only, kinds });
         if let Some((name, value)) = self.group.keyspace_metadata()? {
             request.metadata_mut().insert(name, value);
+        }
+        // The state needs all shards anyway.
+        if !matches!(self.start, Start::State) {
+            request.metadata_mut().insert(MISSING_SHARDS, MetadataValue::from_static(MISSING_SHARDS_ALLOW));
         }
         let opened = self.group.handle.shared().channels.kv(&way.address)?.watch_keyspace(request).await;
         let mut stream = opened.map_err(|status| call_error(&way.address, &status))?.into_inner();

@@ -4,11 +4,14 @@
 pub(crate) mod account;
 pub(crate) mod annotate;
 pub(crate) mod arriving;
+mod budget;
 pub(crate) mod cost;
 pub mod scope;
 pub mod txn;
 pub(crate) mod unsent;
 pub mod validate;
+
+pub use budget::{Budget, Hold, NO_GROUP};
 
 use crate::admission::validate::check_op;
 use bytes::Bytes;
@@ -17,8 +20,6 @@ use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Malformed, Op};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::failure::Failure;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The result of [`check`].
 #[derive(Debug, PartialEq)]
@@ -207,123 +208,8 @@ pub fn grows(ops: &[u8]) -> bool {
     packed::ops(ops).flatten().any(|op| dtkv_contract::cost::grows(&op))
 }
 
-/// Limits the bytes of requests and answers in flight on this node.
-#[derive(Debug)]
-pub struct Budget {
-    used: AtomicUsize,
-    bytes_max: usize,
-}
-
-impl Budget {
-    /// Creates an empty budget with this limit.
-    pub fn new(bytes_max: usize) -> Arc<Budget> {
-        Arc::new(Budget { used: AtomicUsize::new(0), bytes_max })
-    }
-
-    /// The bytes now in flight.
-    pub fn used(&self) -> usize {
-        self.used.load(Ordering::Relaxed)
-    }
-
-    /// Reserves bytes for an answer that already exists, even beyond the limit.
-    pub fn force(self: &Arc<Budget>, bytes: usize) -> Hold {
-        self.used.fetch_add(bytes, Ordering::Relaxed);
-        Hold { budget: self.clone(), bytes, expected: 0 }
-    }
-
-    /// Reserves bytes for a request.
-    ///
-    /// # Errors
-    /// `OVERLOADED`, with a retry delay, if the bytes exceed the rest of the budget.
-    pub fn take(self: &Arc<Budget>, bytes: usize) -> Result<Hold, Failure> {
-        let fits = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= self.bytes_max);
-        match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
-            Ok(_) => Ok(Hold { budget: self.clone(), bytes, expected: 0 }),
-            Err(used) => Err(Failure::overloaded(
-                format!(
-                    "{used} bytes of requests are in flight on this node and this one has {bytes}; the limit is {}",
-                    self.bytes_max
-                ),
-                RETRY_AFTER_MS,
-            )),
-        }
-    }
-
-    /// Like [`Budget::take`]. Until the answer exists, it also reserves the bytes that the request is expected to
-    /// create and read, capped so that they can fit into the budget.
-    ///
-    /// # Errors
-    /// See [`Budget::take`].
-    pub fn take_expecting(self: &Arc<Budget>, bytes: usize, expected: usize) -> Result<Hold, Failure> {
-        let expected = expected.min(self.bytes_max.saturating_sub(bytes) / 2);
-        let mut hold = self.take(bytes + expected)?;
-        hold.expected = expected;
-        Ok(hold)
-    }
-}
-
-/// An answer may always exceed what its request has reserved by this many bytes.
-const ANSWER_SLACK_BYTES: usize = 4 << 10;
-
 /// Retry delay for refused requests, in ms. A node works off its budget within a few syncs.
 pub const RETRY_AFTER_MS: u32 = 50;
-
-/// Bytes reserved in the budget. Dropping the hold releases them: with the answer, or when the client no
-/// longer waits for it.
-#[derive(Debug)]
-pub struct Hold {
-    budget: Arc<Budget>,
-    bytes: usize,
-    /// The part of the bytes that is reserved only until the answer exists.
-    expected: usize,
-}
-
-impl Hold {
-    /// The bytes that all other requests and answers have in flight.
-    pub fn of_others(&self) -> usize {
-        self.budget.used().saturating_sub(self.bytes)
-    }
-
-    /// Checks that the node can keep an answer. Many small requests may have been admitted before the first large
-    /// answer exists.
-    ///
-    /// # Errors
-    /// If the answer is larger than expected and others have exceeded the budget already. A read is `OVERLOADED`. A
-    /// write is not, because it has been applied, and callers repeat what is refused as `OVERLOADED`.
-    pub fn check_room(&self, bytes: usize, access: Access) -> Result<(), Failure> {
-        let (used, limit) = (self.budget.used(), self.budget.bytes_max);
-        if bytes <= self.bytes + ANSWER_SLACK_BYTES || used <= limit {
-            return Ok(());
-        }
-        let message =
-            format!("{used} bytes of requests and answers are in flight on this node, the limit is {limit}");
-        Err(match access {
-            Access::Read => Failure::overloaded(message, RETRY_AFTER_MS),
-            Access::Write => Failure::internal(format!(
-                "{message}, so it dropped an answer of {bytes} bytes; read before you write again"
-            ))
-            .unknown(),
-        })
-    }
-
-    /// Reserves the bytes of the answer in place of those that were expected. This never fails; the node refuses later
-    /// requests instead.
-    pub fn grow(&mut self, bytes: usize) {
-        let expected = std::mem::take(&mut self.expected);
-        if bytes >= expected {
-            self.budget.used.fetch_add(bytes - expected, Ordering::Relaxed);
-        } else {
-            self.budget.used.fetch_sub(expected - bytes, Ordering::Relaxed);
-        }
-        self.bytes = self.bytes - expected + bytes;
-    }
-}
-
-impl Drop for Hold {
-    fn drop(&mut self) {
-        self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
 
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,8 @@ use crate::service::{Service, TIMEOUT_MAX};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use dtkv_contract::metadata::{
-    ERRORS, ERRORS_FAILURE, ERRORS_STATUS, FORWARD, FORWARD_OFF, FORWARD_ON, SHARD_STAMP,
+    ERRORS, ERRORS_FAILURE, ERRORS_STATUS, FORWARD, FORWARD_OFF, FORWARD_ON, MISSING_SHARDS,
+    MISSING_SHARDS_ALLOW, MISSING_SHARDS_FAIL, SHARD_STAMP,
 };
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -51,6 +52,8 @@ pub(crate) struct Caller {
     pub forwarding: Forwarding,
     /// It has asked for forwarding, which then applies to the frames of a pipe too.
     pub forwards_frames: bool,
+    /// Its watch across partitions goes on without the shards that fail.
+    pub allows_missing: bool,
     pub details: DetailsFormat,
     /// When the work must end, if the caller has set a deadline.
     pub deadline: Option<Instant>,
@@ -71,6 +74,8 @@ impl Caller {
         let is_rust = agent.split(|byte| *byte == b' ').any(is_tonic);
         let forwards = choice(headers, FORWARD, FORWARD_ON, FORWARD_OFF, !is_rust);
         let is_standard = choice(headers, ERRORS, ERRORS_STATUS, ERRORS_FAILURE, !is_rust);
+        let allows_missing =
+            choice(headers, MISSING_SHARDS, MISSING_SHARDS_ALLOW, MISSING_SHARDS_FAIL, false);
         let forwarding = match forwards {
             Ok(true) => Forwarding::On,
             _ if is_rust => Forwarding::Off,
@@ -89,6 +94,7 @@ impl Caller {
             Caller {
                 forwarding,
                 forwards_frames,
+                allows_missing: matches!(allows_missing, Ok(true)),
                 details,
                 deadline,
                 cutoff,
@@ -96,7 +102,7 @@ impl Caller {
                 once: None,
                 stamp: stamp.clone().unwrap_or(0),
             },
-            forwards.and(is_standard).and(stamp).err(),
+            forwards.and(is_standard).and(allows_missing).and(stamp).err(),
         )
     }
 

@@ -9,6 +9,7 @@ mod effects;
 mod follower;
 pub(crate) mod forward;
 pub(crate) mod frame;
+pub(crate) mod owner;
 mod request;
 pub(crate) mod rights;
 pub(crate) mod scan;
@@ -19,6 +20,7 @@ pub(crate) mod unary;
 use crate::access::Pass;
 use crate::access::effects::Effects;
 use crate::caller::{Author, Once};
+use crate::calls::owner::DropPartitionRequest;
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
 use crate::calls::rights::Guarded;
 use crate::calls::scan::{ScanRequest, ScanResponse};
@@ -278,6 +280,11 @@ calls! {
 
     DropOwner(v1::DropOwnerRequest) -> v1::OwnedResponse, write => {
         let op = owned(Op::new(Kind::DropOwner, b"", b""), &request.session, &None, by)?;
+        service.write_owned(request.group_id, deadline, op).await
+    }
+
+    DropPartition(DropPartitionRequest) -> v1::OwnedResponse, write => {
+        let op = owned(Op::new(Kind::DropOwner, &request.partition, b""), &request.session, &None, by)?;
         service.write_owned(request.group_id, deadline, op).await
     }
 

@@ -38,7 +38,7 @@ use tonic::metadata::MetadataMap;
 #[derive(Clone)]
 pub(crate) struct Address {
     pub name: String,
-    /// Calls for an owner go only to the shard of this key.
+    /// Calls for an owner go only to the shard of this key, and drop only what is in its partition.
     pub partition: Option<Bytes>,
 }
 
@@ -63,11 +63,12 @@ impl Address {
 }
 
 impl Service {
-    /// Keeps the copy of the catalog and the usage of keyspaces up to date.
+    /// Keeps the copy of the catalog and the usage of keyspaces up to date, and trims remembered answers.
     pub async fn follow_keyspaces(&self) -> Infallible {
         let catalog =
             futures::future::join3(self.follow_catalog(), self.compare_copies(), self.announce_catalog());
-        futures::future::join(catalog, self.follow_usage()).await.1
+        let answers = futures::future::join(self.trim_excess_answers(), self.drop_idle_sessions());
+        futures::future::join3(catalog, answers, self.follow_usage()).await.2
     }
 
     /// Answers a client's call for a keyspace or, without one, for the group in its request.

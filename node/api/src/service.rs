@@ -10,6 +10,7 @@ use crate::keyspace::catalog::Follower;
 use crate::keyspace::quota::Quotas;
 use crate::metrics::ServiceMetrics;
 use crate::monitoring::{load, overview};
+use crate::watch::budgets::WatchBudgets;
 use crate::watch::packed::WatchLimits;
 use dtkv_contract::{limits, v1};
 use dtkv_node_base::clock;
@@ -69,6 +70,7 @@ pub(crate) struct Inner {
     pub overview: overview::Cache,
     pub options: ServiceOptions,
     pub budget: Arc<Budget>,
+    pub watch_budgets: WatchBudgets,
     pub ledger: Arc<Ledger>,
     pub backups: Semaphore,
     /// Imports and exports over HTTP take turns.
@@ -98,7 +100,8 @@ impl Service {
         options: ServiceOptions,
         metrics: ServiceMetrics,
     ) -> Service {
-        let budget = Budget::new(options.inflight_bytes_max);
+        let budget = Budget::new(options.inflight_bytes_max, "bytes of requests in flight");
+        let watch_budgets = WatchBudgets::new(options.watch.watches_max, store.memory().state().limit_bytes);
         let ledger =
             Ledger::new(options.inflight_bytes_max, options.request_bytes_max, store.memory().clone());
         let (stopping, stop) = (CancellationToken::new(), CancellationToken::new());
@@ -118,6 +121,7 @@ impl Service {
             transfers: Arc::new(Semaphore::new(1)),
             options,
             budget,
+            watch_budgets,
             ledger,
             metrics,
             memory,

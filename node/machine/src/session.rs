@@ -143,6 +143,10 @@ impl Hasher for IdHasher {
 /// Maximum idle sessions that are dropped with one scope, so that many sessions that end together do not hold
 /// up the group.
 const FORGOTTEN_AT_ONCE: usize = 16;
+/// Likewise for one trim.
+const TRIMMED_AT_ONCE: usize = 4_096;
+/// Memory of a session that [`Bounds::bytes`] does not count: slack in its containers, and its checksum.
+const UNCOUNTED_BYTES: u64 = 512;
 
 /// The sessions of one group.
 pub struct Sessions {
@@ -181,7 +185,7 @@ impl Sessions {
 
     /// Decides what happens to the operations of a scope.
     pub fn begin(&mut self, at: Moment, scope: &Scope) -> Verdict<'_> {
-        self.forget_idle(at);
+        self.forget_idle(at.clock_ms, FORGOTTEN_AT_ONCE);
         let generation = self.changes.generation();
         let (needs_pin, pinned_max) = (self.needs_pin(scope), self.bounds.pinned());
         let lacks_pin = |uses: &Uses| needs_pin && uses.pinned() >= pinned_max;
@@ -248,14 +252,38 @@ impl Sessions {
             self.large.insert((at.index, scope.client_id));
         }
         if self.format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::SessionDroppedForBytes) {
-            self.drop_answers();
+            self.drop_answers(|all| all.bytes > all.bounds.bytes);
         }
-        self.make_room()
+        self.make_room(|all| {
+            all.len() - all.uses.pinned() > all.bounds.clients || all.bytes > all.bounds.bytes
+        })
+    }
+
+    /// Drops idle sessions, and makes room until the rest take at most this much memory. It does a bounded part of that
+    /// work, and returns the sessions that have made room.
+    pub fn trim(&mut self, clock_ms: u64, memory_bytes_max: u64) -> Vec<(ClientId, Displaced)> {
+        let len_min = self.len().saturating_sub(TRIMMED_AT_ONCE);
+        let goes_on = |all: &Sessions| all.len() > len_min && all.memory_bytes() > memory_bytes_max;
+        self.forget_idle(clock_ms, TRIMMED_AT_ONCE);
+        self.drop_answers(goes_on);
+        let displaced = self.make_room(goes_on);
+        self.clients.shrink_to(2 * self.clients.len());
+        displaced
+    }
+
+    /// Whether a session is idle at this value of the group clock.
+    pub fn has_idle(&self, clock_ms: u64) -> bool {
+        self.first_idle(clock_ms).is_some()
+    }
+
+    fn first_idle(&self, clock_ms: u64) -> Option<ClientId> {
+        let (id, used_ms) = self.uses.oldest()?;
+        (used_ms + self.bounds.idle_ms <= clock_ms).then_some(id)
     }
 
     /// Frees bytes without forgetting a client, so that its repeated frames are still recognized.
-    fn drop_answers(&mut self) {
-        while self.bytes > self.bounds.bytes {
+    fn drop_answers(&mut self, is_too_large: impl Fn(&Sessions) -> bool) {
+        while is_too_large(self) {
             let Some((_, id)) = self.large.pop_first() else { return };
             self.mark_changed(&id);
             if let Some(client) = self.clients.get_mut(&id) {
@@ -264,10 +292,9 @@ impl Sessions {
         }
     }
 
-    fn make_room(&mut self) -> Vec<(ClientId, Displaced)> {
+    fn make_room(&mut self, is_too_large: impl Fn(&Sessions) -> bool) -> Vec<(ClientId, Displaced)> {
         let mut displaced = Vec::new();
-        while self.clients.len() - self.uses.pinned() > self.bounds.clients || self.bytes > self.bounds.bytes
-        {
+        while is_too_large(self) {
             let Some((id, clock_ms)) = self.uses.oldest_unpinned() else { break };
             let idle_at_ms = clock_ms + self.bounds.idle_ms;
             self.suspect_until_ms = self.suspect_until_ms.max(idle_at_ms);
@@ -277,12 +304,10 @@ impl Sessions {
         displaced
     }
 
-    fn forget_idle(&mut self, at: Moment) {
-        for _ in 0..FORGOTTEN_AT_ONCE {
-            match self.uses.oldest() {
-                Some((id, clock_ms)) if clock_ms + self.bounds.idle_ms <= at.clock_ms => self.forget(&id),
-                _ => return,
-            }
+    fn forget_idle(&mut self, clock_ms: u64, limit: usize) {
+        for _ in 0..limit {
+            let Some(id) = self.first_idle(clock_ms) else { return };
+            self.forget(&id);
         }
     }
 
@@ -337,6 +362,12 @@ impl Sessions {
     #[inline]
     pub fn bytes(&self) -> u64 {
         self.bytes as u64
+    }
+
+    /// A closer estimate, which counts for the keyspace.
+    #[inline]
+    pub fn memory_bytes(&self) -> u64 {
+        self.bytes() + self.len() as u64 * UNCOUNTED_BYTES
     }
 
     /// The group clock, in ms, until which an unknown client may be one whose session was dropped to make

@@ -44,7 +44,6 @@ use crate::group::storage::oversized::Oversized;
 use crate::group::storage::replica::{Replica, State};
 use crate::group::storage::upkeep::Upkeep;
 use crate::group::ttl::expiry::Scheduler;
-use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -405,22 +404,6 @@ impl Group {
     pub fn digest(&self) -> Result<(u64, Digest, u64), Failure> {
         let state = self.0.replica.state()?;
         Ok((state.applied_index(), state.machine.digest(), state.machine.tree.visible_count()))
-    }
-
-    /// The lowest sequence that the session of this client accepts now, if this replica can tell.
-    pub fn lowest_sequence(&self, client: &ClientId) -> Option<u64> {
-        self.0.replica.state().ok()?.machine.lowest_sequence(client)
-    }
-
-    /// Whether this frame must not be proposed: its client is done with it, and its session may be unable to refuse it.
-    pub fn is_given_up(&self, scope: &Scope) -> bool {
-        let replica = &self.0.replica;
-        replica.may_displace_owners() && replica.state().is_ok_and(|state| state.machine.is_given_up(scope))
-    }
-
-    /// Whether this replica has applied the frame, so that another copy only gets the first answer.
-    pub fn remembers(&self, scope: &Scope) -> bool {
-        self.0.replica.state().is_ok_and(|state| state.machine.remembers(scope))
     }
 
     /// The index of the last entry that this replica has applied.

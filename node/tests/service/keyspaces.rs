@@ -2,6 +2,7 @@
 
 use crate::harness::{GROUP, Running, failure, frame, put};
 use bytes::Bytes;
+use dtkv_checker::wait::eventually;
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
@@ -111,8 +112,11 @@ impl Place {
                         ListRequest { key: dir.clone(), recursive: flag, limit, continuation }
                     )?,
                 };
+                let is_empty_top =
+                    self.keyspace.is_none() && !dir.contains(&b'.') && page.code() == Code::NotFound;
+                let code = if is_empty_top { Code::Success } else { page.code() };
                 seen.extend(
-                    page.nodes.iter().map(shown).chain([format!("{} {:?}", page.code, page.continuation)]),
+                    page.nodes.iter().map(shown).chain([format!("{code:?} {:?}", page.continuation)]),
                 );
                 next = Some(page.continuation).filter(|next| !next.is_empty());
             }
@@ -205,4 +209,80 @@ async fn a_node_with_an_empty_disk_does_not_say_that_a_keyspace_is_missing() {
     let request = GetKeyspaceRequest { name: "carts".into(), fresh: false };
     let status = node.admin().await.get_keyspace(request).await.expect_err("it cannot know");
     assert_eq!(failure(&status).reason(), Reason::GroupNotReady);
+}
+
+fn numbered(client: u8, sequence: u64, acknowledged_below: u64) -> Option<Session> {
+    Some(Session { client_id: vec![client; 16].into(), sequence, acknowledged_below, ..Session::default() })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_item_of_a_numbered_batch_across_partitions_happens_once() -> Result<(), tonic::Status> {
+    let node = Running::start().await;
+    let place = Place::new(&node, 4).await;
+    let items = Vec::from_iter((0..50).map(|n| KeyValue { key: format!("a.{n}").into(), value: "v".into() }));
+    let batch = async |session| call!(place, batch_put, BatchPutRequest { items: items.clone(), session });
+    let first = batch(numbered(1, 1, 0)).await?;
+    assert_eq!(first.codes, [Code::Success as i32; 50]);
+    assert_eq!(batch(numbered(1, 1, 0)).await?, first);
+    let stored = call!(place, get, GetRequest { key: "a.7".into() })?.node.expect("a node");
+    assert_eq!(stored.update_index, first.indexes[7]);
+
+    // Only one shard refuses the number, so the client must not send the batch under another one.
+    call!(place, remove, RemoveRequest { key: "a.7".into(), session: numbered(1, 9, 9) })?;
+    assert!(failure(&batch(numbered(1, 2, 0)).await.expect_err("a part")).outcome_unknown);
+    batch(numbered(1, 10, 10)).await?;
+    let refused = batch(numbered(1, 3, 0)).await?;
+    assert_eq!((refused.code(), refused.lowest_sequence), (Code::SessionExpired, Some(10)));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn remembered_answers_have_a_limit_that_removes_and_known_clients_pass() -> Result<(), tonic::Status> {
+    let node = Running::start().await;
+    let (place, admin) = (Place::new(&node, 2).await, node.client().await.admin());
+    let (key, value) = (Bytes::from("a.large"), Bytes::from(vec![1; 200_000]));
+    call!(place, put, PutRequest { key: key.clone(), value })?;
+    let get = TxnOp { op: Some(txn_op::Op::Get(GetRequest { key, ..Default::default() })) };
+    let read = async |client| {
+        call!(place, txn, TxnRequest { then_ops: vec![get.clone()], session: numbered(client, 1, 0) })
+    };
+    for client in 0..150 {
+        read(client).await?;
+    }
+    admin.keyspace_set_quota("of-2", 1 << 20).await.expect("a quota");
+    let is_refused = |status: tonic::Status| failure(&status).reason() == Reason::QuotaExceeded;
+    let write =
+        async |session| call!(place, put, PutRequest { key: "a.b".into(), value: "v".into(), session });
+    eventually("the largest answers make room", || async {
+        write(None).await.expect("it needs no answer");
+        let groups = admin.groups().await.expect("the groups").groups;
+        groups.iter().all(|group| group.replicas[0].answers_bytes <= 24 << 20)
+    })
+    .await;
+
+    assert!(
+        read(200).await.is_err_and(is_refused) && write(numbered(200, 1, 0)).await.is_err_and(is_refused)
+    );
+    assert_eq!((read(0).await?.code(), read(149).await?.code()), (Code::SessionExpired, Code::Success));
+    call!(place, remove, RemoveRequest { key: "a.b".into(), session: numbered(200, 1, 0) })?;
+    assert_eq!(write(numbered(200, 2, 2)).await?.code(), Code::Success);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_watches_of_one_keyspace_leave_room_for_another_and_give_theirs_back() {
+    let node = Running::start_with(|config| config.watch.watches_max = 40).await;
+    let (greedy, neighbour) = (Place::new(&node, 2).await, Place::new(&node, 4).await);
+    let watch = async |place: &Place| {
+        let request = WatchKeyspaceRequest { keys: vec!["a".into()], ..Default::default() };
+        place.kv.clone().watch_keyspace(place.request(request)).await
+    };
+    let mut open = Vec::new();
+    for _ in 0..20 {
+        open.extend(watch(&greedy).await);
+    }
+    assert_eq!(open.len(), 15);
+    watch(&neighbour).await.expect("room");
+    drop(open);
+    eventually("room again", || async { watch(&greedy).await.is_ok() }).await;
 }

@@ -62,8 +62,14 @@ async fn events(
     wanted: u64,
     with_state: bool,
 ) -> Result<Exit, CommandError> {
+    let mut missing = watch.missing_shards();
     for line in 0..wanted {
-        let change = watch.next().await?;
+        let change = loop {
+            tokio::select! {
+                change = watch.next() => break change?,
+                Ok(()) = missing.changed() => eprintln!("dtkv: {}", missing_line(&missing.borrow())),
+            }
+        };
         let with_cursor = |mut object: Value| {
             if let Some(cursor) = watch.cursor() {
                 object["cursor"] = dtkv_client::url_token::write(&cursor).into();
@@ -78,6 +84,14 @@ async fn events(
         })?;
     }
     Ok(Exit::Done)
+}
+
+fn missing_line(shards: &[u32]) -> String {
+    if shards.is_empty() {
+        return "all shards answer again".to_owned();
+    }
+    let numbers = Vec::from_iter(shards.iter().map(u32::to_string)).join(", ");
+    format!("the events of {} ({numbers}) are held up; see dtkv status", count(shards.len(), "shard"))
 }
 
 fn state_line(state: &State) -> String {

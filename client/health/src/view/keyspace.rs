@@ -1,6 +1,6 @@
 //! Keyspaces with their shards and usage, in the form that the command lines and the console show.
 
-use crate::shards::{shards_of, usage, used_bytes};
+use crate::shards::{newest, shards_of, usage, used_bytes};
 use crate::{GroupInfo, GroupView, Health, Reports};
 use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::keyspace::State;
@@ -26,6 +26,8 @@ pub struct KeyspaceView {
     pub quota_bytes: Option<u64>,
     /// Size of all shards in memory, without sessions.
     pub used_bytes: u64,
+    /// Memory of the answers that all shards remember for retries.
+    pub answers_bytes: u64,
     /// Number of nodes in all trees. A directory above the partitions counts once in each shard.
     pub keys: u64,
     /// Whether the sums lack shards that no node has reported.
@@ -76,6 +78,7 @@ impl KeyspaceView {
             shards: entry.shards,
             quota_bytes: Some(entry.quota_bytes).filter(|bytes| *bytes > 0),
             used_bytes: groups.iter().map(|shard| shard.used_bytes).sum(),
+            answers_bytes: shards.iter().filter_map(newest).map(|replica| replica.answers_bytes).sum(),
             keys: groups.iter().map(|shard| shard.group.keys).sum(),
             is_partial: groups.len() < entry.shards as usize,
             warnings: health
@@ -123,6 +126,7 @@ impl KeyspaceView {
             ("partition depth", self.partition_depth.to_string()),
             ("shards", self.shards.to_string()),
             ("used", self.usage() + if self.quota_bytes.is_none() { ", no quota" } else { "" }),
+            ("answers", format!("{}, remembered for retries", size(self.answers_bytes))),
         ]);
         let row = |ShardView { shard, used_bytes, group }: &ShardView| {
             let (leader, voters) = (text::nodes(group.leader.as_slice()), text::nodes(&group.voters));

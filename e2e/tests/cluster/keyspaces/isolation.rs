@@ -2,6 +2,7 @@
 
 use crate::cluster::http::curl::Curl;
 use anyhow::{Context, Result, ensure};
+use dtkv_client::Change;
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::v1::failure::Reason;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
@@ -78,5 +79,77 @@ async fn a_returning_node_learns_of_a_keyspace_while_the_catalog_has_no_quorum()
     cluster.node_mut(2).kill()?;
     cluster.restart(3).await?;
     wait_for_status(&cluster.node(3).client_address(), NEW, 200).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_goes_on_without_a_stopped_shard_and_takes_it_up_again() -> Result<()> {
+    let mut cluster = Cluster::start("missing-shard", "it kills a node", ClusterOptions::new(3, 1)).await?;
+    let new = NewKeyspace::new("pairs").partition_depth(1).shards(4).replicas(2);
+    let (map, _) = cluster.client().admin().keyspace_create(&new).await?;
+    let key_on =
+        |shard| (0..999).map(|n| format!("k{n}")).find(|key| map.shard_of(key.as_bytes()) == Some(shard));
+    let store = cluster.client().keyspace("pairs").with_timeout(PATIENCE);
+    let mut early = store.watch_events("").start();
+    early.begun().await?;
+    let groups = cluster.client().admin().groups().await?.groups;
+    let needs_n3 =
+        |shard: &u32| groups.iter().any(|it| it.group_id == map.group_id(*shard) && it.voters.contains(&3));
+    let (stopped, sound): (Vec<u32>, Vec<u32>) = (0..4).partition(needs_n3);
+
+    cluster.node_mut(3).kill()?;
+    let missing = early.missing_shards();
+    wait_until("the watch names the shards", PATIENCE, async || Ok(*missing.borrow() == stopped)).await?;
+    let mut late = store.watch_events("").start();
+    tokio::time::timeout(PATIENCE, late.begun()).await??;
+    let key = key_on(sound[0]).context("a key")?;
+    store.put(&key, "v").await?;
+    for watch in [&mut early, &mut late] {
+        let change = tokio::time::timeout(PATIENCE, watch.next()).await??;
+        ensure!(matches!(&change, Change::Event(event) if event.key == key), "{change:?}");
+    }
+
+    cluster.restart(3).await?;
+    let key = key_on(stopped[0]).context("a key")?;
+    store.put(&key, "v").await?;
+    let change = tokio::time::timeout(PATIENCE, early.next()).await??;
+    ensure!(matches!(&change, Change::Event(event) if event.key == key), "{change:?}");
+    wait_until("no shard is missing", PATIENCE, async || Ok(missing.borrow().is_empty())).await?;
+    // It has never had a position on the stopped shards.
+    ensure!(matches!(tokio::time::timeout(PATIENCE, late.next()).await??, Change::Resynced(_)));
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn owners_and_removals_keep_to_their_partitions() -> Result<()> {
+    let cluster = Cluster::start("partitions", "it creates a catalog", ClusterOptions::new(1, 1)).await?;
+    let admin = cluster.client().admin();
+    admin.keyspace_create(&NewKeyspace::new("k").partition_depth(3).shards(2)).await?;
+    let store = cluster.client().keyspace("k");
+    let index = store.put("a.b.c", "v").await?.index;
+    for _ in 0..20 {
+        ensure!(store.keep_alive().await?.count == 0);
+    }
+    // A comparison of the replicas may take an entry.
+    ensure!(store.put("a.b.c", "v").await?.index < index + 10, "the heartbeats were written");
+
+    let curl = Curl::new(&cluster, 1).await?;
+    for number in 1..20 {
+        store.put_temp(format!("rust.a.{number}"), "v", HOUR).await?;
+        curl.expect("-d v", &format!("/v1/keyspaces/k/keys/http.a.{number}?ttl=1h&owner=me"), 201).await?;
+    }
+    ensure!(store.in_partition("rust.a.1.below").drop_owner().await?.count == 1);
+    ensure!(store.keep_alive().await?.count == 18);
+    curl.steps(&[
+        ("-X DELETE", "/v1/keyspaces/k/owners/me?partition=http.a.1", 200, r#""count":1}"#),
+        ("-X POST", "/v1/keyspaces/k/locks/http.b.1.lock?parents&owner=me&hold=1h", 200, ""),
+        ("-X DELETE", "/v1/keyspaces/k/keys/http?recursive&owner=me", 409, "removed: 18"),
+        ("-X DELETE", "/v1/keyspaces/k/locks/http.b.1.lock?owner=me", 200, ""),
+        ("-X DELETE", "/v1/keyspaces/k/keys/http?recursive", 200, ""),
+        ("-X DELETE", "/v1/keyspaces/k/keys/http?recursive", 404, ""),
+        ("", "/v1/keyspaces/k/keys/http?count", 200, "0"),
+        ("", "/v1/keyspaces/k/keys/rust.a?count", 200, "18"),
+    ])
+    .await?;
     cluster.finish()
 }

@@ -31,17 +31,17 @@ async fn any_node_routes_merges_and_explains_partitions() -> Result<()> {
     let (admin, new) = (cluster.client().admin(), NewKeyspace::new("carts").partition_depth(2).shards(8));
     admin.keyspace_create(&new).await?;
     let curl = Curl::new(&cluster, 4).await?;
-    let cursor = curl.expect("", &carts("keys/cart"), 404).await?.header("dtkv-cursor").to_owned();
+    let cursor = curl.expect("", &carts("keys/cart"), 200).await?.header("dtkv-cursor").to_owned();
     let keys = Vec::from_iter((10..30).map(|number| format!("cart.{number}")));
     let txn = json!({"then": [{"op": "remove", "key": "cart.10"}, {"op": "remove", "key": "cart.11"}]});
     let (once, rule) = ("-H 'Idempotency-Key: k'", "first 2 segments of a key are its partition");
     curl.steps(&[
-        (&format!("{once} {}", items(&keys)), &carts("batch/put"), 400, rule),
-        (&items(&keys), &carts("batch/put"), 200, ""),
+        (&format!("{once} {}", items(&keys)), &carts("batch/put"), 200, ""),
+        (&format!("{once} {}", items(&keys)), &carts("batch/put"), 200, ""),
         (&format!("-d '{txn}'"), &carts("txn"), 400, "CROSS_PARTITION"),
         ("-d v", &carts("keys/cart.10?guard=lock.a:1"), 400, "CROSS_PARTITION"),
         ("-d v", &carts("keys/cart"), 400, rule),
-        ("-X DELETE", &carts("keys/cart?recursive"), 400, "ABOVE_PARTITION"),
+        (&format!("{once} -X DELETE"), &carts("keys/cart?recursive"), 400, "ABOVE_PARTITION"),
         ("", &carts("keys/cart?watch=state"), 400, "ABOVE_PARTITION"),
         ("", &carts("keys/cart?watch&from=1"), 400, "no common index"),
         ("", &carts("keys/cart?watch&cursor=x"), 400, "cursor"),

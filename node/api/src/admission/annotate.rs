@@ -33,6 +33,16 @@ pub(crate) fn annotate(
     Ok(())
 }
 
+/// For the data formats before annotations, in which a drop would cover all keys.
+pub(crate) fn check_without_annotations(ops: &[u8]) -> Result<(), Failure> {
+    if packed::ops(ops).flatten().any(|op| op.kind == Kind::DropOwner && !op.key.is_empty()) {
+        return Err(Failure::precondition(
+            "DropOwner takes a key once all nodes are upgraded; finish the upgrade",
+        ));
+    }
+    Ok(())
+}
+
 fn annotated(
     ops: &[u8],
     label: &[u8],
@@ -49,13 +59,16 @@ fn annotated(
             continue;
         };
         let is_renewal = op.kind == Kind::KeepAlive && op.guard.is_none();
+        // The tree knows only the prefixes.
+        let within_key = (op.kind == Kind::DropOwner && !op.key.is_empty()).then(|| within(op.key, prefixes));
+        let op = if within_key.is_some() { Op { key: b"", ..op } } else { op };
         let annotation = match kind {
             Annotation::Label => (!label.is_empty() && LENGTH_BYTES + label.len() <= room).then_some(label),
             // The tree renews an owner only once in an entry.
             Annotation::Prefixes if is_renewal && renewed.replace(op.session) == Some(op.session) => {
                 prefixes.and(Some(&[][..]))
             }
-            Annotation::Prefixes => prefixes,
+            Annotation::Prefixes => within_key.as_deref().or(prefixes),
         };
         room = room.checked_sub(annotation.map_or(0, |bytes| LENGTH_BYTES + bytes.len()))?;
         let op = Op { recursive: op.recursive || is_renewal && is_grpc_call, ..op };
@@ -64,10 +77,34 @@ fn annotated(
     Some(all.into())
 }
 
+/// The prefixes of what is both at or below the key, and within `prefixes`.
+fn within(key: &[u8], prefixes: Option<&[u8]>) -> Vec<u8> {
+    let covers = |dir: &[u8], key: &[u8]| matches!(key.strip_prefix(dir), Some([] | [b'.', ..]));
+    let prefixes = prefixes.unwrap_or(key).split(|byte| *byte == b' ');
+    if prefixes.clone().any(|prefix| covers(prefix, key)) {
+        return key.to_vec();
+    }
+    Vec::from_iter(prefixes.filter(|prefix| covers(key, prefix))).join(&b' ')
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use dtkv_contract::check::check_options;
+
+    #[test]
+    fn the_key_of_a_drop_never_widens_the_rights() {
+        let cases = [
+            (None, "a.b"),
+            (Some("x a"), "a.b"),
+            (Some("a.b.c a.bc a.b.d"), "a.b.c a.b.d"),
+            (Some("x"), ""),
+            (Some(""), ""),
+        ];
+        for (prefixes, expected) in cases {
+            assert_eq!(within(b"a.b", prefixes.map(str::as_bytes)), expected.as_bytes());
+        }
+    }
 
     #[test]
     fn labels_give_way_to_the_limit_but_prefixes_do_not() {

@@ -8,6 +8,9 @@ use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 
+/// A write that reads at most this much is remembered even where memory is short.
+pub(crate) const SMALL_ANSWER_BYTES_MAX: usize = 4 << 10;
+
 impl Service {
     /// If these results refuse the scope, the lowest sequence that its session accepts. It is read after the entry was
     /// applied, so it may have risen since; the client needs the latest one anyway.

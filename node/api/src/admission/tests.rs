@@ -91,45 +91,67 @@ fn refused_operations_are_spliced_between_the_results_of_the_others() {
 
 #[test]
 fn the_budget_refuses_what_has_no_room_and_takes_everything_back() {
-    let budget = Budget::new(100);
-    let mut first = budget.take(60).expect("room");
-    let refused = budget.take(41).expect_err("no room");
+    let budget = Budget::new(100, "bytes");
+    let mut first = budget.take(NO_GROUP, 60).expect("room");
+    let refused = budget.take(NO_GROUP, 41).expect_err("no room");
     assert_eq!((refused.reason, refused.retry_after_ms), (Reason::Overloaded, Some(RETRY_AFTER_MS)));
     assert!(refused.message.contains("limit is 100"), "{}", refused.message);
-    let second = budget.take(40).expect("room");
+    let second = budget.take(NO_GROUP, 40).expect("room");
     first.grow(500);
     assert_eq!(budget.used(), 600);
     drop(first);
     assert_eq!(budget.used(), 40);
     drop(second);
     assert_eq!(budget.used(), 0);
-    assert!(budget.take(usize::MAX).is_err());
+    assert!(budget.take(NO_GROUP, usize::MAX).is_err());
 }
 
 #[test]
 fn an_expected_answer_is_reserved_once_and_never_makes_a_request_impossible() {
-    let budget = Budget::new(1000);
-    let mut hold = budget.take_expecting(100, 300).expect("room");
-    assert!(budget.take_expecting(400, 300).is_err());
+    let budget = Budget::new(1000, "bytes");
+    let mut hold = budget.take_expecting(NO_GROUP, 100, 300).expect("room");
+    assert!(budget.take_expecting(NO_GROUP, 400, 300).is_err());
     hold.grow(350);
     assert_eq!(budget.used(), 450);
     drop(hold);
-    let mut hold = budget.take_expecting(100, 300).expect("room");
+    let mut hold = budget.take_expecting(NO_GROUP, 100, 300).expect("room");
     hold.grow(1);
     assert_eq!(budget.used(), 101);
     drop(hold);
-    assert!(budget.take_expecting(1000, 5000).is_ok());
+    assert!(budget.take_expecting(NO_GROUP, 1000, 5000).is_ok());
 }
 
 #[test]
 fn large_answers_are_refused_once_others_have_exceeded_the_budget() {
-    let budget = Budget::new(1000);
-    let (mut first, second) = (budget.take(10).expect("room"), budget.take(10).expect("room"));
+    let budget = Budget::new(1000, "bytes");
+    let (mut first, second) =
+        (budget.take(NO_GROUP, 10).expect("room"), budget.take(NO_GROUP, 10).expect("room"));
     assert!(first.check_room(1 << 20, Access::Read).is_ok());
     first.grow(1 << 20);
     assert!(second.check_room(100, Access::Read).is_ok());
     assert_eq!(second.check_room(1 << 20, Access::Read).expect_err("no room").reason, Reason::Overloaded);
     assert!(second.check_room(60_000, Access::Write).expect_err("no room").outcome_unknown);
+}
+
+#[test]
+fn busy_keyspaces_get_equal_shares_and_leave_room_for_the_next() {
+    let budget = Budget::new(700, "bytes");
+    let take = |number, shard| {
+        let keyspace = dtkv_contract::v1::Keyspace { number, ..Default::default() };
+        budget.take(dtkv_node_base::ids::GroupId(keyspace.group_id(shard)), 1).ok()
+    };
+    let mut holds = [Vec::from_iter((0..700).filter_map(|n| take(1, n % 64))), Vec::new()];
+    assert_eq!(budget.used_by(1), 525);
+    for _ in 0..700 {
+        for (number, holds) in (1..).zip(&mut holds) {
+            holds.pop();
+            holds.extend((0..2).filter_map(|shard| take(number, shard)));
+        }
+    }
+    assert!([1, 2].iter().all(|number| budget.used_by(*number).abs_diff(300) <= 2), "{budget:?}");
+    assert!(take(3, 0).is_some());
+    drop(holds);
+    assert_eq!((budget.used(), budget.used_by(1)), (0, 0));
 }
 
 const ME: [u8; 16] = [1; 16];

@@ -1,6 +1,7 @@
 //! What each unary call has done, for the audit. No such call compiles without a row here.
 
 use crate::access::effects::{self, Effects, Report, TxnEnd};
+use crate::calls::owner::DropPartitionRequest;
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::txn::read_op;
@@ -55,6 +56,18 @@ writes! {
     BatchPutRequest -> BatchWriteResponse: of_batch(request.items.iter().map(|item| Op::new(Kind::Put, &item.key, b"")));
     BatchRemoveRequest -> BatchWriteResponse: of_batch(request.keys.iter().map(|key| Op::new(Kind::Remove, key, b"")));
     TxnRequest -> TxnResponse: of_txn(request);
+}
+
+impl Effects for DropPartitionRequest {
+    type Answer = v1::OwnedResponse;
+
+    fn index(answer: &v1::OwnedResponse) -> u64 {
+        answer.index
+    }
+
+    fn effects(&self, answer: Option<&v1::OwnedResponse>, report: &mut impl Report) {
+        of_owner((Kind::DropOwner, &self.session), answer, report);
+    }
 }
 
 fn of_key(op: Op<'_>, answer: Option<&v1::WriteResponse>, report: &mut impl Report) {

@@ -71,7 +71,7 @@ impl Service {
         hop: Hop<'_>,
         request: &impl Message,
     ) -> Result<A, Failure> {
-        let _hold = self.0.budget.take(request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
+        let _hold = self.0.budget.take(hop.group, request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
         let relays = self.relays_to(hop.to);
         self.send(hop, &relays, request).await
     }

@@ -1,6 +1,7 @@
 //! What each call needs. The gate refuses a call that has no row here.
 
 use crate::access::{Need, needs};
+use crate::calls::owner::DropPartitionRequest;
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
 use crate::calls::scan::ScanRequest;
 use crate::calls::txn::read_op;
@@ -87,6 +88,12 @@ guarded! {
     UnlockRequest [guard, session] => need(Need::Write(&request.key));
     UpdateLeaseRequest [guard, session] => need(Need::Write(&request.key));
     TxnRequest [compares, then_ops, else_ops, guard, session] => need(Need::Group);
+}
+
+impl Guarded for DropPartitionRequest {
+    fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+        v1::DropOwnerRequest { group_id: self.group_id, session: self.session.clone() }.needs(need);
+    }
 }
 
 impl Guarded for ScanRequest {

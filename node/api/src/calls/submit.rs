@@ -1,7 +1,8 @@
 //! Admits packed operations and passes them to their group. Every read and write of keys comes through here.
 
+use super::owner::EmptyHeartbeat;
 use crate::access::{FrameOps, Pass, Writes};
-use crate::admission::annotate::annotate;
+use crate::admission::annotate::{annotate, check_without_annotations};
 use crate::admission::{self, Access, Checked, Hold, Partly, cost, scope};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
@@ -17,6 +18,9 @@ use dtkv_node_raft::group::propose::WriteFrame;
 use dtkv_node_raft::group::read::ReadFrame;
 use dtkv_node_raft::group::reply::{FrameResult, Reply};
 use std::time::Instant;
+
+/// A keyspace with at most this much in flight is not refused room for what others have in flight.
+const MODEST_BYTES_MAX: usize = 64 << 10;
 
 /// Packed operations for one group, as received.
 pub(crate) struct Submission {
@@ -105,6 +109,8 @@ impl Service {
             };
             let is_grpc_call = matches!(submission.judged, Judged::AsCall) && !pass.is_http();
             annotate(proceeding, pass, group.id().0, is_grpc_call, self.0.options.request_bytes_max)?;
+        } else if access == Access::Write {
+            check_without_annotations(&submission.ops)?;
         }
         let hold = self.reserve(submission, &checked, &group)?;
         Ok(Admitted { checked, group, note, hold, forbidden })
@@ -114,7 +120,7 @@ impl Service {
     fn reserve(&self, submission: &Submission, checked: &Checked, group: &Group) -> Result<Hold, Failure> {
         let bytes = submission.ops.len() + REQUEST_OVERHEAD_BYTES;
         if submission.access == Access::Read {
-            return self.0.budget.take(bytes);
+            return self.0.budget.take(group.id(), bytes);
         }
         let proceeding = match checked {
             Checked::All => &submission.ops,
@@ -123,9 +129,17 @@ impl Service {
         self.0.store.check_format(proceeding).map_err(|failure| group.refuse_write(failure))?;
         self.check_quota(group, proceeding)?;
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
-        let hold = self.0.budget.take_expecting(bytes, expected.created_bytes + expected.read_bytes)?;
+        if expected.read_bytes > scope::SMALL_ANSWER_BYTES_MAX
+            && scope::first(proceeding).is_some_and(|scope| !group.remembers(&scope))
+        {
+            // The answer would stay in memory.
+            self.0.store.check_own_memory().map_err(|failure| group.refuse_write(failure))?;
+        }
+        let hold =
+            self.0.budget.take_expecting(group.id(), bytes, expected.created_bytes + expected.read_bytes)?;
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
-        let in_flight = (hold.of_others() + expected.created_bytes) as u64;
+        let of_modest_keyspace = hold.of_keyspace().filter(|bytes| *bytes <= MODEST_BYTES_MAX);
+        let in_flight = of_modest_keyspace.unwrap_or(hold.of_others() + expected.created_bytes) as u64;
         // The catalog is small, and destroying a keyspace to make room begins with a write to it.
         let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
         if !is_catalog {
@@ -185,7 +199,7 @@ fn pass_to_group<F>(
 ) where
     F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
 {
-    let Submission { ops, count, access, consistency, deadline, .. } = submission;
+    let Submission { ops, count, access, consistency, deadline, judged, .. } = submission;
     let give = move |answer: Result<FrameResult, Failure>| {
         let mut hold = hold;
         let answer = answer.and_then(|answer| {
@@ -206,9 +220,25 @@ fn pass_to_group<F>(
         }
     };
     match access {
-        Access::Write => group.propose_noted(WriteFrame { ops, count, deadline, reply }, note),
+        Access::Write => write(group, WriteFrame { ops, count, deadline, reply }, note, &judged),
         Access::Read => group.read(ReadFrame { ops, count, consistency, deadline, reply }),
     }
+}
+
+fn write(group: &Group, frame: WriteFrame, note: Option<ShardNote>, judged: &Judged) {
+    let heartbeat = (frame.count == 1).then(|| EmptyHeartbeat::find(group, &frame.ops)).flatten();
+    // Unlike a call, a frame must not overtake the earlier ones of its stream.
+    let Some(heartbeat) = heartbeat.filter(|_| matches!(judged, Judged::AsCall) || !group.has_open_writes())
+    else {
+        return group.propose_noted(frame, note);
+    };
+    let group = group.clone();
+    tokio::spawn(async move {
+        match heartbeat.answer(&group, frame.deadline).await.transpose() {
+            Some(answer) => (frame.reply)(answer),
+            None => group.propose_noted(frame, note),
+        }
+    });
 }
 
 fn spliced(partly: &Partly, answer: FrameResult) -> Result<FrameResult, Failure> {

@@ -219,7 +219,7 @@ impl Service {
         let bytes = check_keys(&request.keys)?;
         let group = self.0.store.group(GroupId(request.group_id))?;
         Consistency::try_from(request.consistency).map_err(|_| unknown_consistency(request.consistency))?;
-        let _hold = self.0.budget.take(bytes + REQUEST_OVERHEAD_BYTES)?;
+        let _hold = self.0.budget.take(group.id(), bytes + REQUEST_OVERHEAD_BYTES)?;
         let (count, answer) = group.get_page(request, deadline).await?;
         self.batch_get_response(&answer, request, count)
     }
@@ -272,7 +272,7 @@ impl Service {
         if let Err(code) = check_key_or_root(&request.key) {
             return Ok(v1::ListResponse { code: code.into(), ..Default::default() });
         }
-        let _hold = self.hold_page()?;
+        let _hold = self.hold_page(group.id())?;
         group.list(request, deadline).await
     }
 
@@ -284,13 +284,13 @@ impl Service {
         let group = self.0.store.group(GroupId(request.group_id))?;
         Consistency::try_from(request.consistency).map_err(|_| unknown_consistency(request.consistency))?;
         let owner = scope::client_id("client_id", &request.client_id)?;
-        let _hold = self.hold_page()?;
+        let _hold = self.hold_page(group.id())?;
         group.list_owned(owner, request, deadline).await
     }
 
     /// Reserves memory for a page of maximum size, because its size is not known yet.
-    pub(crate) fn hold_page(&self) -> Result<Hold, Failure> {
-        self.0.budget.take(dtkv_contract::limits::LIST_BYTES_MAX + REQUEST_OVERHEAD_BYTES)
+    pub(crate) fn hold_page(&self, group: GroupId) -> Result<Hold, Failure> {
+        self.0.budget.take(group, dtkv_contract::limits::LIST_BYTES_MAX + REQUEST_OVERHEAD_BYTES)
     }
 }
 
@@ -336,7 +336,7 @@ fn batch_response(answer: &FrameResult, refused: &[Option<Code>]) -> Result<v1::
         code: code.into(),
         index,
         codes: codes.ok_or_else(|| not_a_result().unknown())?,
-        lowest_sequence: None,
+        ..Default::default()
     })
 }
 

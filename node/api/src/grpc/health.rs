@@ -1,4 +1,4 @@
-//! The standard health service. `""` and `dtkv.v1.Kv` are serving if every group of this node is, `group/7`
+//! The standard health service. `""` and `dtkv.v1.Kv` are serving unless another node would serve better, `group/7`
 //! if this group is, and `dtkv.v1.Admin` always.
 
 use crate::service::Service;
@@ -56,7 +56,7 @@ impl Service {
     fn serving(&self, service: &str) -> ServingStatus {
         let of = |is_serving| if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing };
         match service {
-            "" | "dtkv.v1.Kv" => of(self.is_ready()),
+            "" | "dtkv.v1.Kv" => of(self.is_serving()),
             "dtkv.v1.Admin" => ServingStatus::Serving,
             _ => match service.strip_prefix("group/").and_then(|id| id.parse().ok()) {
                 Some(id) => match self.0.store.group(GroupId(id)) {

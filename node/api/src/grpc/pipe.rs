@@ -18,6 +18,7 @@ use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{Frame, FrameReply};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
 use dtkv_node_raft::group::reply::FrameResult;
 use futures::{Stream, StreamExt};
 use prost::Message;
@@ -219,7 +220,8 @@ impl Service {
             let forward = async {
                 replies.account.check_call()?;
                 if let Some(previous) = &mut previous {
-                    let _hold = service.0.budget.take(frame.ops.len() + REQUEST_OVERHEAD_BYTES)?;
+                    let _hold =
+                        service.0.budget.take(GroupId(group), frame.ops.len() + REQUEST_OVERHEAD_BYTES)?;
                     let message = "earlier writes were still being forwarded at the deadline; try again";
                     let waited = tokio::time::timeout_at(deadline.into(), previous).await;
                     drop(waited.map_err(|_| Failure::new(Reason::GroupNotReady, message))?);

@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, StatusCode};
 use bytes::Bytes;
 use dtkv_contract::limits::VALUE_BYTES_MAX;
 use dtkv_contract::v1::Code;
+use dtkv_node_base::ids::GroupId;
 use futures::TryStreamExt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,10 +42,11 @@ impl Incoming {
     }
 
     /// The bytes count for the connection as they arrive, so announcing them reserves nothing. The whole body counts
-    /// against the node's budget.
+    /// against the node's budget, for the keyspace of `group`.
     pub async fn read(
         &mut self,
         service: &Service,
+        group: GroupId,
         takes: Takes,
         headers: &HeaderMap,
     ) -> Result<(Bytes, Hold), ProblemDetails> {
@@ -74,7 +76,7 @@ impl Incoming {
         self.is_arriving = false;
         drop(claim);
         let budget = &service.0.budget;
-        let hold = if bytes.is_empty() { budget.force(0) } else { budget.take(bytes.capacity())? };
+        let hold = if bytes.is_empty() { budget.force(0) } else { budget.take(group, bytes.capacity())? };
         Ok((bytes.into(), hold))
     }
 }

@@ -26,6 +26,7 @@ use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1;
 use dtkv_credentials::access_file::ANYONE;
 use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
 use dtkv_node_net::accept::Origin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,7 +84,10 @@ impl Exchange {
             None => pass.introduced(&head.headers),
         };
         let account = body.account.clone();
-        let (body, _hold) = body.read(&service, route.takes, &head.headers).await?;
+        let first_shard =
+            |address: &Address| Some(service.0.store.catalog().named(&address.name)?.group_id(0));
+        let payer = GroupId(keyspace.as_ref().and_then(first_shard).unwrap_or(group_id));
+        let (body, _hold) = body.read(&service, payer, route.takes, &head.headers).await?;
         Ok(Exchange { service, pass, head, group_id, keyspace, key, query, body, account, _hold })
     }
 

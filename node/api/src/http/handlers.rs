@@ -6,6 +6,7 @@ pub(super) mod events;
 pub(super) mod keyspaces;
 pub(super) mod locks;
 pub(super) mod owners;
+mod partitions;
 pub(super) mod read;
 pub(super) mod transfer;
 pub(super) mod txn;

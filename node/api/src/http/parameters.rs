@@ -30,7 +30,7 @@ impl Parameter {
 }
 
 /// Calls for a group do not take these.
-pub const FOR_KEYSPACES: [Parameter; 2] = [CURSOR, PARTITION];
+pub const FOR_KEYSPACES: [Parameter; 3] = [CURSOR, ALLOW_MISSING, PARTITION];
 
 macro_rules! parameters {
     ($(#[doc = $about:literal] $constant:ident = $name:literal, $kind:expr;)*) => {$(
@@ -68,7 +68,9 @@ parameters! {
     FROM = "from", Kind::Number(0, u64::MAX);
     /// Instead of `from`, for a directory above the partitions: `cursor` of its listing, or the id of an event.
     CURSOR = "cursor", Kind::Text;
-    /// Only the shard that has this key, instead of all shards.
+    /// A watch above the partitions goes on while some shards fail, and names them in events of the type `missing`.
+    ALLOW_MISSING = "allow_missing", Kind::Flag;
+    /// Only the shard that has this key, instead of all shards. A removal covers only the partition of the key.
     PARTITION = "partition", Kind::Text;
     /// Creates missing parent directories.
     PARENTS = "parents", Kind::Flag;

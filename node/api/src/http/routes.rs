@@ -62,7 +62,7 @@ routes! {
     /// Reads a value or a page of a directory, or watches either. The empty key is the root.
     Get: GET "/v1/groups/{group}/keys/{key}"
         [CONSISTENCY, KEYS_ONLY, RECURSIVE, LIMIT, AFTER, SKIP, SEARCH, TEMPORARY, COUNT, WATCH, FROM, IF_MATCH,
-         IF_NONE_MATCH, LAST_EVENT_ID, FORMAT, CURSOR]
+         IF_NONE_MATCH, LAST_EVENT_ID, FORMAT, CURSOR, ALLOW_MISSING]
         read::get, Takes::Nothing => read::Found;
     /// Stores the body as a value, or creates a directory.
     Put: PUT "/v1/groups/{group}/keys/{key}"
@@ -105,7 +105,7 @@ routes! {
     GetLock: GET "/v1/groups/{group}/locks/{key}" [CONSISTENCY]
         locks::show, Takes::Nothing => locks::Queue;
     /// Acquires a lock. Without `owner`, the request gets a new one.
-    Lock: POST "/v1/groups/{group}/locks/{key}" [HOLD, WAIT, OWNER, IDEMPOTENCY_KEY]
+    Lock: POST "/v1/groups/{group}/locks/{key}" [HOLD, WAIT, OWNER, IDEMPOTENCY_KEY, PARENTS]
         locks::acquire, Takes::Nothing => locks::Grant;
     /// Renews a lock that the owner holds.
     RenewLock: PATCH "/v1/groups/{group}/locks/{key}" [HOLD, OWNER.required(), GUARD, IDEMPOTENCY_KEY]

@@ -88,7 +88,10 @@ impl Exchange {
 
     /// The same, for a handler that examines the failure.
     pub async fn write_or_fail<C: Routed>(&self, request: &C::Request) -> Result<C::Response, Failure> {
-        let id = |key: String| self.id_of(&[key.as_bytes(), C::METHOD.as_bytes(), &request.encode_to_vec()]);
+        let partition =
+            self.keyspace.as_ref().and_then(|address| address.partition.as_deref()).unwrap_or_default();
+        let call = || [C::METHOD.as_bytes(), partition].concat();
+        let id = |key: String| self.id_of(&[key.as_bytes(), &call(), &request.encode_to_vec()]);
         let caller = Caller { once: self.idempotency_key()?.map(id), ..self.caller() };
         // A new node changes to this format within a second.
         while caller.once.is_some() && self.service.0.engine.format() < FORMAT_SEPARATE_OWNER {

@@ -1,4 +1,7 @@
 //! Splits batches by shard, and puts the results back into the order of the request.
+//!
+//! All parts of a numbered batch have its number, so each shard applies its part once. That survives a split: both halves
+//! remember the number, with the codes for their parent's part, which the keys and the parent's level determine.
 
 use super::Routed;
 use super::list::{implicit, worst_lag};
@@ -10,6 +13,7 @@ use bytes::Bytes;
 use dtkv_contract::check::check_batch_size;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, GET_PAGE_BYTES_MAX};
 use dtkv_contract::v1::{self, BatchGetItem, BatchGetRequest, BatchGetResponse, BatchWriteResponse, Code};
+use dtkv_node_base::disk_format::FORMAT_PARTITION_RULES;
 use dtkv_node_base::failure::Failure;
 use futures::{StreamExt, stream};
 use prost::Message;
@@ -72,27 +76,22 @@ impl Router<'_> {
         guard: &Option<v1::Guard>,
         part: impl Fn(&[usize]) -> C::Request,
     ) -> Result<BatchWriteResponse, Failure> {
-        // After a split, a retry would have other parts than those whose answers the shards remember.
         let is_numbered =
             self.caller.once.is_some() || session.as_ref().is_some_and(|session| session.sequence > 0);
         let what = if guard.is_some() {
             "a batch with its guard"
         } else {
-            "a batch with a sequence or idempotency key"
+            "until all nodes run 0.25.0, a batch with a sequence or idempotency key"
         };
         let only = self.only_shard(what, keys.iter().map(|key| &key[..]).chain(lock_of(guard)));
-        if only.is_ok() || is_numbered || guard.is_some() {
+        let awaits_upgrade = is_numbered && self.service.0.engine.format() < FORMAT_PARTITION_RULES;
+        if only.is_ok() || awaits_upgrade || guard.is_some() {
             return self.ask::<C>(only?, part(&Vec::from_iter(0..keys.len()))).await;
         }
         let parts = self.split(keys).of_shards;
         let requests = parts.iter().map(|(shard, positions)| (*shard, part(positions))).collect();
-        let mut codes = vec![Code::AbovePartition.into(); keys.len()];
-        for (done, (_, positions)) in self.write_each::<C>(requests).await?.into_iter().zip(parts) {
-            // A part that was refused as a whole has no codes of its own.
-            let results = done.codes.into_iter().chain(std::iter::repeat(done.code));
-            positions.into_iter().zip(results).for_each(|(at, code)| codes[at] = code);
-        }
-        Ok(BatchWriteResponse { codes, ..Default::default() })
+        let answers = self.write_each::<C>(requests).await?;
+        join_writes(answers, parts.into_iter().map(|(_, positions)| positions), keys.len())
     }
 
     pub async fn get(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, Failure> {
@@ -118,7 +117,7 @@ impl Router<'_> {
         let part = |at: &[usize]| BatchGetRequest { keys: pick(keys, at), ..*request };
         let (Parts { of_shards, above }, mut items, mut lags) =
             (self.split(keys), vec![None; keys.len()], Vec::new());
-        let mut hold = self.service.0.budget.take(key_bytes)?;
+        let mut hold = self.hold(key_bytes)?;
         if !above.is_empty() {
             let asked =
                 (0..self.keyspace.shards).map(|shard| self.ask::<calls::BatchGet>(shard, part(&above)));
@@ -152,6 +151,37 @@ impl Router<'_> {
             lag_ms: worst_lag(lags),
         })
     }
+}
+
+fn join_writes(
+    answers: Vec<BatchWriteResponse>,
+    positions: impl Iterator<Item = Vec<usize>>,
+    count: usize,
+) -> Result<BatchWriteResponse, Failure> {
+    let is_expired = |answer: &BatchWriteResponse| answer.code() == Code::SessionExpired;
+    if answers.iter().any(is_expired) {
+        // After that code, a client sends the whole batch under another number. Parts without an index have only invalid items.
+        if answers.iter().any(|answer| !is_expired(answer) && answer.index > 0) {
+            let message = "some shards have applied their part of the batch, and others no longer accept its sequence \
+                           (SESSION_EXPIRED); read the keys, and write the rest with another client id";
+            return Err(Failure::precondition(message).unknown());
+        }
+        let lowest_sequence = answers.iter().filter_map(|answer| answer.lowest_sequence).max();
+        return Ok(BatchWriteResponse {
+            code: Code::SessionExpired.into(),
+            lowest_sequence,
+            ..Default::default()
+        });
+    }
+    let (mut codes, mut indexes) = (vec![Code::AbovePartition.into(); count], vec![0; count]);
+    for (answer, positions) in answers.into_iter().zip(positions) {
+        // A part that was refused as a whole has no codes of its own.
+        let results = answer.codes.into_iter().chain(std::iter::repeat(answer.code));
+        for (at, code) in positions.into_iter().zip(results) {
+            (codes[at], indexes[at]) = (code, answer.index);
+        }
+    }
+    Ok(BatchWriteResponse { codes, indexes, ..Default::default() })
 }
 
 /// The items up to the first one that is missing or does not fit. A page has room for the largest item.

@@ -73,7 +73,7 @@ impl Router<'_> {
                 let page = read(shard, answer);
                 let bytes = page.nodes.iter().map(bytes_of).sum::<usize>().min(unreserved);
                 if bytes > 0 {
-                    holds.push(self.service.0.budget.take(bytes)?);
+                    holds.push(self.hold(bytes)?);
                     unreserved -= bytes;
                 }
                 merge.add(shard, page);
@@ -94,11 +94,12 @@ impl Router<'_> {
             count_only: false,
             ..request.clone()
         };
-        let mut all = ScanResponse { code: Code::NotFound.into(), lag_ms: Some(0), ..Default::default() };
+        let mut all = ScanResponse { lag_ms: Some(0), ..Default::default() };
         let mut positions = BTreeMap::new();
         let read = |shard, part: ScanResponse| {
             let next = WatchCursor { index: part.index + 1, skip: 0, generation: part.generation };
             positions.entry(shard).or_insert(Position::new(shard, self.keyspace.level(shard), next));
+            // A directory above the partitions that no shard has is empty.
             if part.code() != Code::NotFound {
                 all.code = part.code;
             }

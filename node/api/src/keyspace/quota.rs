@@ -1,9 +1,10 @@
 //! Refuses writes that add data to a keyspace which has reached its quota. Like a full node, it keeps a `reserve` for
-//! the writes that keep applications alive.
+//! the writes that keep applications alive. Remembered `answers` have a limit of their own.
 //!
 //! The leader of a shard decides, by the last known sizes of the other shards. The machine cannot: it knows only its own
 //! shard, and replicas free removed directories at their own pace. Sizes are fetched only for keyspaces in use.
 
+mod answers;
 mod reserve;
 
 use crate::admission::{self, scope};
@@ -42,28 +43,60 @@ pub(crate) struct Quotas(Mutex<BTreeMap<String, Usage>>);
 
 #[derive(Default)]
 struct Usage {
-    /// By the group of the shard.
-    bytes: BTreeMap<u32, u64>,
+    sizes: Sizes,
     /// When a write last made the node look at its own replicas.
     looked: Option<Instant>,
     /// While the keyspace is full.
     reserve: Option<Reserve>,
 }
 
-/// In a question, all sizes are 0.
+/// By the group of the shard. In a question, all sizes are 0.
 #[derive(Message)]
 struct Sizes {
     #[prost(btree_map = "uint32, uint64", tag = "1")]
-    by_group: BTreeMap<u32, u64>,
+    keys: BTreeMap<u32, u64>,
+    #[prost(btree_map = "uint32, uint64", tag = "2")]
+    answers: BTreeMap<u32, u64>,
+}
+
+impl Sizes {
+    fn set(&mut self, id: u32, Used { keys, answers }: Used) {
+        self.keys.insert(id, keys);
+        self.answers.insert(id, answers);
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (u32, Used)> {
+        let answers = |id| self.answers.get(id).copied().unwrap_or(0);
+        self.keys.iter().map(move |(id, keys)| (*id, Used { keys: *keys, answers: answers(id) }))
+    }
+}
+
+/// The bytes of a shard or a keyspace.
+#[derive(Clone, Copy)]
+struct Used {
+    keys: u64,
+    answers: u64,
+}
+
+impl Used {
+    fn by(group: &Group) -> Used {
+        Used { keys: group.used_bytes(), answers: group.answers_bytes() }
+    }
+
+    fn is_within_limits(self, keyspace: &Keyspace) -> bool {
+        self.keys < keyspace.quota_bytes && self.answers < answers::limit(keyspace)
+    }
 }
 
 impl Usage {
-    fn of(&self, keyspace: &Keyspace) -> u64 {
-        self.bytes.range(keyspace.group_ids()).map(|(_, bytes)| bytes).sum()
+    fn of(&self, keyspace: &Keyspace) -> Used {
+        let sum =
+            |sizes: &BTreeMap<u32, u64>| sizes.range(keyspace.group_ids()).map(|(_, bytes)| bytes).sum();
+        Used { keys: sum(&self.sizes.keys), answers: sum(&self.sizes.answers) }
     }
 
     fn drop_outdated_reserve(&mut self, keyspace: &Keyspace) {
-        let used = self.of(keyspace);
+        let used = self.of(keyspace).keys;
         self.reserve.take_if(|reserve| !reserve.lasts(keyspace.quota_bytes, used));
     }
 }
@@ -76,15 +109,26 @@ impl Service {
             return Ok(());
         }
         let catalog = self.0.store.catalog();
-        let limited = catalog.of_group(group.id().0).filter(|keyspace| keyspace.quota_bytes > 0);
-        let Some(keyspace) = limited.filter(|_| admission::grows(ops)) else { return Ok(()) };
-        let (Keyspace { name, quota_bytes, .. }, used) = (&**keyspace, self.usage(keyspace, group));
-        // The write that has filled the keyspace must get its first answer, and not hear that it did not happen.
-        if used < *quota_bytes || scope::first(ops).is_some_and(|scope| group.remembers(&scope)) {
+        let Some(keyspace) = catalog.of_group(group.id().0).filter(|keyspace| keyspace.quota_bytes > 0)
+        else {
+            return Ok(());
+        };
+        let used = self.usage(keyspace, group);
+        // Other nodes only refer to the leader.
+        if used.is_within_limits(keyspace) || !group.is_leader() {
             return Ok(());
         }
-        // Other nodes only refer to the leader.
-        if !group.is_leader() {
+        // The write that has filled the keyspace must get its first answer, and not hear that it did not happen.
+        if scope::first(ops).is_some_and(|scope| group.remembers(&scope)) {
+            return Ok(());
+        }
+        self.check_answers(keyspace, used.answers, group, ops)?;
+        self.check_keys(keyspace, used.keys, group, ops)
+    }
+
+    fn check_keys(&self, keyspace: &Keyspace, used: u64, group: &Group, ops: &[u8]) -> Result<(), Failure> {
+        let Keyspace { name, quota_bytes, .. } = keyspace;
+        if used < *quota_bytes || !admission::grows(ops) {
             return Ok(());
         }
         let until_then = match group.demand_of(ops)? {
@@ -92,37 +136,40 @@ impl Service {
             _ if self.take_reserve(keyspace, group.bytes_added_by(ops)?, ops) => return Ok(()),
             _ => "Its reserve for locks and registrations has no room for this write either",
         };
-        self.0.metrics.quota_refusals.with_label_values(&[name]).inc();
         let message = format!(
             "keyspace {name} uses {used} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. {until_then}"
         );
-        Err(group.refuse_write(Failure::new(Reason::QuotaExceeded, message)))
+        Err(self.exceeded(keyspace, group, message))
+    }
+
+    fn exceeded(&self, keyspace: &Keyspace, group: &Group, message: String) -> Failure {
+        self.0.metrics.quota_refusals.with_label_values(&[&keyspace.name]).inc();
+        group.refuse_write(Failure::new(Reason::QuotaExceeded, message))
     }
 
     fn take_reserve(&self, keyspace: &Keyspace, added: u64, ops: &[u8]) -> bool {
         let has_lock = single_ops(ops).any(|op| op.kind == Kind::TryLock);
         let mut all = self.0.quotas.0.lock();
         let usage = all.entry(keyspace.name.clone()).or_default();
-        let used = usage.of(keyspace);
+        let used = usage.of(keyspace).keys;
         usage.reserve.get_or_insert_with(|| Reserve::new(keyspace.quota_bytes)).admit(used, added, has_lock)
     }
 
-    fn usage(&self, keyspace: &Keyspace, own: &Group) -> u64 {
-        let (now, own_bytes, mut all) = (clock::now(), own.used_bytes(), self.0.quotas.0.lock());
+    fn usage(&self, keyspace: &Keyspace, own: &Group) -> Used {
+        let (now, own_bytes, mut all) = (clock::now(), Used::by(own), self.0.quotas.0.lock());
         if let Some(usage) = all.get_mut(&keyspace.name) {
-            usage.bytes.insert(own.id().0, own_bytes);
+            usage.sizes.set(own.id().0, own_bytes);
+            let used = usage.of(keyspace);
             // A refusal looks again, because the caller may just have made room.
-            if usage.looked.is_some_and(|at| now < at + LOCAL_INTERVAL)
-                && usage.of(keyspace) < keyspace.quota_bytes
-            {
-                return usage.of(keyspace);
+            if usage.looked.is_some_and(|at| now < at + LOCAL_INTERVAL) && used.is_within_limits(keyspace) {
+                return used;
             }
         }
         drop(all);
         let local = self.sizes(keyspace.group_ids(), |group| group.id() == own.id() || group.is_ready());
         let mut all = self.0.quotas.0.lock();
         let usage = all.entry(keyspace.name.clone()).or_default();
-        usage.bytes.extend(local.by_group);
+        local.iter().for_each(|(id, used)| usage.sizes.set(id, used));
         usage.looked = Some(now);
         usage.drop_outdated_reserve(keyspace);
         usage.of(keyspace)
@@ -130,12 +177,14 @@ impl Service {
 
     fn sizes(&self, ids: impl Iterator<Item = u32>, counts: impl Fn(&Group) -> bool) -> Sizes {
         let groups = ids.filter_map(|id| self.0.store.group(GroupId(id)).ok()).filter(counts);
-        Sizes { by_group: groups.map(|group| (group.id().0, group.used_bytes())).collect() }
+        let mut sizes = Sizes::default();
+        groups.for_each(|group| sizes.set(group.id().0, Used::by(&group)));
+        sizes
     }
 
     /// Answers [`METHOD`].
     pub(crate) fn answer_usage(&self, question: Bytes) -> Result<Vec<u8>, Failure> {
-        let ids = decode::<Sizes>(question)?.by_group.into_keys();
+        let ids = decode::<Sizes>(question)?.keys.into_keys();
         Ok(self.sizes(ids, |group| group.is_leader() && group.is_ready()).encode_to_vec())
     }
 
@@ -148,7 +197,7 @@ impl Service {
                 let answer = self.forward(Hop::own(peer, METHOD, GroupId(0), FETCH_TIMEOUT), question).await;
                 self.note_sizes(answer.unwrap_or_default());
             };
-            if !question.by_group.is_empty() {
+            if !question.keys.is_empty() {
                 futures::future::join_all(self.peers().map(ask)).await;
             }
         }
@@ -162,26 +211,27 @@ impl Service {
                 let _ = self.0.metrics.quota_refusals.remove_label_values(&[name]);
                 return false;
             };
-            usage.bytes.retain(|id, _| keyspace.group_ids().contains(id));
+            usage.sizes.keys.retain(|id, _| keyspace.group_ids().contains(id));
+            usage.sizes.answers.retain(|id, _| keyspace.group_ids().contains(id));
             usage.drop_outdated_reserve(keyspace);
             if usage.looked.is_some_and(|at| at.elapsed() < IN_USE)
-                || usage.of(keyspace) >= keyspace.quota_bytes
+                || !usage.of(keyspace).is_within_limits(keyspace)
             {
-                wanted.by_group.extend(keyspace.group_ids().map(|id| (id, 0)));
+                wanted.keys.extend(keyspace.group_ids().map(|id| (id, 0)));
             }
             true
         });
-        let local = self.sizes(wanted.by_group.keys().copied(), Group::is_ready);
-        wanted.by_group.retain(|id, _| !local.by_group.contains_key(id));
+        let local = self.sizes(wanted.keys.keys().copied(), Group::is_ready);
+        wanted.keys.retain(|id, _| !local.keys.contains_key(id));
         self.note_sizes(local);
         wanted
     }
 
     fn note_sizes(&self, sizes: Sizes) {
         let (catalog, mut all) = (self.0.store.catalog(), self.0.quotas.0.lock());
-        for (id, bytes) in sizes.by_group {
+        for (id, used) in sizes.iter() {
             if let Some(usage) = catalog.of_group(id).and_then(|keyspace| all.get_mut(&keyspace.name)) {
-                usage.bytes.insert(id, bytes);
+                usage.sizes.set(id, used);
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use super::{Address, Routed};
 use crate::access::Pass;
+use crate::admission::Hold;
 use crate::caller::{Caller, Forwarding};
 use crate::service::Service;
 use dtkv_contract::keyspace::partition;
@@ -9,6 +10,7 @@ use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
 use futures::future::{BoxFuture, join_all, try_join_all};
 use std::sync::Arc;
 
@@ -87,6 +89,11 @@ impl Router<'_> {
         check_key_or_root(key)
             .map_err(|code| Failure::invalid(format!("the partition: {}", code.as_str_name())))?;
         self.only_shard("", [&key[..]]).map(Some)
+    }
+
+    /// Reserves bytes on the account of the keyspace.
+    pub fn hold(&self, bytes: usize) -> Result<Hold, Failure> {
+        self.service.0.budget.take(GroupId(self.keyspace.group_id(0)), bytes)
     }
 
     pub fn caller_of(&self, shard: u32) -> Caller {

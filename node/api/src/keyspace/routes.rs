@@ -1,9 +1,12 @@
 //! Where each unary call goes in a keyspace. No such call compiles without a row here.
 
 use super::router::Router;
+use crate::calls::owner::DropPartitionRequest;
 use crate::calls::txn::read_op;
 use crate::calls::{self, Call};
+use dtkv_contract::keyspace::partition;
 use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -49,7 +52,8 @@ routes! {
     Mkdir => router.mkdir(request);
     Txn => router.ask::<Self>(router.shard_of_txn(request)?, request.clone());
     KeepAlive => router.keep_alive(request);
-    DropOwner => router.write_owned::<Self>(request);
+    DropOwner => router.drop_owner(request);
+    DropPartition => router.write_owned::<Self>(request);
     BatchPut => router.batch_put(request);
     BatchRemove => router.batch_remove(request);
     BatchGet => router.batch_get::<Self>(request, false);
@@ -100,6 +104,23 @@ impl Router<'_> {
             self.caller.waits_until = Some(clock::now() + HEARTBEAT_WAIT);
         }
         self.write_owned::<calls::KeepAlive>(request).await
+    }
+
+    async fn drop_owner(&self, request: &v1::DropOwnerRequest) -> Result<v1::OwnedResponse, Failure> {
+        if let Some(key) = &self.address.partition
+            && let Some(partition @ [_, ..]) = partition::of(key, self.keyspace.partition_depth)
+        {
+            let (session, partition) = (request.session.clone(), key.slice_ref(partition));
+            let narrow = DropPartitionRequest { group_id: 0, session, partition };
+            match self.write_owned::<calls::DropPartition>(&narrow).await {
+                // A leader of 0.24.0 or earlier can only cover its whole shard.
+                Err(failure)
+                    if failure.reason == Reason::Precondition
+                        && failure.message.contains("does not know") => {}
+                result => return result,
+            }
+        }
+        self.write_owned::<calls::DropOwner>(request).await
     }
 
     async fn write_owned<C: Routed<Response = v1::OwnedResponse>>(

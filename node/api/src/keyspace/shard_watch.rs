@@ -2,14 +2,19 @@
 //!
 //! A client takes one response at a time, so those of the other shards wait. A large one is soon dropped, and read
 //! again from the history when its turn comes. Otherwise a slow client would hold a whole response for each shard.
+//!
+//! If the client allows it, a shard that fails is *missing*, and is read again in the same way until it answers.
 
 use super::router::Router;
 use crate::access::Pass;
 use crate::caller::Caller;
+use crate::calls::Needs;
+use crate::calls::forward::may_retry;
 use crate::service::Service;
 use crate::watch::plain::Responses;
 use dtkv_contract::keyspace::cursor::Position;
-use dtkv_contract::v1::{WatchCursor, WatchEnd, WatchEventsRequest, WatchEventsResponse};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{Code, WatchCursor, WatchEnd, WatchEventsRequest, WatchEventsResponse};
 use dtkv_node_base::failure::Failure;
 use futures::{StreamExt, stream};
 use prost::Message;
@@ -17,56 +22,96 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// Maximum size of the waiting responses of all shards. Each shard has an equal share.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 /// A larger response waits this long for its turn. The history may lack its values, and the watch then ends.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
+/// A shard that may be missing delays the first response by at most this. Enough for a fail-over.
+const OPENING_TIME_MAX: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A response with the number of its shard.
 pub(super) type Arrival = (u32, Result<WatchEventsResponse, Failure>);
 
-/// A watch on one shard that has answered.
+/// Whether the other shards go on after one has failed in this way.
+pub(super) fn is_tolerated(caller: Caller, failure: &Failure) -> bool {
+    caller.allows_missing && (failure.reason == Reason::Timeout || may_retry(Needs::AnyReplica, failure))
+}
+
+/// The end of a watch that cannot know what it has missed.
+pub(super) fn compacted() -> WatchEnd {
+    WatchEnd { code: Code::Compacted.into(), ..Default::default() }
+}
+
+/// How a watch on one shard has begun.
+pub(super) enum Opening {
+    Answered(Option<WatchEnd>),
+    Failed(Failure),
+    Late,
+}
+
+/// A watch on one shard.
 pub(super) struct ShardWatch {
-    /// Where it begins.
-    pub position: Position,
-    /// From its first response.
-    pub end: Option<WatchEnd>,
-    pub progress_interval_ms: u32,
+    pub shard: u32,
+    level: u32,
     service: Service,
     caller: Caller,
     pass: Pass,
-    /// Its cursor follows the last response that was delivered.
+    /// Its cursor follows the last response that was delivered. It has none if the shard was missing from the start.
     request: WatchEventsRequest,
-    /// None after a response was dropped.
+    /// None after a failure, or after a response was dropped.
     responses: Option<Responses<WatchEventsResponse>>,
+    is_missing: bool,
     waiting_bytes_max: usize,
 }
 
 impl ShardWatch {
-    pub async fn open(router: &Router<'_>, shard: u32, request: WatchEventsRequest) -> Result<Self, Failure> {
-        let (service, caller, pass) = (router.service.clone(), router.caller_of(shard), router.pass.clone());
-        let mut rest = service.plain_watch(caller, pass.clone(), request.clone()).await?;
-        let first = rest.next().await.ok_or_else(|| Failure::stopping("the watch"))??;
-        let next = first.cursor.unwrap_or_default();
+    pub async fn open(
+        router: &Router<'_>,
+        shard: u32,
+        request: WatchEventsRequest,
+    ) -> Result<(Self, Opening), Failure> {
+        let mut watch = ShardWatch {
+            shard,
+            level: router.keyspace.level(shard),
+            service: router.service.clone(),
+            caller: router.caller_of(shard),
+            pass: router.pass.clone(),
+            request,
+            responses: None,
+            is_missing: true,
+            waiting_bytes_max: WAITING_BYTES_MAX / router.keyspace.shards as usize,
+        };
+        let first = match watch.caller.allows_missing {
+            true => timeout(OPENING_TIME_MAX, watch.connect()).await.ok(),
+            false => Some(watch.connect().await),
+        };
+        // The deadline was for the first response.
+        watch.caller.deadline = None;
+        let opening = match first {
+            Some(Ok(first)) => Opening::Answered(watch.begin_with(first)),
+            Some(Err(failure)) if is_tolerated(watch.caller, &failure) => Opening::Failed(failure),
+            Some(Err(failure)) => return Err(failure),
+            None => Opening::Late,
+        };
+        Ok((watch, opening))
+    }
+
+    fn begin_with(&mut self, first: WatchEventsResponse) -> Option<WatchEnd> {
+        let (next, end) = (first.cursor.unwrap_or_default(), first.end);
         let before_events =
             first.events.first().map(|event| WatchCursor { index: event.index, skip: 0, ..next });
-        let start = request.cursor.or(before_events).unwrap_or(next);
-        let waiting_bytes_max = WAITING_BYTES_MAX / router.keyspace.shards as usize;
-        Ok(ShardWatch {
-            position: Position::new(shard, router.keyspace.level(shard), start),
-            end: first.end,
-            progress_interval_ms: first.progress_interval_ms,
-            service,
-            // The deadline was for the first response.
-            caller: Caller { deadline: None, ..caller },
-            pass,
-            request: WatchEventsRequest { cursor: Some(start), ..request },
-            responses: (first.encoded_len() <= waiting_bytes_max)
-                .then(|| stream::iter([Ok(first)]).chain(rest).boxed()),
-            waiting_bytes_max,
-        })
+        self.request.cursor.get_or_insert(before_events.unwrap_or(next));
+        let rest = self.responses.take().filter(|_| first.encoded_len() <= self.waiting_bytes_max);
+        self.responses = rest.map(|rest| stream::iter([Ok(first)]).chain(rest).boxed());
+        self.is_missing = false;
+        end
+    }
+
+    pub fn position(&self) -> Option<Position> {
+        Some(Position::new(self.shard, self.level, self.request.cursor?))
     }
 
     /// Sends the responses until they end or the client is gone.
@@ -74,6 +119,8 @@ impl ShardWatch {
         loop {
             let mut waiting = match &mut self.responses {
                 Some(responses) => Some(responses.next().await?),
+                // Before its turn, so that the other shards do not wait for it.
+                None if self.is_missing => Some(Box::pin(self.read_again()).await),
                 None => None,
             };
             let bytes = waiting.iter().flatten().map(Message::encoded_len).sum::<usize>();
@@ -94,12 +141,26 @@ impl ShardWatch {
                 None => Box::pin(self.read_again()).await,
             };
             let next = response.as_ref().ok().map(|response| response.cursor);
-            turn.send((self.position.shard, response));
-            self.request.cursor = next?.or(self.request.cursor);
+            self.is_missing = response.as_ref().is_err_and(|failure| is_tolerated(self.caller, failure));
+            turn.send((self.shard, response));
+            if self.is_missing {
+                self.responses = None;
+                sleep(RETRY_INTERVAL).await;
+            } else {
+                self.request.cursor = next?.or(self.request.cursor);
+            }
         }
     }
 
     async fn read_again(&mut self) -> Result<WatchEventsResponse, Failure> {
+        let response = self.connect().await?;
+        match self.request.cursor {
+            Some(_) => Ok(response),
+            None => Ok(WatchEventsResponse { end: Some(compacted()), ..Default::default() }),
+        }
+    }
+
+    async fn connect(&mut self) -> Result<WatchEventsResponse, Failure> {
         let responses =
             self.service.plain_watch(self.caller, self.pass.clone(), self.request.clone()).await?;
         self.responses.insert(responses).next().await.ok_or_else(|| Failure::stopping("the watch"))?

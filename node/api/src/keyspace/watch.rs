@@ -2,17 +2,19 @@
 
 use super::Address;
 use super::router::Router;
-use super::shard_watch::{Arrival, ShardWatch};
+use super::shard_watch::{Arrival, Opening, ShardWatch, compacted, is_tolerated};
 use crate::access::{Need, Pass};
 use crate::caller::Caller;
 use crate::service::Service;
 use crate::watch::plain::{Plain, Responses};
 use dtkv_contract::keyspace::cursor::{Cursor, Position};
-use dtkv_contract::v1::{self, Code, WatchEventsRequest, WatchEventsResponse, WatchKeyspaceResponse};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{self, WatchEventsRequest, WatchEventsResponse, WatchKeyspaceResponse};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -23,11 +25,15 @@ pub(crate) const METHOD: &str = "WatchKeyspace";
 
 /// The stream of one client.
 struct Merged {
+    service: Service,
+    caller: Caller,
     cursor: Cursor,
+    /// The missing shards, and whether each has failed or is only late.
+    missing: BTreeMap<u32, bool>,
     arrivals: mpsc::Receiver<Arrival>,
     sent: Instant,
     /// A watch that a slow client leaves unpolled could hold a lookup that other calls share, so each has a task.
-    _tasks: JoinSet<Option<Infallible>>,
+    tasks: JoinSet<Option<Infallible>>,
 }
 
 fn check(address: &Address, pass: &Pass, request: &mut impl Plain) -> Result<(), Failure> {
@@ -91,6 +97,8 @@ impl Router<'_> {
     ) -> Result<Responses<WatchKeyspaceResponse>, Failure> {
         let (homes, mut opening) =
             (Vec::from_iter(request.keys.iter().map(|key| self.shard_of(key))), Vec::new());
+        // The shards that were missing when the watch of the cursor began.
+        let mut unplaced = Vec::new();
         for shard in 0..self.keyspace.shards {
             let keys =
                 request.keys.iter().zip(&homes).filter(|(_, home)| home.is_none_or(|home| home == shard));
@@ -99,21 +107,28 @@ impl Router<'_> {
                 _ if keys.is_empty() => continue,
                 None => None,
                 Some(Some(at)) if at.level == self.keyspace.level(shard) => Some(at.in_shard()),
-                // The cursor is for other keys, or for an earlier keyspace of this name.
-                Some(_) => {
-                    return Ok(ended(
-                        shard,
-                        v1::WatchEnd { code: Code::Compacted.into(), ..Default::default() },
-                    ));
+                Some(None) if self.caller.allows_missing => {
+                    unplaced.push(shard);
+                    None
                 }
+                // The cursor is for other keys, or for an earlier keyspace of this name.
+                Some(_) => return Ok(ended(shard, compacted())),
             };
             let (group_id, kinds) = (self.keyspace.group_id(shard), request.kinds.clone());
             let request = WatchEventsRequest { group_id, keys, cursor, kinds, ..*request };
             opening.push(ShardWatch::open(&self, shard, request));
         }
         let opened = try_join_all(opening).await?;
-        let end = opened.iter().find_map(|one| Some(ended(one.position.shard, one.end?)));
-        Ok(end.unwrap_or_else(|| merge(opened)))
+        for (watch, opening) in &opened {
+            match opening {
+                Opening::Answered(Some(end)) => return Ok(ended(watch.shard, *end)),
+                Opening::Answered(None) if unplaced.contains(&watch.shard) => {
+                    return Ok(ended(watch.shard, compacted()));
+                }
+                _ => {}
+            }
+        }
+        Merged::new(&self, opened).map(Merged::into_responses)
     }
 }
 
@@ -121,44 +136,87 @@ fn ended(shard: u32, end: v1::WatchEnd) -> Responses<WatchKeyspaceResponse> {
     stream::iter([Ok(WatchKeyspaceResponse { shard, end: Some(end), ..Default::default() })]).boxed()
 }
 
-/// The first response has no events, so that the client has a position in every shard before it gets any.
-fn merge(opened: Vec<ShardWatch>) -> Responses<WatchKeyspaceResponse> {
-    let cursor = Cursor { positions: opened.iter().map(|one| one.position).collect() };
-    let progress_interval_ms = opened.first().map_or(0, |one| one.progress_interval_ms);
-    let start =
-        WatchKeyspaceResponse { cursor: cursor.to_bytes(), progress_interval_ms, ..Default::default() };
-    let ((sender, arrivals), mut tasks) = (mpsc::channel(1), JoinSet::new());
-    for watch in opened {
-        tasks.spawn(watch.deliver(sender.clone()));
+impl Merged {
+    fn new(router: &Router<'_>, opened: Vec<(ShardWatch, Opening)>) -> Result<Merged, Failure> {
+        let (watches, openings): (Vec<_>, Vec<_>) = opened.into_iter().unzip();
+        let shards = Vec::from_iter(watches.iter().map(|watch| watch.shard));
+        let cursor = Cursor { positions: watches.iter().filter_map(ShardWatch::position).collect() };
+        let (sender, arrivals) = mpsc::channel(1);
+        let tasks = watches.into_iter().map(|watch| watch.deliver(sender.clone())).collect();
+        let (service, caller, missing) = (router.service.clone(), router.caller, BTreeMap::new());
+        let mut merged = Merged { service, caller, cursor, missing, arrivals, sent: clock::now(), tasks };
+        for (shard, opening) in shards.into_iter().zip(openings) {
+            match opening {
+                Opening::Answered(_) => {}
+                Opening::Failed(failure) => merged.note_failure(shard, failure)?,
+                Opening::Late => merged.missing.extend([(shard, false)]),
+            }
+        }
+        // An empty cursor would ask for new events, and so hide the missed ones.
+        if merged.cursor.positions.is_empty() {
+            return Err(Failure::new(
+                Reason::GroupNotReady,
+                "no shard of the watch answers; try again, and see dtkv status",
+            ));
+        }
+        Ok(merged)
     }
-    let rest = stream::unfold(
-        Some(Merged { cursor, arrivals, sent: clock::now(), _tasks: tasks }),
-        |merged| async {
+
+    /// The first response has no events, so that the client has a position in every shard before it gets any.
+    fn into_responses(mut self) -> Responses<WatchKeyspaceResponse> {
+        let start = self.progress_mark();
+        let rest = stream::unfold(Some(self), |merged| async {
             let mut merged = merged?;
             let next = merged.next().await;
             let continues = next.as_ref().is_ok_and(|response| response.end.is_none());
             Some((next, continues.then_some(merged)))
-        },
-    );
-    stream::iter([Ok(start)]).chain(rest).boxed()
-}
+        });
+        stream::iter([Ok(start)]).chain(rest).boxed()
+    }
 
-impl Merged {
     async fn next(&mut self) -> Result<WatchKeyspaceResponse, Failure> {
         loop {
             let (shard, response) =
                 self.arrivals.recv().await.ok_or_else(|| Failure::stopping("the watch"))?;
-            let WatchEventsResponse { events, cursor, progress_interval_ms, end } = response?;
+            let missing_before = self.missing.len();
+            let WatchEventsResponse { events, cursor, end, .. } = match response {
+                Ok(response) => {
+                    self.missing.remove(&shard);
+                    response
+                }
+                Err(failure) => self.note_failure(shard, failure).map(|()| WatchEventsResponse::default())?,
+            };
             if let (Some(at), Some(cursor)) = (self.cursor.position(shard), cursor) {
                 *at = Position::new(shard, at.level, cursor);
             }
             // Every shard sends progress marks, and the client needs few of them.
-            let is_due = self.sent.elapsed() >= Duration::from_millis(progress_interval_ms.into()) / 4;
-            if is_due || !events.is_empty() || end.is_some() {
-                self.sent = clock::now();
-                let cursor = self.cursor.to_bytes();
-                return Ok(WatchKeyspaceResponse { events, cursor, progress_interval_ms, end, shard });
+            let is_due = self.sent.elapsed() >= self.progress_interval() / 4;
+            if is_due || !events.is_empty() || end.is_some() || self.missing.len() != missing_before {
+                return Ok(WatchKeyspaceResponse { events, end, shard, ..self.progress_mark() });
             }
+        }
+    }
+
+    /// Returns the failure if no shard is left, or if the client should try another node.
+    fn note_failure(&mut self, shard: u32, failure: Failure) -> Result<(), Failure> {
+        self.missing.insert(shard, true);
+        let failed = self.missing.values().filter(|has_failed| **has_failed).count();
+        let goes_on =
+            is_tolerated(self.caller, &failure) && failed < self.tasks.len() && self.service.is_serving();
+        if goes_on { Ok(()) } else { Err(failure) }
+    }
+
+    fn progress_interval(&self) -> Duration {
+        self.service.0.options.watch.progress_interval
+    }
+
+    fn progress_mark(&mut self) -> WatchKeyspaceResponse {
+        self.sent = clock::now();
+        WatchKeyspaceResponse {
+            cursor: self.cursor.to_bytes(),
+            progress_interval_ms: u32::try_from(self.progress_interval().as_millis()).unwrap_or(u32::MAX),
+            missing_shards: self.missing.keys().copied().collect(),
+            ..Default::default()
         }
     }
 }

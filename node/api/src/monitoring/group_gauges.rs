@@ -1,6 +1,7 @@
 //! Metrics of the node and of each of its replicas. They are collected when Prometheus asks, because groups
 //! come and go and nothing should be maintained between two scrapes.
 
+use crate::admission::Budget;
 use dtkv_contract::v1::{GroupStatus, IdentityResponse, Integrity, Role};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::telemetry::register;
@@ -33,6 +34,13 @@ const COLUMNS: [Column; 13] = [
     ),
 ];
 
+/// What keyspaces hold of the budgets of this node.
+const HOLDS: [(&str, &str); 3] = [
+    ("dtkv_keyspace_inflight_bytes", "Bytes of a keyspace's requests and responses in flight on this node."),
+    ("dtkv_keyspace_watches", "Watches that this node's replicas of a keyspace serve."),
+    ("dtkv_keyspace_watch_bytes", "Memory that is reserved for the watches of a keyspace on this node."),
+];
+
 /// Entries that the slowest member of the group is missing, as the leader sees it; 0 on other replicas.
 pub(crate) fn lag(status: &GroupStatus) -> u64 {
     let lags = status.peers.iter().map(|peer| status.last_index.saturating_sub(peer.match_index));
@@ -51,7 +59,9 @@ pub struct GroupGauges {
     newest_backup: IntGauge,
     info: IntGaugeVec,
     shard_bytes: IntGaugeVec,
+    answers_bytes: IntGaugeVec,
     quota_bytes: IntGaugeVec,
+    holds: [IntGaugeVec; 3],
     columns: Vec<IntGaugeVec>,
     /// Two concurrent scrapes would see each other's half-filled columns.
     scraping: Mutex<()>,
@@ -99,6 +109,12 @@ impl GroupGauges {
                 "On the leader of a shard: its bytes that count against the quota.",
                 &["keyspace", "shard"],
             ),
+            answers_bytes: vector(
+                "dtkv_keyspace_answers_bytes",
+                "On the leader of a shard: memory of the answers that it remembers for retries.",
+                &["keyspace", "shard"],
+            ),
+            holds: HOLDS.map(|(name, help)| vector(name, help, &["keyspace"])),
             quota_bytes: vector(
                 "dtkv_keyspace_quota_bytes",
                 "On the leaders of its shards: the quota of a keyspace, if it has one.",
@@ -142,14 +158,25 @@ impl GroupGauges {
         render()
     }
 
+    /// To be called during a scrape, with the budgets in the order of `HOLDS`.
+    pub(super) fn set_holds(&self, catalog: &Catalog, budgets: [&Budget; 3]) {
+        for (vector, budget) in self.holds.iter().zip(budgets) {
+            vector.reset();
+            for keyspace in catalog.all() {
+                vector.with_label_values(&[&keyspace.name]).set(budget.used_by(keyspace.number) as i64);
+            }
+        }
+    }
+
     fn set_keyspaces(&self, groups: &[GroupStatus], catalog: &Catalog) {
         self.shard_bytes.reset();
+        self.answers_bytes.reset();
         self.quota_bytes.reset();
         for status in groups.iter().filter(|status| status.role() == Role::Leader) {
             let Some(shard) = &status.shard else { continue };
-            self.shard_bytes
-                .with_label_values(&[&shard.keyspace, &shard.number.to_string()])
-                .set(status.used_bytes as i64);
+            let labels = [&shard.keyspace, &shard.number.to_string()];
+            self.shard_bytes.with_label_values(&labels).set(status.used_bytes as i64);
+            self.answers_bytes.with_label_values(&labels).set(status.answers_bytes as i64);
             if let Some(keyspace) =
                 catalog.of_group(status.group_id).filter(|keyspace| keyspace.quota_bytes > 0)
             {

@@ -1,5 +1,6 @@
 //! What this node measures about itself, for others to judge.
 
+use crate::admission::NO_GROUP;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use dtkv_contract::v1;
 
@@ -22,8 +23,9 @@ impl Service {
     fn own_health(&self) -> v1::NodeHealth {
         let (store, access) = (&self.0.store, &self.0.access);
         // If the smallest request is refused, all requests are.
-        let room =
-            self.check_disk_queue().and_then(|()| self.0.budget.take(REQUEST_OVERHEAD_BYTES).map(drop));
+        let room = self
+            .check_disk_queue()
+            .and_then(|()| self.0.budget.take(NO_GROUP, REQUEST_OVERHEAD_BYTES).map(drop));
         v1::NodeHealth {
             stopping: self.0.stopping.is_cancelled(),
             disk_wait_ms: self.0.engine.disk_busy_for().as_millis() as u64,

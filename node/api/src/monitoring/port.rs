@@ -91,9 +91,11 @@ async fn metrics(State(port): Shared) -> impl IntoResponse {
     service.metrics.inflight_bytes.set(service.budget.used() as i64);
     service.metrics.connection_bytes.set(service.ledger.held() as i64);
     let (identity, groups) = (service.store.identity(), statuses(&service.store));
-    let text = port
-        .groups
-        .scrape(&identity, &groups, &service.store.catalog(), || telemetry::render(&port.registry));
+    let (catalog, watches) = (service.store.catalog(), &service.watch_budgets);
+    let text = port.groups.scrape(&identity, &groups, &catalog, || {
+        port.groups.set_holds(&catalog, [&service.budget, &watches.count, &watches.memory]);
+        telemetry::render(&port.registry)
+    });
     (typed("text/plain; version=0.0.4; charset=utf-8"), text)
 }
 

@@ -207,16 +207,12 @@ impl Service {
         let request = checked(create)?;
         check_ready(group)?;
         check_shard(group, create)?;
-        let (open, limit) = (self.0.options.watch_metrics.watches.get(), self.0.options.watch.watches_max);
-        if usize::try_from(open).is_ok_and(|open| open >= limit) {
-            let message = format!("this node has {open} watches, the limit is {limit}");
-            return Err(Failure::overloaded(message, admission::RETRY_AFTER_MS));
-        }
+        let holds = self.0.watch_budgets.take_watch(group.id(), &create.key)?;
         if !self.0.store.memory().has_reserve() {
             let message = "this node has too little memory left for another watch; ask another node";
             return Err(Failure::overloaded(message, admission::RETRY_AFTER_MS));
         }
-        group.watch(request, outbox)
+        group.watch(WatchRequest { hold: Some(Arc::new(holds)), ..request }, outbox)
     }
 }
 
@@ -260,6 +256,7 @@ fn checked(create: &v1::WatchCreate) -> Result<WatchRequest, Failure> {
         keys_only: create.keys_only,
         kinds: check_kinds(&create.kinds)?,
         generation: create.generation,
+        hold: None,
     })
 }
 

@@ -13,6 +13,7 @@ mod state;
 pub(crate) use state::StateWatch;
 
 use crate::access::Pass;
+use crate::admission::Hold;
 use crate::caller::{Caller, Forwarding};
 use crate::calls::forward::{Hop, Route, Target, may_retry};
 use crate::calls::{self, Needs};
@@ -73,6 +74,7 @@ struct Watcher<W> {
     /// None before the first response.
     source: Option<Supplier>,
     is_over: bool,
+    _hold: Hold,
 }
 
 impl Service {
@@ -85,8 +87,9 @@ impl Service {
     ) -> Result<Responses<W::Response>, Failure> {
         request.prepare()?;
         let mut permit = Permit::new(pass, &request)?;
+        let _hold = self.0.watch_budgets.take_stream(request.group(), request.encoded_len())?;
         let (service, identity) = (self.clone(), String::new());
-        let mut watcher = Watcher { service, caller, identity, request, source: None, is_over: false };
+        let mut watcher = Watcher { service, caller, identity, request, source: None, is_over: false, _hold };
         let first = watcher.next(&mut permit).await?;
         let rest = stream::unfold((watcher, permit), |(mut watcher, mut permit)| async move {
             if watcher.is_over { None } else { Some((watcher.next(&mut permit).await, (watcher, permit))) }
@@ -102,8 +105,10 @@ impl Service {
         request: Bytes,
         wait: Duration,
     ) -> Result<Vec<u8>, Failure> {
-        let _hold = self.0.budget.take(request.len() + REQUEST_OVERHEAD_BYTES)?;
         let mut request: W = calls::decode(request)?;
+        let _hold = self.0.watch_budgets.take_stream(request.group(), request.encoded_len())?;
+        let _in_flight =
+            self.0.budget.take(request.group(), request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
         request.prepare()?;
         let mut permit = Permit::new(self.0.access.vouched(W::METHOD, identity), &request)?;
         let mut feed = Feed::open(self, &request, stamp)?;

@@ -63,6 +63,8 @@ pub struct WatchRequest {
     pub kinds: Vec<v1::EventKind>,
     /// Generation of the group to which `index` belongs; 0: not known.
     pub generation: u64,
+    /// What is reserved for the watch. It is dropped when the watch ends.
+    pub hold: Option<Arc<dyn Send + Sync>>,
 }
 
 /// Maximum answers that wait for a client which sends requests without reading.
@@ -112,6 +114,7 @@ struct Watch {
     key: Arc<[u8]>,
     keys_only: bool,
     mode: Mode,
+    _hold: Option<Arc<dyn Send + Sync>>,
 }
 
 enum Mode {
@@ -247,7 +250,8 @@ impl Outbox {
         };
         let (hub, key) = (hub.clone(), request.key.clone());
         hub.metrics().watches.inc();
-        let watch = Watch { hub, source, key, keys_only: request.keys_only, mode };
+        let watch =
+            Watch { hub, source, key, keys_only: request.keys_only, mode, _hold: request.hold.clone() };
         state.watches.insert(request.id, watch);
         Ok(())
     }

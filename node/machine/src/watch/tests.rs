@@ -71,7 +71,7 @@ fn remove(key: &str) -> Op<'_> {
 
 fn request(id: u32, key: &str, mode: v1::WatchMode, index: Option<u64>) -> WatchRequest {
     let key = Arc::from(key.as_bytes());
-    WatchRequest { id, key, mode, index, keys_only: false, kinds: Vec::new(), generation: 0 }
+    WatchRequest { id, key, mode, index, keys_only: false, kinds: Vec::new(), generation: 0, hold: None }
 }
 
 impl Fixture {

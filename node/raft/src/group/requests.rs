@@ -6,4 +6,5 @@ pub mod propose;
 pub mod read;
 pub mod read_index;
 pub mod reply;
+mod sessions;
 pub mod watch;

@@ -92,6 +92,7 @@ impl Group {
             of_keyspaces: self.is_of_keyspaces(),
             shard: self.shard().map(|defined| defined.shard.clone()),
             used_bytes: self.used_bytes(),
+            answers_bytes: self.answers_bytes(),
             // A replica that has restarted without a quorum has not applied its log.
             changed_at_ms: changed_at_ms.max(self.0.log.written_at_ms()),
             generation: self.generation(),

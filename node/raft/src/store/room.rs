@@ -127,7 +127,10 @@ impl Store {
     }
 
     /// Checks that this node has memory for more data.
-    pub(super) fn check_own_memory(&self) -> Result<(), Failure> {
+    ///
+    /// # Errors
+    /// OVERLOADED.
+    pub fn check_own_memory(&self) -> Result<(), Failure> {
         let report = self.report();
         if report.room_bytes > 0 { Ok(()) } else { Err(full(self.node_id(), &report)) }
     }

@@ -77,6 +77,7 @@
  * @property {Group["state"]} health
  * @property {number} partition_depth
  * @property {number} used_bytes
+ * @property {number} [answers_bytes]
  * @property {number} [quota_bytes]
  * @property {Group[]} shards
  */

@@ -64,6 +64,7 @@ export function keyspaceTable(keyspaces, caller) {
     { title: "Shards", style: "number", cell: shardsLink },
     { title: "Keys", style: "number wide", cell: ({ shards }) => number(sum(shards, (shard) => shard.keys)) },
     { title: "Usage", style: "number", cell: usage },
+    { title: "Answers", style: "number wide", cell: (keyspace) => optional(keyspace.answers_bytes, size) },
   ];
   const sorted = keyspaces.toSorted((a, b) => URGENCY[b.health] - URGENCY[a.health] || fullness(b) - fullness(a));
   const note = `${KEYSPACES_MAX} of ${number(keyspaces.length)}, problems and the fullest first. ${ZOOM}`;

@@ -75,7 +75,7 @@ impl Service {
 
     /// Answers the question of a peer for a way to the leader.
     pub(crate) async fn offer_way(&self, group: GroupId, question: Bytes) -> Result<Vec<u8>, Failure> {
-        let _hold = self.0.budget.take(question.len() + REQUEST_OVERHEAD_BYTES)?;
+        let _hold = self.0.budget.take(group, question.len() + REQUEST_OVERHEAD_BYTES)?;
         let askers: Vec<NodeId> = decode::<Nodes>(question)?.ids.into_iter().map(NodeId).collect();
         let mut way = self.way_from_here(group, &askers).await.ok_or_else(|| {
             Failure::new(Reason::GroupNotReady, format!("this node reaches no leader of {group}"))
@@ -107,7 +107,7 @@ impl Service {
 
     /// Sends a peer's call to the next node on its way. The node where it entered checks, audits and retries it.
     pub(crate) async fn relay(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
-        let _hold = self.0.budget.take(call.request.len() + REQUEST_OVERHEAD_BYTES)?;
+        let _hold = self.0.budget.take(group, call.request.len() + REQUEST_OVERHEAD_BYTES)?;
         // A watch may take longer than its timeout, which only says how long it waits for changes.
         let timeout = Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX);
         let deadline = clock::now() + timeout + self.0.options.request_timeout;

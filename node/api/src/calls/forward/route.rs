@@ -101,7 +101,7 @@ impl<'a> Route<'a> {
 
     /// Looks for a target until it finds one. Lookups from before a failure are not trusted.
     async fn search(&mut self, mut failed: Option<Failure>) -> Result<Target, Failure> {
-        let _hold = self.service.0.budget.take(self.bytes + REQUEST_OVERHEAD_BYTES)?;
+        let _hold = self.service.0.budget.take(self.group, self.bytes + REQUEST_OVERHEAD_BYTES)?;
         loop {
             let since = failed.is_some().then(clock::now);
             if let Some(failure) = failed {

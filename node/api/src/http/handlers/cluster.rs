@@ -1,6 +1,7 @@
 //! The calls that are not about keys.
 
 use crate::access::Right;
+use crate::admission::NO_GROUP;
 use crate::http::exchange::Exchange;
 use crate::http::parameters::NODE;
 use crate::http::reply::{self, HttpResult};
@@ -49,7 +50,7 @@ pub async fn status(exchange: Exchange) -> HttpResult {
 }
 
 pub async fn history(exchange: Exchange) -> HttpResult {
-    let _hold = exchange.service.hold_page()?;
+    let _hold = exchange.service.hold_page(NO_GROUP)?;
     let load = exchange.service.load(exchange.query.number(NODE).map(NodeId)).await;
     Ok(reply::json(&load.map_err(|failure| Failure { outcome_unknown: false, ..failure })?))
 }

@@ -1,8 +1,10 @@
 //! Watches as server-sent events. The id of an event is its cursor, which is valid on every node.
 
+use crate::caller::Caller;
 use crate::http::exchange::Exchange;
 use crate::http::parameters::{
-    AFTER, CONSISTENCY, COUNT, CURSOR, FROM, KEYS_ONLY, LAST_EVENT_ID, LIMIT, SEARCH, SKIP, TEMPORARY, WATCH,
+    AFTER, ALLOW_MISSING, CONSISTENCY, COUNT, CURSOR, FROM, KEYS_ONLY, LAST_EVENT_ID, LIMIT, SEARCH, SKIP,
+    TEMPORARY, WATCH,
 };
 use crate::http::problem::ProblemDetails;
 use crate::http::reply::{self, Headers, HttpResult};
@@ -146,17 +148,24 @@ async fn watch_shards(exchange: &Exchange, address: &Address, last: Option<Strin
         keys_only,
         kinds: Vec::new(),
     };
-    let responses = service
-        .watch_keyspace_events(address, exchange.caller(), pass.for_call(WATCH_METHOD), request)
-        .await?;
-    let mut last = Bytes::new();
+    let caller = Caller { allows_missing: query.flag(ALLOW_MISSING), ..exchange.caller() };
+    let responses =
+        service.watch_keyspace_events(address, caller, pass.for_call(WATCH_METHOD), request).await?;
+    let (mut last, mut missing) = (Bytes::new(), None);
     // Each id has a position for every shard, so the text of all events of a response could be very large.
     let parts =
         responses.map_ok(move |response| stream::iter(one_by_one(&mut last, response).map(Ok))).try_flatten();
     send(parts.boxed(), move |part: v1::WatchKeyspaceResponse| {
         check_end(part.end).map_err(|problem| problem.at(format!("shard {}", part.shard)))?;
         let event = part.events.first().map(|change| Event::of(change, keys_only));
-        Ok(block(&write_cursor(&part.cursor), event.as_ref()))
+        let mut text = block(&write_cursor(&part.cursor), event.as_ref());
+        // A client that connects again may remember shards as missing.
+        if caller.allows_missing && missing.as_ref() != Some(&part.missing_shards) {
+            text +=
+                &format!("event: missing\ndata: {}\n\n", serde_json::json!({"shards": part.missing_shards}));
+            missing = Some(part.missing_shards);
+        }
+        Ok(text)
     })
     .await
 }
@@ -169,9 +178,15 @@ fn one_by_one(
     let mut cursor = Cursor::read(&std::mem::replace(last, response.cursor.clone())).unwrap_or_default();
     let (shard, earlier) =
         (response.shard, Vec::from_iter(response.events.drain(..response.events.len().saturating_sub(1))));
+    let missing = response.missing_shards.clone();
     let alone = move |event: v1::WatchedEvent| {
         cursor.pass(shard, event.index);
-        v1::WatchKeyspaceResponse { events: vec![event], cursor: cursor.to_bytes(), ..Default::default() }
+        v1::WatchKeyspaceResponse {
+            events: vec![event],
+            cursor: cursor.to_bytes(),
+            missing_shards: missing.clone(),
+            ..Default::default()
+        }
     };
     earlier.into_iter().map(alone).chain([response])
 }

@@ -6,7 +6,7 @@ use crate::calls::scan::ScanRequest;
 use crate::calls::{self, Needs};
 use crate::http::exchange::Exchange;
 use crate::http::exchange::tokens::fits_header;
-use crate::http::parameters::{AS_OWNER, HOLD, OWNER, WAIT};
+use crate::http::parameters::{AS_OWNER, HOLD, OWNER, PARENTS, WAIT};
 use crate::http::problem::{ProblemDetails, accepted};
 use crate::http::reply::{self, Headers, HttpResult};
 use crate::http::tree_node::Node;
@@ -65,6 +65,10 @@ pub async fn acquire(exchange: Exchange) -> HttpResult {
         wait_ms: 0,
         session: owner.session(),
     };
+    // Before the first attempt, whose refusal an idempotency key would remember.
+    if exchange.query.flag(PARENTS) {
+        make_parents(&exchange).await?;
+    }
     let mut answer = exchange.write::<calls::TryLock>(&take).await?;
     if answer.code() == Code::LockByOther && !wait.is_zero() {
         // A caller whose machine has vanished would get the lock for its whole hold.
@@ -76,6 +80,14 @@ pub async fn acquire(exchange: Exchange) -> HttpResult {
         }
     }
     granted(&exchange, owner, answer)
+}
+
+/// If a node is in the way, the request for the lock says so.
+async fn make_parents(exchange: &Exchange) -> Result<(), Failure> {
+    let Some(dot) = exchange.key.iter().rposition(|byte| *byte == b'.') else { return Ok(()) };
+    let (group_id, key) = (exchange.group_id, exchange.key.slice(..dot));
+    let request = v1::MkdirRequest { group_id, key, create_parents: true, ..Default::default() };
+    exchange.call::<calls::Mkdir>(&request).await.map(drop)
 }
 
 /// Returns when the owner holds the lock, or the time is over.

@@ -6,7 +6,7 @@ use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::http::conditions::Conditions;
 use crate::http::exchange::Exchange;
 use crate::http::parameters::{
-    AFTER, COUNT, CURSOR, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH,
+    AFTER, ALLOW_MISSING, COUNT, CURSOR, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH,
 };
 use crate::http::problem::{ProblemDetails, accepted};
 use crate::http::reply::{self, Headers, HttpResult};
@@ -59,7 +59,7 @@ pub async fn get(exchange: Exchange) -> HttpResult {
     if query.text(WATCH).is_some() {
         return events::watch(&exchange).await;
     }
-    query.refuse(&[FROM, CURSOR], "without watch")?;
+    query.refuse(&[FROM, CURSOR, ALLOW_MISSING], "without watch")?;
     if exchange.above_partitions().await?.is_some() {
         return list(&exchange).await;
     }
@@ -196,12 +196,7 @@ async fn steps(
 ) -> Result<ScanResponse, ProblemDetails> {
     let (began, limit) = (clock::now(), request.limit);
     let mut page = exchange.call::<calls::Scan>(&request).await?;
-    accepted(page.code(), &request.key).map_err(|problem| match &page.cursor[..] {
-        [] => problem,
-        cursor => problem
-            .with_hint(slash_hint(&request.key))
-            .with_header("dtkv-cursor", events::write_cursor(cursor)),
-    })?;
+    accepted(page.code(), &request.key)?;
     while !page.next.is_empty() && !page.is_full && time_max.is_none_or(|time| began.elapsed() < time) {
         // A stale read never waits.
         tokio::task::yield_now().await;

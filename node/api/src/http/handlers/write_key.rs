@@ -1,5 +1,6 @@
 //! Writes of one key.
 
+use super::partitions;
 use crate::calls;
 use crate::http::conditions::{Conditions, compare};
 use crate::http::exchange::Exchange;
@@ -9,6 +10,7 @@ use crate::http::reply::{self, Headers, HttpResult};
 use crate::http::write_options::Owner;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use dtkv_contract::limits::check_key;
 use dtkv_contract::v1::compare::Relation;
 use dtkv_contract::v1::txn_op::Op;
 use dtkv_contract::v1::{self, Code};
@@ -69,6 +71,14 @@ pub async fn put(exchange: Exchange) -> HttpResult {
 
 pub async fn remove(exchange: Exchange) -> HttpResult {
     let (key, recursive) = (exchange.key.clone(), exchange.query.flag(RECURSIVE));
+    if recursive
+        && check_key(&key).is_ok()
+        && let Some(keyspace) =
+            exchange.find_keyspace().await?.filter(|keyspace| keyspace.shard_of(&key).is_none())
+    {
+        partitions::remove(&exchange, &keyspace).await?;
+        return Ok(written(v1::WriteResponse::default(), None));
+    }
     let op = Op::Remove(v1::RemoveRequest { key, recursive, ..Default::default() });
     let done = apply(&exchange, op, Some(exchange.owner()?)).await?;
     let obstacle = match done.code() {

@@ -17,6 +17,8 @@ pub struct KeyspaceStatus {
     partition_depth: u32,
     /// What counts against the quota, in the shards that a node has reported.
     used_bytes: u64,
+    /// Memory of the answers that these shards remember for retries.
+    answers_bytes: u64,
     /// Absent without a quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     quota_bytes: Option<u64>,
@@ -33,8 +35,17 @@ pub(super) fn all(
         let shard = |id| reported.remove(&id).unwrap_or_else(|| GroupStatus::missing(id));
         let shards: Vec<GroupStatus> = entry.group_ids().map(shard).collect();
         let health = shards.iter().map(|shard| shard.state).fold(GroupState::Ok, Ord::max);
-        let KeyspaceView { name, state, partition_depth, used_bytes, quota_bytes, .. } = view;
-        KeyspaceStatus { name, state, health, partition_depth, used_bytes, quota_bytes, shards }
+        let KeyspaceView { name, state, partition_depth, used_bytes, answers_bytes, quota_bytes, .. } = view;
+        KeyspaceStatus {
+            name,
+            state,
+            health,
+            partition_depth,
+            used_bytes,
+            answers_bytes,
+            quota_bytes,
+            shards,
+        }
     };
     let entries = reports.keyspaces.iter().flat_map(|listed| &listed.keyspaces);
     entries.zip(KeyspaceView::all(reports, health)).map(status).collect()

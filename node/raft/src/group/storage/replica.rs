@@ -129,6 +129,7 @@ pub struct Replica {
     account: Arc<DataAccount>,
     /// The size of the tree when it was last seen.
     used_bytes: AtomicU64,
+    answers_bytes: AtomicU64,
     /// The epoch whose state is disputed; 0 if none is.
     disputed_epoch: AtomicU64,
     is_closed: AtomicBool,
@@ -229,6 +230,7 @@ impl Replica {
             unloaded_bytes: AtomicU64::new(0),
             account,
             used_bytes: AtomicU64::new(0),
+            answers_bytes: AtomicU64::new(0),
             disputed_epoch: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
             hub: Arc::new(Hub::new(id, applied.map_or(0, |id| id.index()), watch)),
@@ -343,6 +345,14 @@ impl Replica {
             self.used_bytes.store(state.machine.tree.bytes(), Ordering::Relaxed);
         }
         self.used_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Likewise for the sessions.
+    pub fn answers_bytes(&self) -> u64 {
+        if let Some(state) = self.state.try_read().filter(|state| !state.is_dropped) {
+            self.answers_bytes.store(state.machine.sessions().memory_bytes(), Ordering::Relaxed);
+        }
+        self.answers_bytes.load(Ordering::Relaxed)
     }
 
     /// Bytes of commands applied since the last checkpoint began.
@@ -500,6 +510,7 @@ impl Replica {
             tokio::spawn(self.clone().write_checkpoint());
         }
         let bytes = state.machine.bytes();
+        self.answers_bytes.store(state.machine.sessions().memory_bytes(), Ordering::Relaxed);
         let tree = &mut state.machine.tree;
         self.used_bytes.store(tree.bytes(), Ordering::Relaxed);
         let (events, has_gap) = (tree.take_events(), tree.take_event_gap());

@@ -227,6 +227,16 @@ impl Group {
         self.confirm(self.propose_expiry(Vec::new())).await
     }
 
+    /// Drops idle sessions, and the oldest others while they take more than this much memory. One call may not be enough.
+    ///
+    /// # Errors
+    /// Those of a write.
+    pub async fn trim_sessions(&self, memory_bytes_max: u64) -> Result<(), Failure> {
+        self.await_quorum().await?;
+        let trim = Op { expect_index: Some(memory_bytes_max), ..Op::new(Kind::Expire, b"", b"") };
+        self.confirm(self.propose_op(&trim, Vec::new())).await
+    }
+
     /// Starts as many inherited TTLs as fit into one entry.
     async fn start_inherited(&self) -> Result<(), Failure> {
         self.await_quorum().await?;
@@ -261,8 +271,12 @@ impl Group {
     fn propose_expiry(&self, due: Vec<Due>) -> Proposed {
         let mut value = Vec::new();
         due.iter().for_each(|due| Expired { ttl_index: due.ttl_index, key: &due.key }.pack(&mut value));
+        self.propose_op(&Op::new(Kind::Expire, b"", &value), due)
+    }
+
+    fn propose_op(&self, op: &Op<'_>, due: Vec<Due>) -> Proposed {
         let mut ops = Vec::new();
-        Op::new(Kind::Expire, b"", &value).pack(&mut ops);
+        op.pack(&mut ops);
         let (send, answer) = oneshot::channel();
         self.propose(WriteFrame {
             ops: Bytes::from(ops),

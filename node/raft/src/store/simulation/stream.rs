@@ -30,8 +30,16 @@ impl Stream {
 
     pub fn watch(&self, cluster: &Cluster, id: u32, mode: WatchMode, index: impl Into<Option<u64>>) {
         let (key, kinds) = (Arc::from(&b"key"[..]), Vec::new());
-        let request =
-            WatchRequest { id, key, mode, index: index.into(), keys_only: false, kinds, generation: 0 };
+        let request = WatchRequest {
+            id,
+            key,
+            mode,
+            index: index.into(),
+            keys_only: false,
+            kinds,
+            generation: 0,
+            hold: None,
+        };
         cluster.group(3).expect("it runs").watch(request, &self.outbox).expect("it is taken");
     }
 

@@ -499,7 +499,8 @@ impl Watches {
     pub fn add(&mut self, group: &Group, id: u32, key: &str, mode: v1::WatchMode) {
         let key = Arc::from(key.as_bytes());
         let kinds = Vec::new();
-        let request = WatchRequest { id, key, mode, index: None, keys_only: true, kinds, generation: 0 };
+        let request =
+            WatchRequest { id, key, mode, index: None, keys_only: true, kinds, generation: 0, hold: None };
         group.watch(request, &self.outbox).unwrap();
     }
 

@@ -1,0 +1,121 @@
+//! Bounds the answers that groups remember for retries.
+//!
+//! At its limit, a keyspace refuses the writes that would add much to them. The others always fit, so at a higher limit
+//! the oldest sessions make room, as they do in a full group. Leaders also drop idle sessions that no write has dropped.
+
+use super::Usage;
+use crate::admission::{self, scope};
+use crate::service::Service;
+use dtkv_contract::packed::single_ops;
+use dtkv_contract::v1::Keyspace;
+use dtkv_node_base::disk_format::FORMAT_TRIMMED_SESSIONS;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_raft::group::Group;
+use futures::{StreamExt, stream};
+use std::convert::Infallible;
+use std::time::Duration;
+
+/// Enough for about 20,000 clients or idempotency keys.
+const LIMIT_BYTES_MIN: u64 = 16 << 20;
+const EXCESS_INTERVAL: Duration = Duration::from_millis(500);
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+const GROUPS_AT_ONCE: usize = 16;
+
+pub(super) fn limit(keyspace: &Keyspace) -> u64 {
+    keyspace.quota_bytes.max(LIMIT_BYTES_MIN)
+}
+
+/// The size to which the largest shards must shrink, so that all fit into `room`; None if they fit.
+fn shard_bytes_max(mut sizes: Vec<u64>, mut room: u64) -> Option<u64> {
+    sizes.sort_unstable();
+    for (at, bytes) in sizes.iter().enumerate() {
+        let share = room / (sizes.len() - at) as u64;
+        if *bytes > share {
+            return Some(share);
+        }
+        room -= bytes;
+    }
+    None
+}
+
+impl Service {
+    pub(super) fn check_answers(
+        &self,
+        keyspace: &Keyspace,
+        used: u64,
+        group: &Group,
+        ops: &[u8],
+    ) -> Result<(), Failure> {
+        let (name, limit) = (&keyspace.name, limit(keyspace));
+        let Some(scope) = scope::first(ops).filter(|_| used >= limit) else { return Ok(()) };
+        // A client that has a session acknowledges its earlier answers.
+        let is_known = group.lowest_sequence(&scope.client_id).is_some();
+        let is_vital = !admission::grows(ops) || single_ops(ops).any(|op| op.ttl_ms.is_some());
+        if (is_known || is_vital) && group.bytes_read_by(ops)? <= scope::SMALL_ANSWER_BYTES_MAX {
+            return Ok(());
+        }
+        let message = format!(
+            "keyspace {name} remembers {used} bytes of answers for retries, each for an hour, and the limit is {limit}; \
+             raise the quota above that, use fewer idempotency keys or short-lived clients, or read less in transactions"
+        );
+        Err(self.exceeded(keyspace, group, message))
+    }
+
+    /// Keeps the answers of each keyspace within one and a half times their limit.
+    pub(in crate::keyspace) async fn trim_excess_answers(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(EXCESS_INTERVAL).await;
+            let trim = |(id, bytes_max)| async move {
+                let Ok(group) = self.0.store.group(id) else { return };
+                self.trim(&group, bytes_max, || group.answers_bytes() > bytes_max).await;
+            };
+            stream::iter(self.excessive_shards()).for_each_concurrent(GROUPS_AT_ONCE, trim).await;
+        }
+    }
+
+    /// The shards of the keyspaces that remember too much, each with the size that it may keep.
+    fn excessive_shards(&self) -> Vec<(GroupId, u64)> {
+        let catalog = self.0.store.catalog();
+        let shards_of = |(name, usage): (&String, &Usage)| {
+            let keyspace = catalog.named(name).filter(|keyspace| keyspace.quota_bytes > 0)?;
+            let sizes = usage.sizes.answers.range(keyspace.group_ids()).map(|(_, bytes)| *bytes);
+            let bytes_max = shard_bytes_max(sizes.collect(), (limit(keyspace) / 2).saturating_mul(3))?;
+            Some(keyspace.group_ids().map(move |id| (GroupId(id), bytes_max)))
+        };
+        self.0.quotas.0.lock().iter().filter_map(shards_of).flatten().collect()
+    }
+
+    /// For all groups, with or without a quota.
+    pub(in crate::keyspace) async fn drop_idle_sessions(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(IDLE_INTERVAL).await;
+            for group in self.0.store.groups() {
+                self.trim(&group, u64::MAX, || group.has_idle_sessions(IDLE_INTERVAL.as_millis() as u64))
+                    .await;
+            }
+        }
+    }
+
+    /// Goes on while that is needed and frees something. After a failure, the next round tries again.
+    async fn trim(&self, group: &Group, bytes_max: u64, is_needed: impl Fn() -> bool) {
+        while self.0.engine.format() >= FORMAT_TRIMMED_SESSIONS && group.is_leader() && is_needed() {
+            let before = group.answers_bytes();
+            if group.trim_sessions(bytes_max).await.is_err() || group.answers_bytes() >= before {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_shards_share_what_the_others_leave() {
+        assert_eq!(shard_bytes_max(vec![80, 10, 10], 100), None);
+        assert_eq!(shard_bytes_max(vec![90, 10, 10], 100), Some(80));
+        assert_eq!(shard_bytes_max(vec![90, 10, 50], 100), Some(45));
+    }
+}

@@ -1,0 +1,46 @@
+//! Limits the number of watches on this node, and the memory that those of keyspaces take while they are idle.
+
+use crate::admission::{Budget, Hold};
+use dtkv_contract::keyspace::numbers_of;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use std::sync::Arc;
+
+/// They may take one in this many bytes of the node's memory.
+const MEMORY_PART: u64 = 4;
+/// A watch at its replica, without its key.
+const WATCH_BYTES: usize = 512;
+/// The stream of a plain watch on one group, without its request.
+const STREAM_BYTES: usize = 8 << 10;
+/// So many parts of a stream keep its request.
+const REQUEST_COPIES: usize = 3;
+
+pub(crate) struct WatchBudgets {
+    pub count: Arc<Budget>,
+    pub memory: Arc<Budget>,
+}
+
+impl WatchBudgets {
+    /// A memory limit of 0 is none.
+    pub fn new(watches_max: usize, memory_limit_bytes: u64) -> WatchBudgets {
+        let bytes_max = usize::try_from(memory_limit_bytes / MEMORY_PART).ok().filter(|bytes| *bytes > 0);
+        WatchBudgets {
+            count: Budget::new(watches_max, "watches"),
+            memory: Budget::new(bytes_max.unwrap_or(usize::MAX), "bytes of watches"),
+        }
+    }
+
+    /// For the node that has the replica.
+    pub fn take_watch(&self, group: GroupId, key: &[u8]) -> Result<[Hold; 2], Failure> {
+        Ok([self.count.take(group, 1)?, self.take_memory(group, WATCH_BYTES + key.len())?])
+    }
+
+    /// For the node that the client calls, and for one to which it forwards the watch.
+    pub fn take_stream(&self, group: GroupId, request_bytes: usize) -> Result<Hold, Failure> {
+        self.take_memory(group, STREAM_BYTES + REQUEST_COPIES * request_bytes)
+    }
+
+    fn take_memory(&self, group: GroupId, bytes: usize) -> Result<Hold, Failure> {
+        self.memory.take(group, numbers_of(group.0).map_or(0, |_| bytes))
+    }
+}
