@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -52,7 +53,7 @@ func (s *Store) BatchGet(ctx context.Context, keys []string) ([]*Node, error) {
 	return nodes, nil
 }
 
-// BatchPut writes any number of items. It splits them by partition and size, and applies each part exactly once.
+// BatchPut writes any number of items. It splits them by size, and applies each item exactly once.
 //
 // There is no rollback, so it always returns a result for each item. It also returns an error if any item has
 // failed, which matches [ErrDidNotHappen] only if no item was written.
@@ -86,23 +87,45 @@ type entry struct {
 	position int
 }
 
-// batch writes partitions concurrently, and the parts of each in order. It starts no part after one has failed.
-func (s *Store) batch(ctx context.Context, o op, entries []entry, send func([]entry, writeAnswer) error) ([]ItemResult, error) {
-	results := make([]ItemResult, len(entries))
+// sender writes one part of a batch.
+type sender func([]entry, writeAnswer) error
+
+// batch writes the entries of each partition in order.
+func (s *Store) batch(ctx context.Context, o op, entries []entry, send sender) ([]ItemResult, error) {
+	depth, err := s.depth(ctx, o, entries)
+	lanes := byPartition(entries, depth)
+	if s.guard != nil && len(lanes) > 1 {
+		err = o.error(ErrCrossPartition, "a guarded batch must stay within the partition of its lock")
+	}
+	results := slices.Repeat([]ItemResult{{Err: err}}, len(entries))
+	if err != nil {
+		return results, err
+	}
+	// A key above the partitions needs a part of its own, which may be refused as a whole.
+	isAbove := func(e entry) bool { return strings.Count(e.Key, ".")+1 < depth }
+	if len(lanes) > 1 && !slices.ContainsFunc(entries, isAbove) {
+		err = writeLanes(o, [][]entry{entries}, send, results)
+		if !errors.Is(err, ErrCrossPartition) || !errors.Is(err, ErrDidNotHappen) {
+			return results, summarize(results, err)
+		}
+		// Nodes up to 0.24.0 take one partition at a time.
+		isAnswered := func(e entry) bool { return results[e.position].Code != "" }
+		lanes = byPartition(slices.DeleteFunc(entries, isAnswered), depth)
+	}
+	return results, summarize(results, writeLanes(o, lanes, send, results))
+}
+
+// writeLanes writes lanes concurrently, and the parts of each in order. It starts no part after one has failed.
+func writeLanes(o op, lanes [][]entry, send sender, results []ItemResult) error {
 	fail := func(part []entry, err error) {
 		for _, e := range part {
 			results[e.position].Err = err
 		}
 	}
-	partitions, err := s.partitions(ctx, o, entries)
-	if err != nil {
-		fail(entries, err)
-		return results, err
-	}
 	var workers sync.WaitGroup
 	var failure atomic.Pointer[error]
 	slots, skipped := make(chan struct{}, partitionsAtOnce), o.error("", "not sent, because another part has failed")
-	for _, rest := range partitions {
+	for _, rest := range lanes {
 		slots <- struct{}{}
 		workers.Go(func() {
 			defer func() { <-slots }()
@@ -119,7 +142,11 @@ func (s *Store) batch(ctx context.Context, o op, entries []entry, send func([]en
 				}
 				for i, code := range response.Codes {
 					err := except(op{o.name, part[i].Key}.check(code), ErrNotFound)
-					results[part[i].position] = ItemResult{Code(code.String()), response.Index, err}
+					index := response.Index
+					if i < len(response.Indexes) {
+						index = response.Indexes[i]
+					}
+					results[part[i].position] = ItemResult{Code(code.String()), index, err}
 				}
 			}
 			fail(rest, skipped)
@@ -127,9 +154,9 @@ func (s *Store) batch(ctx context.Context, o op, entries []entry, send func([]en
 	}
 	workers.Wait()
 	if first := failure.Load(); first != nil {
-		err = *first
+		return *first
 	}
-	return results, summarize(results, err)
+	return nil
 }
 
 // summarize returns the error of a whole batch: that of the part that has stopped it, or else that of an item.
@@ -150,25 +177,24 @@ func summarize(results []ItemResult, first error) error {
 	return &summary
 }
 
-func (s *Store) partitions(ctx context.Context, o op, entries []entry) (map[string][]entry, error) {
-	// The depth is not cached, because a keyspace can be created again with another one.
-	keyspace := &pb.Keyspace{}
-	if s.named && len(entries) > 1 {
-		request := &pb.GetKeyspaceRequest{Name: s.keyspace}
-		if err := s.call(ctx, o, pb.Admin_GetKeyspace_FullMethodName, request, keyspace, nil); err != nil {
-			return nil, err
-		}
+// depth is not cached, because a keyspace can be created again with another one.
+func (s *Store) depth(ctx context.Context, o op, entries []entry) (int, error) {
+	if !s.named || len(entries) <= 1 {
+		return 0, nil
 	}
-	depth, partitions := int(keyspace.PartitionDepth), map[string][]entry{}
+	keyspace := &pb.Keyspace{}
+	err := s.call(ctx, o, pb.Admin_GetKeyspace_FullMethodName, &pb.GetKeyspaceRequest{Name: s.keyspace}, keyspace, nil)
+	return int(keyspace.PartitionDepth), err
+}
+
+func byPartition(entries []entry, depth int) [][]entry {
+	partitions := map[string][]entry{}
 	for _, e := range entries {
 		names := strings.SplitN(e.Key, ".", depth+1)
 		name := strings.Join(names[:min(depth, len(names))], ".")
 		partitions[name] = append(partitions[name], e)
 	}
-	if s.guard != nil && len(partitions) > 1 {
-		return nil, o.error(ErrCrossPartition, "a guarded batch must stay within the partition of its lock")
-	}
-	return partitions, nil
+	return slices.Collect(maps.Values(partitions))
 }
 
 // firstPart returns as many entries as one request takes, and at least one.

@@ -36,8 +36,9 @@ func (v values) apply(events []Event) {
 // Cache is a copy of all values below a directory, which a watch keeps current. It lags behind writes, also those of
 // this client, and keeps its last state during an outage.
 type Cache struct {
-	ctx context.Context
-	end context.CancelCauseFunc
+	ctx     context.Context
+	end     context.CancelCauseFunc
+	watcher *watcher
 
 	mu      sync.RWMutex
 	values  values
@@ -51,7 +52,7 @@ func (s *Store) Cache(ctx context.Context, key string) (*Cache, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cache{values: values{}, changed: make(chan struct{})}
+	c := &Cache{watcher: w, values: values{}, changed: make(chan struct{})}
 	c.ctx, c.end = context.WithCancelCause(s.client.life)
 	c.apply(state)
 	err = s.client.spawn(op{"cache", key}, func() {
@@ -132,6 +133,12 @@ func (c *Cache) Changes(ctx context.Context) func(yield func() bool) {
 			}
 		}
 	}
+}
+
+// MissingShards returns the shards whose changes are held up, while those of the others arrive.
+func (c *Cache) MissingShards() []uint32 {
+	shards, _ := c.watcher.missing.Load().([]uint32)
+	return slices.Clone(shards)
 }
 
 // Err returns nil until the cache stops following the store for good, and then the reason.

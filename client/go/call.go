@@ -37,6 +37,8 @@ type route struct {
 	target
 	client    *Client
 	partition string // If set, the calls of an owner go only to the shard of this key.
+	// A watch goes on without the shards that fail.
+	allowsMissing bool
 }
 
 func (r route) headers() metadata.MD {
@@ -46,6 +48,9 @@ func (r route) headers() metadata.MD {
 		headers.Set("dtkv-keyspace", url.PathEscape(r.keyspace))
 		if r.partition != "" {
 			headers.Set("dtkv-partition", url.PathEscape(r.partition))
+		}
+		if r.allowsMissing {
+			headers.Set("dtkv-missing-shards", "allow")
 		}
 	}
 	return headers

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
@@ -38,7 +40,7 @@ type Event struct {
 }
 
 // Watch yields the current state as an [EventResync], then every change at or below the key, which need not exist.
-// The changes of one partition arrive in order.
+// The changes of one partition arrive in order. While a shard is stopped, it logs that and goes on with the others.
 //
 // It resumes after an outage of any length. If the nodes no longer have the missed changes, it yields the state
 // again. The sequence ends with the context, or with an error if the client is closed or the store refuses the watch.
@@ -65,7 +67,8 @@ type watcher struct {
 	cursor         *pb.WatchCursor
 	keyspaceCursor []byte
 	// The indexes of listed nodes that may be newer than the cursor. Older events would take those back in time.
-	ahead map[string]uint64
+	ahead   map[string]uint64
+	missing atomic.Value // []uint32
 }
 
 func (s *Store) watcher(key string) *watcher {
@@ -150,9 +153,11 @@ func (w *watcher) list(ctx context.Context) ([]Event, error) {
 func (w *watcher) follow(ctx context.Context, o op, handle func([]*pb.WatchedEvent, *pb.WatchEnd) bool) error {
 	r, keys := w.store.route, [][]byte{[]byte(w.key)}
 	if len(w.keyspaceCursor) > 0 {
+		r.allowsMissing = true
 		request := &pb.WatchKeyspaceRequest{Keys: keys, Cursor: w.keyspaceCursor}
 		return stream(ctx, r, o, pb.Kv_WatchKeyspace_FullMethodName, request, func(response *pb.WatchKeyspaceResponse) bool {
 			w.keyspaceCursor = response.Cursor
+			w.noteMissing(response.MissingShards)
 			return handle(response.Events, response.End)
 		})
 	}
@@ -161,6 +166,12 @@ func (w *watcher) follow(ctx context.Context, o op, handle func([]*pb.WatchedEve
 		w.cursor = response.Cursor
 		return handle(response.Events, response.End)
 	})
+}
+
+func (w *watcher) noteMissing(shards []uint32) {
+	if before, _ := w.missing.Swap(shards).([]uint32); len(shards) > 0 && !slices.Equal(before, shards) {
+		w.store.client.config.Logger.Warn("dtkv: a watch goes on without some shards", "key", w.key, "shards", shards)
+	}
 }
 
 func (w *watcher) convert(received []*pb.WatchedEvent) (events []Event) {

@@ -1626,6 +1626,8 @@ type GroupStatus struct {
 	Shard *Shard `protobuf:"bytes,36,opt,name=shard,proto3" json:"shard,omitempty"`
 	// What counts against a quota: `tree_bytes` without the sessions of clients.
 	UsedBytes uint64 `protobuf:"varint,37,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	// Memory of the answers that are remembered for retries.
+	AnswersBytes uint64 `protobuf:"varint,71,opt,name=answers_bytes,json=answersBytes,proto3" json:"answers_bytes,omitempty"`
 	// Leader only: the remaining time of its pin, in ms; 0 = none. See TransferLeader.
 	PinnedMs uint64 `protobuf:"varint,70,opt,name=pinned_ms,json=pinnedMs,proto3" json:"pinned_ms,omitempty"`
 	// Leader only: how long entries have been waiting without any of them being committed, in ms. If each takes so
@@ -1922,6 +1924,13 @@ func (x *GroupStatus) GetShard() *Shard {
 func (x *GroupStatus) GetUsedBytes() uint64 {
 	if x != nil {
 		return x.UsedBytes
+	}
+	return 0
+}
+
+func (x *GroupStatus) GetAnswersBytes() uint64 {
+	if x != nil {
+		return x.AnswersBytes
 	}
 	return 0
 }
@@ -6209,7 +6218,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06groups\x18\x01 \x03(\v2\x14.dtkv.v1.GroupStatusR\x06groups\"I\n" +
 	"\x12GroupStatusRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x18\n" +
-	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xc2\n" +
+	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xe7\n" +
 	"\n" +
 	"\vGroupStatus\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x17\n" +
@@ -6255,7 +6264,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\fof_keyspaces\x18# \x01(\bR\vofKeyspaces\x12$\n" +
 	"\x05shard\x18$ \x01(\v2\x0e.dtkv.v1.ShardR\x05shard\x12\x1d\n" +
 	"\n" +
-	"used_bytes\x18% \x01(\x04R\tusedBytes\x12\x1b\n" +
+	"used_bytes\x18% \x01(\x04R\tusedBytes\x12#\n" +
+	"\ranswers_bytes\x18G \x01(\x04R\fanswersBytes\x12\x1b\n" +
 	"\tpinned_ms\x18F \x01(\x04R\bpinnedMs\x12$\n" +
 	"\x0ecommit_wait_ms\x182 \x01(\x04R\fcommitWaitMs\x12\x1f\n" +
 	"\vfirst_index\x18< \x01(\x04R\n" +

@@ -13,7 +13,8 @@
 // - `dtkv-keyspace`: the name of the keyspace that a call of `Kv` is for; `group_id` is 0 then. The node finds the
 //   shards and always forwards. `Watch` and `Pipe` do not take it: their messages name shards, see `Keyspace`.
 // - `dtkv-partition`: a percent-encoded key. In a keyspace, KeepAlive, DropOwner and ListOwned then go only to the
-//   shard that has this key, instead of all shards.
+//   shard that has this key, instead of all shards. DropOwner covers only the partition of the key.
+// - `dtkv-missing-shards`: `allow` or `fail`; see WatchKeyspace.
 // - `dtkv-shard-stamp`: in decimal, for a call that names a shard by its `group_id`; see `Frame.shard_stamp`.
 // - `dtkv-cluster-id`: addresses can be reassigned to nodes of another cluster. To stay with one cluster,
 //   read its id from the response metadata of this name and send it back: nodes of other clusters then
@@ -1299,7 +1300,7 @@ type ListResponse struct {
 	// Not empty if there are more nodes. Each page is read at its own index.
 	Continuation []byte  `protobuf:"bytes,4,opt,name=continuation,proto3" json:"continuation,omitempty"`
 	LagMs        *uint64 `protobuf:"varint,5,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
-	// First page of a directory above the partitions of a keyspace, also with NOT_FOUND: WatchKeyspace returns every
+	// First page of a directory above the partitions of a keyspace, even an empty one: WatchKeyspace returns every
 	// later change from here.
 	WatchCursor   []byte `protobuf:"bytes,6,opt,name=watch_cursor,json=watchCursor,proto3" json:"watch_cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1694,8 +1695,10 @@ type BatchWriteResponse struct {
 	Code Code `protobuf:"varint,3,opt,name=code,proto3,enum=dtkv.v1.Code" json:"code,omitempty"`
 	// As in `WriteResponse`.
 	LowestSequence *uint64 `protobuf:"varint,4,opt,name=lowest_sequence,json=lowestSequence,proto3,oneof" json:"lowest_sequence,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Across partitions, where `index` is 0: the index of each item.
+	Indexes       []uint64 `protobuf:"varint,5,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BatchWriteResponse) Reset() {
@@ -1754,6 +1757,13 @@ func (x *BatchWriteResponse) GetLowestSequence() uint64 {
 		return *x.LowestSequence
 	}
 	return 0
+}
+
+func (x *BatchWriteResponse) GetIndexes() []uint64 {
+	if x != nil {
+		return x.Indexes
+	}
+	return nil
 }
 
 type BatchGetRequest struct {
@@ -4964,7 +4974,9 @@ type WatchKeyspaceResponse struct {
 	// Only in the last response. After COMPACTED, list the keys again and watch from `watch_cursor`.
 	End *WatchEnd `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`
 	// The shard that the events or the end come from.
-	Shard         uint32 `protobuf:"varint,5,opt,name=shard,proto3" json:"shard,omitempty"`
+	Shard uint32 `protobuf:"varint,5,opt,name=shard,proto3" json:"shard,omitempty"`
+	// With `dtkv-missing-shards: allow`: the shards whose events are held up now. Do not trust a cache of their keys.
+	MissingShards []uint32 `protobuf:"varint,6,rep,packed,name=missing_shards,json=missingShards,proto3" json:"missing_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5032,6 +5044,13 @@ func (x *WatchKeyspaceResponse) GetShard() uint32 {
 		return x.Shard
 	}
 	return 0
+}
+
+func (x *WatchKeyspaceResponse) GetMissingShards() []uint32 {
+	if x != nil {
+		return x.MissingShards
+	}
+	return nil
 }
 
 var File_dtkv_v1_kv_proto protoreflect.FileDescriptor
@@ -5147,12 +5166,13 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\asession\x18\x04 \x01(\v2\x10.dtkv.v1.SessionR\asession\x12$\n" +
 	"\x05guard\x18\x05 \x01(\v2\x0e.dtkv.v1.GuardR\x05guard\x12\x1f\n" +
 	"\vallow_empty\x18\x06 \x01(\bR\n" +
-	"allowEmpty\"\xb4\x01\n" +
+	"allowEmpty\"\xce\x01\n" +
 	"\x12BatchWriteResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12#\n" +
 	"\x05codes\x18\x02 \x03(\x0e2\r.dtkv.v1.CodeR\x05codes\x12!\n" +
 	"\x04code\x18\x03 \x01(\x0e2\r.dtkv.v1.CodeR\x04code\x12,\n" +
-	"\x0flowest_sequence\x18\x04 \x01(\x04H\x00R\x0elowestSequence\x88\x01\x01B\x12\n" +
+	"\x0flowest_sequence\x18\x04 \x01(\x04H\x00R\x0elowestSequence\x88\x01\x01\x12\x18\n" +
+	"\aindexes\x18\x05 \x03(\x04R\aindexesB\x12\n" +
 	"\x10_lowest_sequence\"x\n" +
 	"\x0fBatchGetRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x12\n" +
@@ -5449,13 +5469,14 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x1b\n" +
 	"\tkeys_only\x18\x03 \x01(\bR\bkeysOnly\x12(\n" +
-	"\x05kinds\x18\x04 \x03(\x0e2\x12.dtkv.v1.EventKindR\x05kinds\"\xcb\x01\n" +
+	"\x05kinds\x18\x04 \x03(\x0e2\x12.dtkv.v1.EventKindR\x05kinds\"\xf2\x01\n" +
 	"\x15WatchKeyspaceResponse\x12-\n" +
 	"\x06events\x18\x01 \x03(\v2\x15.dtkv.v1.WatchedEventR\x06events\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x120\n" +
 	"\x14progress_interval_ms\x18\x03 \x01(\rR\x12progressIntervalMs\x12#\n" +
 	"\x03end\x18\x04 \x01(\v2\x11.dtkv.v1.WatchEndR\x03end\x12\x14\n" +
-	"\x05shard\x18\x05 \x01(\rR\x05shard*\xa6\x05\n" +
+	"\x05shard\x18\x05 \x01(\rR\x05shard\x12%\n" +
+	"\x0emissing_shards\x18\x06 \x03(\rR\rmissingShards*\xa6\x05\n" +
 	"\x04Code\x12\v\n" +
 	"\aSUCCESS\x10\x00\x12\r\n" +
 	"\tNOT_FOUND\x10\x01\x12\x15\n" +

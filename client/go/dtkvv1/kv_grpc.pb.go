@@ -13,7 +13,8 @@
 // - `dtkv-keyspace`: the name of the keyspace that a call of `Kv` is for; `group_id` is 0 then. The node finds the
 //   shards and always forwards. `Watch` and `Pipe` do not take it: their messages name shards, see `Keyspace`.
 // - `dtkv-partition`: a percent-encoded key. In a keyspace, KeepAlive, DropOwner and ListOwned then go only to the
-//   shard that has this key, instead of all shards.
+//   shard that has this key, instead of all shards. DropOwner covers only the partition of the key.
+// - `dtkv-missing-shards`: `allow` or `fail`; see WatchKeyspace.
 // - `dtkv-shard-stamp`: in decimal, for a call that names a shard by its `group_id`; see `Frame.shard_stamp`.
 // - `dtkv-cluster-id`: addresses can be reassigned to nodes of another cluster. To stay with one cluster,
 //   read its id from the response metadata of this name and send it back: nodes of other clusters then
@@ -91,9 +92,10 @@ const (
 //
 // In a keyspace, the first `partition_depth` segments of a key are its partition. Within one, every call works as in
 // a group. Listings, batches, WatchKeyspace and the calls for owners also span partitions: then they are not atomic,
-// and their `index` is 0. Other calls, and batches with a sequence or a guard, fail with CROSS_PARTITION. Directories
-// above the partitions exist while something is below them, and have no indexes: Mkdir returns DIR_EXISTS for them,
-// and other writes and WatchState fail with ABOVE_PARTITION.
+// and their `index` is 0. Other calls, and batches with a guard, fail with CROSS_PARTITION. So do batches with a
+// sequence until all nodes run 0.25.0. Directories above the partitions exist while something is below them, and have
+// no indexes. List shows a missing one as empty, Mkdir returns DIR_EXISTS for them, and other writes and WatchState
+// fail with ABOVE_PARTITION.
 //
 // Retries: a read can always be repeated. So can a write with a sequence (see `Session`): it happens once, and
 // a retry returns the first response. "Repeated" below says what a retry without a sequence does if the
@@ -226,7 +228,8 @@ type KvClient interface {
 	// the last response neither repeats nor skips an event.
 	WatchEvents(ctx context.Context, in *WatchEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchEventsResponse], error)
 	// Like WatchEvents, for keys in any partitions of a keyspace, and above them. Every change arrives once, and
-	// those of one partition in order.
+	// those of one partition in order. It fails while a shard does. With the metadata `dtkv-missing-shards: allow`, it goes
+	// on with the others, and later catches up on that shard or ends with COMPACTED.
 	//
 	// Codes, in `end`: COMPACTED, INDEX_AHEAD. Safe to retry, on any node, with the `cursor` of the last response.
 	WatchKeyspace(ctx context.Context, in *WatchKeyspaceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchKeyspaceResponse], error)
@@ -541,9 +544,10 @@ type Kv_PipeClient = grpc.BidiStreamingClient[Frame, FrameReply]
 //
 // In a keyspace, the first `partition_depth` segments of a key are its partition. Within one, every call works as in
 // a group. Listings, batches, WatchKeyspace and the calls for owners also span partitions: then they are not atomic,
-// and their `index` is 0. Other calls, and batches with a sequence or a guard, fail with CROSS_PARTITION. Directories
-// above the partitions exist while something is below them, and have no indexes: Mkdir returns DIR_EXISTS for them,
-// and other writes and WatchState fail with ABOVE_PARTITION.
+// and their `index` is 0. Other calls, and batches with a guard, fail with CROSS_PARTITION. So do batches with a
+// sequence until all nodes run 0.25.0. Directories above the partitions exist while something is below them, and have
+// no indexes. List shows a missing one as empty, Mkdir returns DIR_EXISTS for them, and other writes and WatchState
+// fail with ABOVE_PARTITION.
 //
 // Retries: a read can always be repeated. So can a write with a sequence (see `Session`): it happens once, and
 // a retry returns the first response. "Repeated" below says what a retry without a sequence does if the
@@ -676,7 +680,8 @@ type KvServer interface {
 	// the last response neither repeats nor skips an event.
 	WatchEvents(*WatchEventsRequest, grpc.ServerStreamingServer[WatchEventsResponse]) error
 	// Like WatchEvents, for keys in any partitions of a keyspace, and above them. Every change arrives once, and
-	// those of one partition in order.
+	// those of one partition in order. It fails while a shard does. With the metadata `dtkv-missing-shards: allow`, it goes
+	// on with the others, and later catches up on that shard or ends with COMPACTED.
 	//
 	// Codes, in `end`: COMPACTED, INDEX_AHEAD. Safe to retry, on any node, with the `cursor` of the last response.
 	WatchKeyspace(*WatchKeyspaceRequest, grpc.ServerStreamingServer[WatchKeyspaceResponse]) error

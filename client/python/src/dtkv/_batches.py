@@ -1,4 +1,4 @@
-"""Splits batches into parts that one request can carry. A numbered part must stay within one partition."""
+"""Splits batches into parts that one request can carry."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -56,11 +56,13 @@ async def read(target: Target, items: Items) -> list[Node | None]:
 
 
 async def write(target: Target, method: str, items: Items, request: Callable[[Items], Message]) -> list[str]:
-    """Sends the parts of each partition in order, and begins no part once one has failed."""
-    partitions = await _by_partition(target, items)
+    """Sends the items of each partition in order, and begins no part once one has failed."""
+    depth = await _depth(target) if len(items) > 1 else 0
+    partitions = _by_partition(items, depth)
     if target.guard and len(partitions) > 1:
         raise DidNotHappen("CROSS_PARTITION", "a guarded batch must stay within the partition of its lock")
-    results: list[str | Error] = [DidNotHappen("NOT_SENT", "another part has failed")] * len(items)
+    not_sent = DidNotHappen("NOT_SENT", "another part has failed")
+    results: list[str | Error] = [not_sent] * len(items)
     errors: list[Error] = []
 
     async def work(queue: Iterator[list[int]]) -> None:
@@ -80,7 +82,14 @@ async def write(target: Target, method: str, items: Items, request: Callable[[It
             for at, outcome in zip(part, outcomes, strict=True):
                 results[at] = outcome
 
-    queue = iter(partitions)
+    # A key above the partitions needs a part of its own, which may be refused as a whole.
+    if len(partitions) > 1 and all(key.count(b".") + 1 >= depth for key, _ in items):
+        await work(iter([list(range(len(items)))]))
+        # Nodes up to 0.24.0 take one partition at a time.
+        if errors and isinstance(errors[0], DidNotHappen) and errors[0].name == "CROSS_PARTITION":
+            errors.clear()
+            results = [result if isinstance(result, str) else not_sent for result in results]
+    queue = ([at for at in positions if results[at] is not_sent] for positions in partitions)
     await asyncio.gather(*(work(queue) for _ in partitions[:PARTS_AT_ONCE]))
     codes = [result for result in results if isinstance(result, str)]
     if not errors:
@@ -93,14 +102,15 @@ async def write(target: Target, method: str, items: Items, request: Callable[[It
     raise partial
 
 
-async def _by_partition(target: Target, items: Items) -> list[list[int]]:
-    depth = 0
-    if target.keyspace and len(items) > 1:
-        # Not cached: a keyspace can be created again with another depth, and any node answers from memory.
-        request = GetKeyspaceRequest(name=target.keyspace)
-        depth = (
-            await replace(target, keyspace="").call("Admin/GetKeyspace", request, Keyspace)
-        ).partition_depth
+async def _depth(target: Target) -> int:
+    """Not cached: a keyspace can be created again with another depth, and any node answers from memory."""
+    if not target.keyspace:
+        return 0
+    request = GetKeyspaceRequest(name=target.keyspace)
+    return (await replace(target, keyspace="").call("Admin/GetKeyspace", request, Keyspace)).partition_depth
+
+
+def _by_partition(items: Items, depth: int) -> list[list[int]]:
     partitions: dict[tuple[bytes, ...], list[int]] = {}
     for at, (key, _) in enumerate(items):
         partitions.setdefault(tuple(key.split(b".", depth)[:depth]), []).append(at)

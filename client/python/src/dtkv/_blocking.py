@@ -161,6 +161,11 @@ class _Feed(_Closing[_watches.Feed[T]]):
 class Watch(_Feed[Event | Resync]):
     """Every change at or below a key."""
 
+    @property
+    def missing_shards(self) -> tuple[int, ...]:
+        """The shards whose changes are held up, while those of the others arrive."""
+        return self._inner.missing_shards
+
 
 class Observer(_Feed[Leader | None]):
     """The leader of an election or None, now and whenever it changes. A slow reader gets the latest."""
@@ -173,8 +178,13 @@ class Cache(_Closing[aio.Cache], _watches.LiveMapping):
 
     @property
     def connected(self) -> bool:
-        """False while it reconnects, and so may be behind."""
+        """False while it reconnects or lacks a shard, and so may be behind."""
         return self._live.connected
+
+    @property
+    def missing_shards(self) -> tuple[int, ...]:
+        """The shards whose changes are held up, while those of the others arrive."""
+        return self._live.missing_shards
 
     def snapshot(self) -> dict[str, bytes]:
         return self._live.snapshot()

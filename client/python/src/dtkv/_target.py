@@ -147,7 +147,8 @@ class Target:
         async with self.connection.attempt(ATTEMPT_SECONDS) as link:
             path = f"/dtkv.v1.Kv/{method}"
             send: Any = link.channel.unary_stream(path, type(request).SerializeToString, kind.FromString)
-            call = send(request, metadata=self.connection.metadata() + self._metadata())
+            metadata = (*self.connection.metadata(), *self._metadata(), ("dtkv-missing-shards", "allow"))
+            call = send(request, metadata=metadata)
             silence = 2 * ATTEMPT_SECONDS
             try:
                 while True:

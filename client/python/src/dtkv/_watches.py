@@ -50,7 +50,9 @@ class Follower(Resource):
             self._cursor = pb.WatchCursor(index=from_index)
         self._backoff, self._misses = pauses(), 0
         self.connected = False
-        """False while it reconnects, and so may be behind."""
+        """False while it reconnects or lacks a shard, and so may be behind."""
+        self.missing_shards: tuple[int, ...] = ()
+        """The shards whose changes are held up, while those of the others arrive."""
 
     @abstractmethod
     async def _deliver(self, changes: Sequence[Event | Resync]) -> None: ...
@@ -91,7 +93,7 @@ class Follower(Resource):
             if single.node.HasField("value"):
                 nodes = [replace(to_node(single.node), value=None if self._keys_only else single.node.value)]
         self._cursor = first.watch_cursor or pb.WatchCursor(index=first.index + 1)
-        self._needs_state, self.connected = False, True
+        self._needs_state, self.connected, self.missing_shards = False, True, ()
         await self._deliver([Resync(nodes)])
 
     async def _follow(self) -> None:
@@ -111,12 +113,19 @@ class Follower(Resource):
             responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse)
         async with aclosing(responses):
             async for response in responses:
-                self._cursor, self.connected = response.cursor, True
+                if isinstance(response, pb.WatchKeyspaceResponse):
+                    self._note_missing(tuple(response.missing_shards))
+                self._cursor, self.connected = response.cursor, not self.missing_shards
                 await self._deliver([to_event(event, self._keys_only) for event in response.events])
                 if response.HasField("end"):
                     self._needs_state = True
                     return
                 self._backoff, self._misses = pauses(), 0
+
+    def _note_missing(self, shards: tuple[int, ...]) -> None:
+        if shards and shards != self.missing_shards:
+            log.warning("the watch of %r goes on without the shards %s", self._key, list(shards))
+        self.missing_shards = shards
 
 
 Item = TypeVar("Item")

@@ -280,7 +280,7 @@ class GroupStatusRequest(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., confirm: bool = ...) -> None: ...
 
 class GroupStatus(_message.Message):
-    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "pinned_ms", "commit_wait_ms", "first_index")
+    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "answers_bytes", "pinned_ms", "commit_wait_ms", "first_index")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -318,6 +318,7 @@ class GroupStatus(_message.Message):
     OF_KEYSPACES_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     USED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    ANSWERS_BYTES_FIELD_NUMBER: _ClassVar[int]
     PINNED_MS_FIELD_NUMBER: _ClassVar[int]
     COMMIT_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -358,10 +359,11 @@ class GroupStatus(_message.Message):
     of_keyspaces: bool
     shard: Shard
     used_bytes: int
+    answers_bytes: int
     pinned_ms: int
     commit_wait_ms: int
     first_index: int
-    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ...) -> None: ...
 
 class PeerProgress(_message.Message):
     __slots__ = ("node_id", "match_index", "last_contact_ms", "snapshot_in_flight")

@@ -317,16 +317,18 @@ class BatchPutRequest(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., items: _Optional[_Iterable[_Union[KeyValue, _Mapping]]] = ..., create_parents: bool = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., allow_empty: bool = ...) -> None: ...
 
 class BatchWriteResponse(_message.Message):
-    __slots__ = ("index", "codes", "code", "lowest_sequence")
+    __slots__ = ("index", "codes", "code", "lowest_sequence", "indexes")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     CODES_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     LOWEST_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    INDEXES_FIELD_NUMBER: _ClassVar[int]
     index: int
     codes: _containers.RepeatedScalarFieldContainer[Code]
     code: Code
     lowest_sequence: int
-    def __init__(self, index: _Optional[int] = ..., codes: _Optional[_Iterable[_Union[Code, str]]] = ..., code: _Optional[_Union[Code, str]] = ..., lowest_sequence: _Optional[int] = ...) -> None: ...
+    indexes: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, index: _Optional[int] = ..., codes: _Optional[_Iterable[_Union[Code, str]]] = ..., code: _Optional[_Union[Code, str]] = ..., lowest_sequence: _Optional[int] = ..., indexes: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BatchGetRequest(_message.Message):
     __slots__ = ("group_id", "keys", "consistency")
@@ -909,15 +911,17 @@ class WatchKeyspaceRequest(_message.Message):
     def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., cursor: _Optional[bytes] = ..., keys_only: bool = ..., kinds: _Optional[_Iterable[_Union[EventKind, str]]] = ...) -> None: ...
 
 class WatchKeyspaceResponse(_message.Message):
-    __slots__ = ("events", "cursor", "progress_interval_ms", "end", "shard")
+    __slots__ = ("events", "cursor", "progress_interval_ms", "end", "shard", "missing_shards")
     EVENTS_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
+    MISSING_SHARDS_FIELD_NUMBER: _ClassVar[int]
     events: _containers.RepeatedCompositeFieldContainer[WatchedEvent]
     cursor: bytes
     progress_interval_ms: int
     end: WatchEnd
     shard: int
-    def __init__(self, events: _Optional[_Iterable[_Union[WatchedEvent, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., progress_interval_ms: _Optional[int] = ..., end: _Optional[_Union[WatchEnd, _Mapping]] = ..., shard: _Optional[int] = ...) -> None: ...
+    missing_shards: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, events: _Optional[_Iterable[_Union[WatchedEvent, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., progress_interval_ms: _Optional[int] = ..., end: _Optional[_Union[WatchEnd, _Mapping]] = ..., shard: _Optional[int] = ..., missing_shards: _Optional[_Iterable[int]] = ...) -> None: ...

@@ -15,6 +15,7 @@ import dev.dtkv.v1.Session;
 import io.grpc.MethodDescriptor;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -27,7 +28,7 @@ import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 
-/** Splits a batch into parts that each fit into one request and one partition, and joins their results. */
+/** Splits a batch into parts that each fit into one request, and joins their results. */
 final class Batch {
   private static final int ITEMS_MAX = 1_024;
   private static final int BYTES_MAX = 4 << 20;
@@ -121,15 +122,36 @@ final class Batch {
     return null;
   }
 
-  /** The parts of a partition share a lane, so that they are applied in order. */
   private CompletableFuture<Void> sendParts(int depth, Function<List<Integer>, CompletableFuture<Void>> send) {
-    var partitions = IntStream.range(0, items.size()).boxed()
-        .collect(Collectors.groupingBy(at -> Keys.partition(key(at), depth)));
+    var partitions = unanswered(depth);
     if (partitions.size() > 1 && settings.guard().isPresent()) {
       throw new DidNotHappenException(Reason.CROSS_PARTITION, "a lock guards only its own partition", null);
     }
+    // A key above the partitions needs a part of its own, which may be refused as a whole.
+    boolean isAnyAbove = IntStream.range(0, items.size()).anyMatch(at -> key(at).split("\\.", -1).length < depth);
+    if (partitions.size() <= 1 || isAnyAbove) {
+      return sendInLanes(partitions, send);
+    }
+    return sendInLanes(unanswered(0), send).exceptionallyCompose(error -> {
+      // Nodes up to 0.24.0 take one partition at a time.
+      if (Tasks.unwrap(error) instanceof DidNotHappenException cause && cause.reason() == Reason.CROSS_PARTITION) {
+        return sendInLanes(unanswered(depth), send);
+      }
+      return CompletableFuture.failedFuture(error);
+    });
+  }
+
+  /** The positions of the items without a code, by their partition at this depth. */
+  private Collection<List<Integer>> unanswered(int depth) {
+    return IntStream.range(0, items.size()).filter(at -> codes[at] == null).boxed()
+        .collect(Collectors.groupingBy(at -> Keys.partition(key(at), depth))).values();
+  }
+
+  /** The parts of a partition share a lane, so that they are applied in order. */
+  private CompletableFuture<Void> sendInLanes(
+      Collection<List<Integer>> partitions, Function<List<Integer>, CompletableFuture<Void>> send) {
     var lanes = new ArrayDeque<CompletableFuture<Void>>(Collections.nCopies(PARTS_AT_ONCE, completedFuture(null)));
-    for (var positions : partitions.values()) {
+    for (var positions : partitions) {
       var lane = lanes.remove();
       int from = 0;
       while (from < positions.size()) {

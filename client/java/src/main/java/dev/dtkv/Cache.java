@@ -50,6 +50,11 @@ public final class Cache implements Subscription {
     return new TreeMap<>(values);
   }
 
+  /** The shards whose changes are held up, while those of the others arrive. */
+  public List<Integer> missingShards() {
+    return watch.missingShards();
+  }
+
   /** Calls the listener now, and after changes. Listeners run one at a time, and the cache waits for them. */
   public void onChange(Runnable listener) {
     synchronized (listeners) {

@@ -18,7 +18,7 @@ final class Feed<T> implements AutoCloseable {
   <Q, R> Feed(Target target, MethodDescriptor<Q, R> method, Q request, Function<R, T> convert) {
     var stream = new Attempt<R>(target.client.connection, next -> responses.add(Optional.of(convert.apply(next))));
     stream.ended.thenRun(() -> responses.add(Optional.empty()));
-    stream.send(method, request, target.headers, CallOptions.DEFAULT);
+    stream.send(method, request, target.watchHeaders(), CallOptions.DEFAULT);
     attempt = stream;
   }
 

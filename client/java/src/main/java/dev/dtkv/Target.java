@@ -27,6 +27,13 @@ final class Target {
     sequences = new Sequences(client.newId());
   }
 
+  /** Lets a watch go on without the shards that fail. */
+  Map<String, String> watchHeaders() {
+    var all = new HashMap<>(headers);
+    all.put("dtkv-missing-shards", "allow");
+    return all;
+  }
+
   /** Labels an owner, and keeps its calls on the shard of its key. */
   Map<String, String> ownerHeaders(String key) {
     var percent = HexFormat.of().withPrefix("%");

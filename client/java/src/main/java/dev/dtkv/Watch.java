@@ -12,6 +12,7 @@ import dev.dtkv.v1.WatchCursor;
 import dev.dtkv.v1.WatchEventsRequest;
 import dev.dtkv.v1.WatchKeyspaceRequest;
 import dev.dtkv.v1.WatchedEvent;
+import java.lang.System.Logger.Level;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -51,8 +52,9 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
   private Feed<Step> feed;
   private volatile CompletableFuture<?> awaited = completedFuture(null);
   private volatile boolean isClosed;
+  private volatile List<Integer> missing = List.of();
 
-  private record Step(List<WatchedEvent> events, int interval, Supplier<Feed<Step>> resume) {}
+  private record Step(List<WatchedEvent> events, List<Integer> missing, int interval, Supplier<Feed<Step>> resume) {}
 
   Watch(Settings settings, String key, boolean withState) {
     this.key = key;
@@ -77,6 +79,11 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
     var ended = Tasks.spawn(() -> forEach(listener));
     ended.whenComplete((over, error) -> close());
     return ended;
+  }
+
+  /** The shards whose changes are held up, while those of the others arrive. */
+  public List<Integer> missingShards() {
+    return missing;
   }
 
   /** The events of one response; none once the watch is closed. */
@@ -125,6 +132,10 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
     failures = 0;
     misses = 0;
     resume = step.resume;
+    if (!step.missing.isEmpty() && !step.missing.equals(missing)) {
+      Tasks.LOG.log(Level.WARNING, "the watch of {0} goes on without the shards {1}", key, step.missing);
+    }
+    missing = step.missing;
     silenceMax = step.interval > 0 ? Math.max(2L * step.interval, 2_000) : silenceMax;
     for (var event : step.events) {
       var change = Event.Change.of(event);
@@ -192,14 +203,14 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
   private Supplier<Feed<Step>> inPartition(WatchCursor cursor) {
     return () -> new Feed<Step>(target, KvGrpc.getWatchEventsMethod(),
         WatchEventsRequest.newBuilder().setGroupId(target.group).addKeys(Keys.encode(key)).setCursor(cursor).build(),
-        next -> new Step(
-            next.getEventsList(), next.getProgressIntervalMs(), next.hasEnd() ? null : inPartition(next.getCursor())));
+        next -> new Step(next.getEventsList(), List.of(), next.getProgressIntervalMs(),
+            next.hasEnd() ? null : inPartition(next.getCursor())));
   }
 
   private Supplier<Feed<Step>> abovePartitions(ByteString cursor) {
     return () -> new Feed<Step>(target, KvGrpc.getWatchKeyspaceMethod(),
         WatchKeyspaceRequest.newBuilder().addKeys(Keys.encode(key)).setCursor(cursor).build(),
-        next -> new Step(next.getEventsList(), next.getProgressIntervalMs(),
+        next -> new Step(next.getEventsList(), next.getMissingShardsList(), next.getProgressIntervalMs(),
             next.hasEnd() ? null : abovePartitions(next.getCursor())));
   }
 
