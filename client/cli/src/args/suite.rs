@@ -40,6 +40,9 @@ pub struct SuiteArgs {
     /// Compare keyspaces with numbered groups instead
     #[arg(long, conflicts_with_all = ["only", "against"])]
     pub keyspaces: bool,
+    /// Measure a quiet keyspace instead, while another one floods the cluster
+    #[arg(long, conflicts_with_all = ["only", "against", "keyspaces"])]
+    pub neighbour: bool,
     /// With --keyspaces: number of keys in the directory that is listed
     #[arg(long, default_value_t = 1_000_000, requires = "keyspaces", value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000_000))]

@@ -4,6 +4,7 @@
 mod cluster;
 mod keyspaces;
 mod loads;
+mod neighbour;
 mod program;
 mod report;
 
@@ -35,11 +36,12 @@ const GROUP: u32 = 1;
 pub async fn run(settings: &Settings, args: &SuiteArgs) -> Result<Exit, CommandError> {
     let mut programs = vec![Program::find(args.node.as_deref()).await?];
     unoptimized::check_self();
-    if args.keyspaces {
+    if args.keyspaces || args.neighbour {
         return tokio::select! {
             biased;
             error = interrupted() => Err(error),
-            done = keyspaces::compare(settings, args, &programs[0]) => done,
+            done = keyspaces::compare(settings, args, &programs[0]), if args.keyspaces => done,
+            done = neighbour::measure(settings, args, &programs[0]), if args.neighbour => done,
         };
     }
     if let Some(against) = &args.against {
