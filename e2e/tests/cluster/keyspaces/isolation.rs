@@ -100,7 +100,7 @@ async fn a_watch_goes_on_without_a_stopped_shard_and_takes_it_up_again() -> Resu
     cluster.node_mut(3).kill()?;
     let missing = early.missing_shards();
     wait_until("the watch names the shards", PATIENCE, async || Ok(*missing.borrow() == stopped)).await?;
-    let mut late = store.watch_events("").start();
+    let mut late = store.watch_events("").after(early.cursor().context("a cursor")?).start();
     tokio::time::timeout(PATIENCE, late.begun()).await??;
     let key = key_on(sound[0]).context("a key")?;
     store.put(&key, "v").await?;
@@ -112,11 +112,11 @@ async fn a_watch_goes_on_without_a_stopped_shard_and_takes_it_up_again() -> Resu
     cluster.restart(3).await?;
     let key = key_on(stopped[0]).context("a key")?;
     store.put(&key, "v").await?;
-    let change = tokio::time::timeout(PATIENCE, early.next()).await??;
-    ensure!(matches!(&change, Change::Event(event) if event.key == key), "{change:?}");
+    for watch in [&mut early, &mut late] {
+        let change = tokio::time::timeout(PATIENCE, watch.next()).await??;
+        ensure!(matches!(&change, Change::Event(event) if event.key == key), "{change:?}");
+    }
     wait_until("no shard is missing", PATIENCE, async || Ok(missing.borrow().is_empty())).await?;
-    // It has never had a position on the stopped shards.
-    ensure!(matches!(tokio::time::timeout(PATIENCE, late.next()).await??, Change::Resynced(_)));
     cluster.finish()
 }
 

@@ -14,7 +14,7 @@ use crate::service::Service;
 use crate::watch::plain::Responses;
 use dtkv_contract::keyspace::cursor::Position;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_contract::v1::{Code, WatchCursor, WatchEnd, WatchEventsRequest, WatchEventsResponse};
+use dtkv_contract::v1::{WatchCursor, WatchEnd, WatchEventsRequest, WatchEventsResponse};
 use dtkv_node_base::failure::Failure;
 use futures::{StreamExt, stream};
 use prost::Message;
@@ -40,11 +40,6 @@ pub(super) fn is_tolerated(caller: Caller, failure: &Failure) -> bool {
     caller.allows_missing && (failure.reason == Reason::Timeout || may_retry(Needs::AnyReplica, failure))
 }
 
-/// The end of a watch that cannot know what it has missed.
-pub(super) fn compacted() -> WatchEnd {
-    WatchEnd { code: Code::Compacted.into(), ..Default::default() }
-}
-
 /// How a watch on one shard has begun.
 pub(super) enum Opening {
     Answered(Option<WatchEnd>),
@@ -59,7 +54,7 @@ pub(super) struct ShardWatch {
     service: Service,
     caller: Caller,
     pass: Pass,
-    /// Its cursor follows the last response that was delivered. It has none if the shard was missing from the start.
+    /// Its cursor follows the last response that was delivered.
     request: WatchEventsRequest,
     /// None after a failure, or after a response was dropped.
     responses: Option<Responses<WatchEventsResponse>>,
@@ -84,7 +79,9 @@ impl ShardWatch {
             is_missing: true,
             waiting_bytes_max: WAITING_BYTES_MAX / router.keyspace.shards as usize,
         };
-        let first = match watch.caller.allows_missing {
+        // Without a position, it could not catch up.
+        let may_be_missing = watch.caller.allows_missing && watch.request.cursor.is_some();
+        let first = match may_be_missing {
             true => timeout(OPENING_TIME_MAX, watch.connect()).await.ok(),
             false => Some(watch.connect().await),
         };
@@ -92,7 +89,9 @@ impl ShardWatch {
         watch.caller.deadline = None;
         let opening = match first {
             Some(Ok(first)) => Opening::Answered(watch.begin_with(first)),
-            Some(Err(failure)) if is_tolerated(watch.caller, &failure) => Opening::Failed(failure),
+            Some(Err(failure)) if may_be_missing && is_tolerated(watch.caller, &failure) => {
+                Opening::Failed(failure)
+            }
             Some(Err(failure)) => return Err(failure),
             None => Opening::Late,
         };
@@ -110,8 +109,8 @@ impl ShardWatch {
         end
     }
 
-    pub fn position(&self) -> Option<Position> {
-        Some(Position::new(self.shard, self.level, self.request.cursor?))
+    pub fn position(&self) -> Position {
+        Position::new(self.shard, self.level, self.request.cursor.unwrap_or_default())
     }
 
     /// Sends the responses until they end or the client is gone.
@@ -120,7 +119,7 @@ impl ShardWatch {
             let mut waiting = match &mut self.responses {
                 Some(responses) => Some(responses.next().await?),
                 // Before its turn, so that the other shards do not wait for it.
-                None if self.is_missing => Some(Box::pin(self.read_again()).await),
+                None if self.is_missing => Some(Box::pin(self.connect()).await),
                 None => None,
             };
             let bytes = waiting.iter().flatten().map(Message::encoded_len).sum::<usize>();
@@ -138,7 +137,7 @@ impl ShardWatch {
             };
             let response = match waiting {
                 Some(response) => response,
-                None => Box::pin(self.read_again()).await,
+                None => Box::pin(self.connect()).await,
             };
             let next = response.as_ref().ok().map(|response| response.cursor);
             self.is_missing = response.as_ref().is_err_and(|failure| is_tolerated(self.caller, failure));
@@ -149,14 +148,6 @@ impl ShardWatch {
             } else {
                 self.request.cursor = next?.or(self.request.cursor);
             }
-        }
-    }
-
-    async fn read_again(&mut self) -> Result<WatchEventsResponse, Failure> {
-        let response = self.connect().await?;
-        match self.request.cursor {
-            Some(_) => Ok(response),
-            None => Ok(WatchEventsResponse { end: Some(compacted()), ..Default::default() }),
         }
     }
 

@@ -2,14 +2,13 @@
 
 use super::Address;
 use super::router::Router;
-use super::shard_watch::{Arrival, Opening, ShardWatch, compacted, is_tolerated};
+use super::shard_watch::{Arrival, Opening, ShardWatch, is_tolerated};
 use crate::access::{Need, Pass};
 use crate::caller::Caller;
 use crate::service::Service;
 use crate::watch::plain::{Plain, Responses};
 use dtkv_contract::keyspace::cursor::{Cursor, Position};
-use dtkv_contract::v1::failure::Reason;
-use dtkv_contract::v1::{self, WatchEventsRequest, WatchEventsResponse, WatchKeyspaceResponse};
+use dtkv_contract::v1::{self, Code, WatchEventsRequest, WatchEventsResponse, WatchKeyspaceResponse};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use futures::future::try_join_all;
@@ -97,8 +96,6 @@ impl Router<'_> {
     ) -> Result<Responses<WatchKeyspaceResponse>, Failure> {
         let (homes, mut opening) =
             (Vec::from_iter(request.keys.iter().map(|key| self.shard_of(key))), Vec::new());
-        // The shards that were missing when the watch of the cursor began.
-        let mut unplaced = Vec::new();
         for shard in 0..self.keyspace.shards {
             let keys =
                 request.keys.iter().zip(&homes).filter(|(_, home)| home.is_none_or(|home| home == shard));
@@ -107,12 +104,13 @@ impl Router<'_> {
                 _ if keys.is_empty() => continue,
                 None => None,
                 Some(Some(at)) if at.level == self.keyspace.level(shard) => Some(at.in_shard()),
-                Some(None) if self.caller.allows_missing => {
-                    unplaced.push(shard);
-                    None
-                }
                 // The cursor is for other keys, or for an earlier keyspace of this name.
-                Some(_) => return Ok(ended(shard, compacted())),
+                Some(_) => {
+                    return Ok(ended(
+                        shard,
+                        v1::WatchEnd { code: Code::Compacted.into(), ..Default::default() },
+                    ));
+                }
             };
             let (group_id, kinds) = (self.keyspace.group_id(shard), request.kinds.clone());
             let request = WatchEventsRequest { group_id, keys, cursor, kinds, ..*request };
@@ -120,12 +118,8 @@ impl Router<'_> {
         }
         let opened = try_join_all(opening).await?;
         for (watch, opening) in &opened {
-            match opening {
-                Opening::Answered(Some(end)) => return Ok(ended(watch.shard, *end)),
-                Opening::Answered(None) if unplaced.contains(&watch.shard) => {
-                    return Ok(ended(watch.shard, compacted()));
-                }
-                _ => {}
+            if let Opening::Answered(Some(end)) = opening {
+                return Ok(ended(watch.shard, *end));
             }
         }
         Merged::new(&self, opened).map(Merged::into_responses)
@@ -140,7 +134,7 @@ impl Merged {
     fn new(router: &Router<'_>, opened: Vec<(ShardWatch, Opening)>) -> Result<Merged, Failure> {
         let (watches, openings): (Vec<_>, Vec<_>) = opened.into_iter().unzip();
         let shards = Vec::from_iter(watches.iter().map(|watch| watch.shard));
-        let cursor = Cursor { positions: watches.iter().filter_map(ShardWatch::position).collect() };
+        let cursor = Cursor { positions: watches.iter().map(ShardWatch::position).collect() };
         let (sender, arrivals) = mpsc::channel(1);
         let tasks = watches.into_iter().map(|watch| watch.deliver(sender.clone())).collect();
         let (service, caller, missing) = (router.service.clone(), router.caller, BTreeMap::new());
@@ -151,13 +145,6 @@ impl Merged {
                 Opening::Failed(failure) => merged.note_failure(shard, failure)?,
                 Opening::Late => merged.missing.extend([(shard, false)]),
             }
-        }
-        // An empty cursor would ask for new events, and so hide the missed ones.
-        if merged.cursor.positions.is_empty() {
-            return Err(Failure::new(
-                Reason::GroupNotReady,
-                "no shard of the watch answers; try again, and see dtkv status",
-            ));
         }
         Ok(merged)
     }

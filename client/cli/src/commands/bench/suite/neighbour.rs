@@ -99,9 +99,14 @@ struct Row {
 
 impl Report for Results {
     fn text(&self) -> String {
-        let row = |row: &Row| [row.name.to_owned(), row.failed.to_string(), micros(row.p99_us), format!("{:.1}", row.ratio)];
+        let row = |row: &Row| {
+            [row.name.to_owned(), row.failed.to_string(), micros(row.p99_us), format!("{:.1}", row.ratio)]
+        };
         let rows = table(&["FLOOD", "FAILED", "P99", "RATIO"], &[1, 2, 3], self.floods.iter().map(row));
-        format!("{QUIET_LOAD}, beside {CALLERS} callers; medians of {}\n\n{rows}", count(self.rounds as usize, "round"))
+        format!(
+            "{QUIET_LOAD}, beside {CALLERS} callers; medians of {}\n\n{rows}",
+            count(self.rounds as usize, "round")
+        )
     }
 }
 
@@ -136,7 +141,8 @@ async fn rows(context: &Context, args: &SuiteArgs, nodes: u32) -> Result<Vec<Row
                 eprintln!("round {round}  {name}");
             }
             let store = context.alone().await?.client.keyspace(FLOODED);
-            let mut callers: JoinSet<()> = (0..CALLERS).map(|caller| flood.run(store.clone(), caller)).collect();
+            let mut callers: JoinSet<()> =
+                (0..CALLERS).map(|caller| flood.run(store.clone(), caller)).collect();
             runs.push(measure_load(context, &quiet, &load, nodes).await?);
             callers.shutdown().await;
         }
