@@ -202,10 +202,7 @@ impl Watch {
         if let Some((name, value)) = self.group.keyspace_metadata()? {
             request.metadata_mut().insert(name, value);
         }
-        // The state needs all shards anyway.
-        if !matches!(self.start, Start::State) {
-            request.metadata_mut().insert(MISSING_SHARDS, MetadataValue::from_static(MISSING_SHARDS_ALLOW));
-        }
+        request.metadata_mut().insert(MISSING_SHARDS, MetadataValue::from_static(MISSING_SHARDS_ALLOW));
         let opened = self.group.handle.shared().channels.kv(&way.address)?.watch_keyspace(request).await;
         let mut stream = opened.map_err(|status| call_error(&way.address, &status))?.into_inner();
         let first = next(&way.address, &mut stream).await?;

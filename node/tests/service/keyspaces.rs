@@ -239,7 +239,7 @@ async fn each_item_of_a_numbered_batch_across_partitions_happens_once() -> Resul
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn remembered_answers_have_a_limit_that_removes_and_known_clients_pass() -> Result<(), tonic::Status> {
     let node = Running::start().await;
-    let (place, admin) = (Place::new(&node, 2).await, node.client().await.admin());
+    let (place, admin) = (Place::new(&node, 2).await, node.client().await.admin().with_shards());
     let (key, value) = (Bytes::from("a.large"), Bytes::from(vec![1; 200_000]));
     call!(place, put, PutRequest { key: key.clone(), value })?;
     let get = TxnOp { op: Some(txn_op::Op::Get(GetRequest { key, ..Default::default() })) };

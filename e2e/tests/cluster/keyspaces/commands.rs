@@ -44,6 +44,9 @@ async fn commands_span_shards_or_explain_partitions() -> Result<()> {
     )
     .await?;
 
+    let remove = "dtkv lock -p order.eu.1.lock -- sh -c 'dtkv rm -r order.eu.1 --guard $DTKV_GUARD'";
+    prints(&format!("{remove} && dtkv ls order"), "order.eu.1 removed").await?;
+
     let state = shell.json("dtkv watch cart.us --events --with-state -n 1").await?;
     ensure!(state["nodes"][1]["key"] == "cart.us.bob", "{state}");
     shell.run("dtkv put cart.us.ann v --ttl 10m --owner web").await?;

@@ -92,7 +92,7 @@ async fn a_watch_goes_on_without_a_stopped_shard_and_takes_it_up_again() -> Resu
     let store = cluster.client().keyspace("pairs").with_timeout(PATIENCE);
     let mut early = store.watch_events("").start();
     early.begun().await?;
-    let groups = cluster.client().admin().groups().await?.groups;
+    let groups = cluster.client().admin().with_shards().groups().await?.groups;
     let needs_n3 =
         |shard: &u32| groups.iter().any(|it| it.group_id == map.group_id(*shard) && it.voters.contains(&3));
     let (stopped, sound): (Vec<u32>, Vec<u32>) = (0..4).partition(needs_n3);

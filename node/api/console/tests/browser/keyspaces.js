@@ -25,7 +25,6 @@ test("keys work within partitions, and nothing is offered or requested that is r
   page.on("response", (response) => response.status() === 400 && refused.push(response.url()));
   const items = range(1000, 2200).map((user) => ({ key: `cart.u${user}.book`, value: "v" }));
   for (const part of [items.slice(0, 600), items.slice(600)]) {
-    // A batch with an idempotency key must stay within one partition.
     const batch = { method: "POST", body: JSON.stringify({ items: part }) };
     await eventually(async () => assert.ok((await fetch(`${origin}/v1/keyspaces/carts/batch/put?parents`, batch)).ok));
   }

@@ -112,7 +112,7 @@ fn options_that_an_operation_does_not_have_are_refused() {
         (Op { session: Some(([0; 16], 1)), ..new(Kind::Get) }, "Get does not take a session"),
         (Op { guard: Some((1, b"l")), ..new(Kind::Get) }, "Get does not take a guard"),
         (new(Kind::Batch), "Batch does not take a key"),
-        (new(Kind::DropOwner), "DropOwner does not take a key"),
+        (new(Kind::KeepAlive), "KeepAlive does not take a key"),
         (Op { key: b"", ..new(Kind::Expire) }, "only leaders"),
         (Op { expect_index: Some(1), ..new(Kind::Mkdir) }, "Mkdir does not take an expected index"),
         (by_client(new(Kind::UpdateTtl)), "UpdateTtl needs a ttl"),
