@@ -150,25 +150,17 @@ impl Machine {
             if op.kind == Kind::Scope {
                 self.apply_scope(at, &op, &mut ops, &mut ahead, outcome)?;
             } else {
-                if let (Kind::Expire, Some(memory_bytes_max)) = (op.kind, op.expect_index) {
-                    self.trim_sessions(at, memory_bytes_max);
+                // An expiry asks for a trim with a size in the place of the expected index.
+                if let (Kind::Expire, Some(memory_bytes_max)) = (op.kind, op.expect_index)
+                    && at.format >= disk_format::FORMAT_TRIMMED_SESSIONS
+                {
+                    self.sessions.trim(at.clock_ms, memory_bytes_max);
                 }
                 self.tree.apply_op(at, &op, &mut outcome.results);
             }
             outcome.cut_to(0);
         }
         Ok(())
-    }
-
-    /// An expiry asks for this with a size in the place of the expected index.
-    #[cold]
-    fn trim_sessions(&mut self, at: ApplyContext, memory_bytes_max: u64) {
-        if at.format < disk_format::FORMAT_TRIMMED_SESSIONS {
-            return;
-        }
-        for (id, session) in self.sessions.trim(at.clock_ms, memory_bytes_max) {
-            self.displaced.add(id, session, &self.tree);
-        }
     }
 
     /// Takes what the next entry says about the shard. To be called before every [`Machine::apply`] of a shard.

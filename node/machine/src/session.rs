@@ -254,21 +254,20 @@ impl Sessions {
         if self.format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::SessionDroppedForBytes) {
             self.drop_answers(|all| all.bytes > all.bounds.bytes);
         }
-        self.make_room(|all| {
-            all.len() - all.uses.pinned() > all.bounds.clients || all.bytes > all.bounds.bytes
-        })
+        self.make_room()
     }
 
-    /// Drops idle sessions, and makes room until the rest take at most this much memory. It does a bounded part of that
-    /// work, and returns the sessions that have made room.
-    pub fn trim(&mut self, clock_ms: u64, memory_bytes_max: u64) -> Vec<(ClientId, Displaced)> {
-        let len_min = self.len().saturating_sub(TRIMMED_AT_ONCE);
-        let goes_on = |all: &Sessions| all.len() > len_min && all.memory_bytes() > memory_bytes_max;
+    /// Drops some idle sessions, and large answers until the rest take at most this much memory. It forgets no other client,
+    /// because a repeated idempotency key would be applied again.
+    pub fn trim(&mut self, clock_ms: u64, memory_bytes_max: u64) {
         self.forget_idle(clock_ms, TRIMMED_AT_ONCE);
-        self.drop_answers(goes_on);
-        let displaced = self.make_room(goes_on);
+        self.drop_answers(|all| all.memory_bytes() > memory_bytes_max);
         self.clients.shrink_to(2 * self.clients.len());
-        displaced
+    }
+
+    /// Whether a trim may find answers to drop. Replicas can differ in this.
+    pub fn has_large_answers(&self) -> bool {
+        !self.large.is_empty()
     }
 
     /// Whether a session is idle at this value of the group clock.
@@ -292,9 +291,10 @@ impl Sessions {
         }
     }
 
-    fn make_room(&mut self, is_too_large: impl Fn(&Sessions) -> bool) -> Vec<(ClientId, Displaced)> {
+    fn make_room(&mut self) -> Vec<(ClientId, Displaced)> {
         let mut displaced = Vec::new();
-        while is_too_large(self) {
+        while self.clients.len() - self.uses.pinned() > self.bounds.clients || self.bytes > self.bounds.bytes
+        {
             let Some((id, clock_ms)) = self.uses.oldest_unpinned() else { break };
             let idle_at_ms = clock_ms + self.bounds.idle_ms;
             self.suspect_until_ms = self.suspect_until_ms.max(idle_at_ms);

@@ -301,20 +301,18 @@ proptest! {
 }
 
 #[test]
-fn a_trim_drops_the_oldest_and_the_idle_sessions_and_no_retry_is_applied_again() {
+fn a_trim_forgets_only_idle_clients() {
     let trim = |bytes| frame(None, &[Op { expect_index: Some(bytes), ..Op::new(Kind::Expire, b"", b"") }]);
-    let put = |client, is_retry| {
-        let scope = Scope { client_id: [client; 16], is_retry, ..scope(1, 1) };
+    let put = |client| {
+        let scope = Scope { client_id: [client; 16], ..scope(1, 1) };
         frame(Some(scope), &[Op::new(Kind::Put, b"a", b"1")])
     };
     let mut machine = Machine::default();
     for client in 1..=4 {
-        apply(&mut machine, client.into(), &put(client, false));
+        apply(&mut machine, client.into(), &put(client));
     }
-    let half = machine.sessions().memory_bytes() / 2;
-    apply(&mut machine, 5, &trim(half));
-    assert_eq!(apply(&mut machine, 6, &put(2, true)).results, [Code::SessionExpired as u8]);
-    assert_eq!(apply(&mut machine, 7, &put(3, true)).repeats.len(), 1);
+    apply(&mut machine, 5, &trim(0));
+    assert_eq!(apply(&mut machine, 7, &put(1)).repeats.len(), 1);
     for (second, left) in [(3_603, 2), (3_604, 1), (3_607, 0)] {
         apply(&mut machine, second, &trim(u64::MAX));
         assert_eq!(machine.sessions().len(), left);

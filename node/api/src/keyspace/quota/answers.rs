@@ -1,7 +1,7 @@
 //! Bounds the answers that groups remember for retries.
 //!
-//! At its limit, a keyspace refuses the writes that would add much to them. The others always fit, so at a higher limit
-//! the oldest sessions make room, as they do in a full group. Leaders also drop idle sessions that no write has dropped.
+//! At its limit, a keyspace refuses the writes that would add much to them. The others still fit, so at a higher limit
+//! large answers are dropped, as they are in a full group. Leaders also drop idle sessions that no write has dropped.
 
 use super::Usage;
 use crate::admission::{self, scope};
@@ -51,8 +51,10 @@ impl Service {
         let Some(scope) = scope::first(ops).filter(|_| used >= limit) else { return Ok(()) };
         // A client that has a session acknowledges its earlier answers.
         let is_known = group.lowest_sequence(&scope.client_id).is_some();
-        let is_vital = !admission::grows(ops) || single_ops(ops).any(|op| op.ttl_ms.is_some());
-        if (is_known || is_vital) && group.bytes_read_by(ops)? <= scope::SMALL_ANSWER_BYTES_MAX {
+        let has_reserve = used / 2 < limit && single_ops(ops).any(|op| op.ttl_ms.is_some());
+        if (is_known || has_reserve || !admission::grows(ops))
+            && group.bytes_read_by(ops)? <= scope::SMALL_ANSWER_BYTES_MAX
+        {
             return Ok(());
         }
         let message = format!(
@@ -62,13 +64,16 @@ impl Service {
         Err(self.exceeded(keyspace, group, message))
     }
 
-    /// Keeps the answers of each keyspace within one and a half times their limit.
+    /// Drops large answers of the keyspaces that are beyond one and a half times their limit.
     pub(in crate::keyspace) async fn trim_excess_answers(&self) -> Infallible {
         loop {
             tokio::time::sleep(EXCESS_INTERVAL).await;
             let trim = |(id, bytes_max)| async move {
                 let Ok(group) = self.0.store.group(id) else { return };
-                self.trim(&group, bytes_max, || group.answers_bytes() > bytes_max).await;
+                self.trim(&group, bytes_max, || {
+                    group.answers_bytes() > bytes_max && group.has_large_answers()
+                })
+                .await;
             };
             stream::iter(self.excessive_shards()).for_each_concurrent(GROUPS_AT_ONCE, trim).await;
         }

@@ -14,6 +14,8 @@ use dtkv_node_base::planted::{self, Mistake};
 
 /// After this time, a temporary directory that a lock has kept is due again.
 const POSTPONED_MS: u64 = 1_000;
+/// Owns such a directory after its owner was dropped, so that no heartbeat renews it.
+const NOBODY: ClientId = [0xFF; 16];
 
 impl Tree {
     pub(in crate::tree) fn put_temp(
@@ -97,7 +99,12 @@ impl Tree {
                 if !ttl.has_started() {
                     self.renew(at, slot);
                 } else if is_expired(at, ttl, named) {
-                    removed += u32::from(self.remove_expired(at, slot));
+                    if self.contains_lock(slot) {
+                        self.postpone(at, slot);
+                    } else {
+                        self.remove_expired(at, slot);
+                        removed += 1;
+                    }
                 }
             }
         }
@@ -105,25 +112,35 @@ impl Tree {
         Ok(removed)
     }
 
-    /// Removes a node that has a TTL: a lock entry from its lock, a directory with everything below it. Returns false for
-    /// a directory that contains a lock, whose holder relies on its hold time. It expires soon after the lock is gone.
-    pub(in crate::tree) fn remove_expired(&mut self, at: ApplyContext, slot: Slot) -> bool {
-        if self.contains_lock(slot) {
-            self.postpone(at, slot);
-            return false;
-        }
+    /// Removes a node that has a TTL: a lock entry from its lock, a directory with everything below it.
+    pub(in crate::tree) fn remove_expired(&mut self, at: ApplyContext, slot: Slot) {
         if self.slab[slot].lock {
-            self.leave_lock(at, slot);
-        } else {
-            // A temporary directory contains no other temporary nodes.
-            let below = self.below(slot);
-            self.remove_subtree(at, slot, below);
+            return self.leave_lock(at, slot);
         }
-        true
+        // It contains no other temporary node, and the caller has checked for locks.
+        let below = self.below(slot);
+        self.remove_subtree(at, slot, below);
     }
 
+    /// Such a directory must stay, because the holder of the lock relies on its hold time.
     pub(in crate::tree) fn contains_lock(&self, slot: Slot) -> bool {
         self.slab[slot].child_count() > 0 && self.ttls.has_lock_below(&self.slab[slot].key)
+    }
+
+    /// Takes a directory from its owner, and lets it expire as soon as it contains no lock.
+    pub(in crate::tree) fn abandon(&mut self, at: ApplyContext, slot: Slot) {
+        let ttl = Ttl {
+            owner: NOBODY,
+            ttl_ms: POSTPONED_MS,
+            start_ms: at.clock_ms,
+            ttl_index: at.index,
+            label: None,
+        };
+        self.withdraw(slot);
+        if let Some(current) = &mut self.change(slot).ttl {
+            **current = Ttl { label: current.label.take(), ..ttl };
+        }
+        self.enroll(slot);
     }
 
     /// The TTL keeps its length, for the next renewal.

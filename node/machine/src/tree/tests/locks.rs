@@ -314,7 +314,9 @@ fn a_temporary_partition_outlasts_its_ttl_and_its_owner_while_it_is_locked() {
     f.clock_ms += 3_001;
     assert_eq!(f.expire(), ["s.1"]);
     assert!(f.expire().is_empty(), "it is not due again at once");
-    assert_eq!(f.apply_all(&[by(ME, op(Kind::DropOwner, "", ""))]), [0; 5]);
+    assert_eq!(f.apply(&by(ME, with_ttl(3_600_000, op(Kind::UpdateTtl, "s.1", "")))), Success);
+    assert_eq!(f.apply_all(&[by(ME, op(Kind::DropOwner, "", ""))]), [0, 1, 0, 0, 0]);
+    assert_eq!(f.apply_all(&[by(ME, op(Kind::KeepAlive, "", ""))]), [0; 5]);
     assert_eq!(unlock(&mut f, OTHER, "s.1.lock"), Success);
     f.clock_ms += 1_001;
     f.expire();

@@ -100,7 +100,13 @@ impl Tree {
         let mut owned = self.writable_slots(at, op, &caller.ok_or(Code::ClientReqError)?);
         // Directories with locks come last, because those may be the owner's.
         owned.sort_by_cached_key(|slot| self.contains_lock(*slot));
-        Ok(owned.into_iter().map(|slot| u32::from(self.remove_expired(at, slot))).sum())
+        for &slot in &owned {
+            match self.contains_lock(slot) {
+                true => self.abandon(at, slot),
+                false => self.remove_expired(at, slot),
+            }
+        }
+        Ok(owned.len() as u32)
     }
 
     /// The nodes of the owner that the caller of this operation may write, in key order.

@@ -26,6 +26,11 @@ impl Group {
         self.0.replica.answers_bytes()
     }
 
+    /// Whether a trim may find answers to drop.
+    pub fn has_large_answers(&self) -> bool {
+        self.0.replica.state().is_ok_and(|state| state.machine.sessions().has_large_answers())
+    }
+
     /// Whether a session could have been dropped so many ms ago.
     pub fn has_idle_sessions(&self, since_ms: u64) -> bool {
         let clock_ms = self.0.replica.clock_ms().saturating_sub(since_ms);

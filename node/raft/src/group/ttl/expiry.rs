@@ -227,7 +227,7 @@ impl Group {
         self.confirm(self.propose_expiry(Vec::new())).await
     }
 
-    /// Drops idle sessions, and the oldest others while they take more than this much memory. One call may not be enough.
+    /// Drops idle sessions, and large answers while all take more than this much memory. One call may not be enough.
     ///
     /// # Errors
     /// Those of a write.
