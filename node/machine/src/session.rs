@@ -334,9 +334,12 @@ impl Sessions {
         self.clients.get(id).map_or(0, |client| client.acknowledged_below)
     }
 
-    /// Whether the operations of this scope were applied, so that they will not be again.
+    /// Whether the operations of this scope were applied, or may have been before their answer was dropped. They will
+    /// not be applied again.
     pub fn remembers(&self, scope: &Scope) -> bool {
-        self.clients.get(&scope.client_id).is_some_and(|client| client.find(scope.sequence).is_some())
+        let knows =
+            |client: &Client| scope.sequence < client.lost_below || client.find(scope.sequence).is_some();
+        self.clients.get(&scope.client_id).is_some_and(knows)
     }
 
     /// Whether a session has made room within the idle time, or one may have to soon.
