@@ -272,7 +272,7 @@ impl Admin {
     /// Asks all nodes, and makes a proposal for these groups; for all if none is named.
     ///
     /// # Errors
-    /// `Precondition` if a lost node answers, or another one does not.
+    /// `Precondition` if a lost node answers, or another one is silent or stopping.
     pub async fn propose_revival(&self, lost_nodes: &[u64], groups: &[u32]) -> Result<Proposal, Error> {
         let refuse = |message: String| Err(Error::did_not_happen(Reason::Precondition, message));
         let nodes = self.nodes().await?;
@@ -299,6 +299,10 @@ impl Admin {
                 (Ok(identity), false) => {
                     cluster_id = identity.cluster_id;
                     replicas.extend(self.node(id).with_shards().list_groups().await?.groups);
+                    // Its replicas would look unusable. Asked afterwards, because the stop may just have begun.
+                    if self.node(id).identity().await?.health.is_some_and(|health| health.stopping) {
+                        return refuse(format!("n{id} is stopping, and may have newer data; start it again"));
+                    }
                 }
             }
         }
