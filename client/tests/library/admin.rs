@@ -197,3 +197,15 @@ async fn a_repeated_initialization_on_more_nodes_creates_no_empty_twin() {
     assert!(error.is_definite() && error.message().contains("exists already, on n1"), "{error}");
     assert!(nodes.iter().all(|node| node.calls().is_empty()));
 }
+
+#[tokio::test]
+async fn no_revival_is_proposed_while_a_survivor_is_stopping() {
+    let (world, nodes) = World::start(1, 1);
+    world.cluster_ids.lock().insert(1, "ours".into());
+    let admin = Client::connect([nodes[0].address.as_str()]).await.unwrap().admin();
+    nodes[0].settings().identity.backups = Some(Default::default());
+    admin.propose_revival(&[], &[1]).await.unwrap();
+    nodes[0].settings().identity.health.get_or_insert_default().stopping = true;
+    let refusal = admin.propose_revival(&[], &[1]).await.unwrap_err();
+    assert!(refusal.is_definite() && refusal.message().contains("n1 is stopping"), "{refusal}");
+}
