@@ -24,8 +24,6 @@ mod lifecycle;
 mod once;
 #[path = "service/owned.rs"]
 mod owned;
-#[path = "service/pacing.rs"]
-mod pacing;
 #[path = "service/pipe.rs"]
 mod pipe;
 #[path = "service/plain_watch.rs"]

@@ -6,7 +6,6 @@ mod messages;
 mod owed;
 mod progress;
 mod replicas;
-mod shares;
 mod waste;
 
 pub(crate) use messages::tap;

@@ -4,7 +4,6 @@ mod accounts;
 pub(crate) mod admin;
 mod bursts;
 mod filling;
-mod greedy;
 mod imports;
 pub(crate) mod keyspaces;
 mod leases;

@@ -6,7 +6,6 @@ pub(crate) mod cluster_id;
 
 use crate::access::Pass;
 use crate::errors::{self, DetailsFormat};
-use crate::pacing::latest_turn;
 use crate::service::{Service, TIMEOUT_MAX};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
@@ -62,10 +61,6 @@ pub(crate) struct Caller {
     pub cutoff: Option<Instant>,
     /// When it stops waiting for a group to get a leader, if that is before the deadline.
     pub waits_until: Option<Instant>,
-    /// When the parts of a call for a keyspace stop waiting for their turns.
-    pub latest_turn: Option<Instant>,
-    /// Whether this is the first call of its connection.
-    pub is_first: bool,
     pub once: Once,
     /// What it takes the shard for; 0 if it does not say.
     pub stamp: u64,
@@ -104,8 +99,6 @@ impl Caller {
                 deadline,
                 cutoff,
                 waits_until: None,
-                latest_turn: None,
-                is_first: false,
                 once: None,
                 stamp: stamp.clone().unwrap_or(0),
             },
@@ -123,10 +116,6 @@ impl Service {
     /// The failure as this caller can read it.
     pub(crate) fn status(&self, caller: Caller, failure: Failure) -> Status {
         errors::to_status(self.failure(failure), caller.details)
-    }
-
-    pub(crate) fn latest_turn_of(&self, caller: Caller) -> Instant {
-        caller.latest_turn.unwrap_or_else(|| latest_turn(self.deadline_of(caller)))
     }
 
     pub(crate) fn deadline_of(&self, caller: Caller) -> Instant {

@@ -25,7 +25,6 @@ use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, upd
 use crate::calls::rights::Guarded;
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::unary::{items, owned, put_item};
-use crate::pacing::relief;
 use crate::service::Service;
 use bytes::Bytes;
 use dtkv_contract::packed::{Kind, Op};
@@ -71,20 +70,15 @@ pub(crate) fn is_light(method: &str) -> bool {
     )
 }
 
-/// Whether the call with this name only renews TTLs.
-pub(crate) fn renews(method: &str) -> bool {
-    matches!(method, KeepAlive::METHOD | UpdateTtl::METHOD | UpdateLease::METHOD | RenewLock::METHOD)
-}
-
-/// Whether a forwarded call must not wait behind large ones.
-fn is_urgent(call: &ForwardedCall) -> bool {
-    /// More than this would hold up the other urgent calls.
+/// Whether a forwarded call only renews TTLs.
+fn is_renewal(call: &ForwardedCall) -> bool {
+    /// More than this would hold up the other renewals.
     const BYTES_MAX: usize = 16 << 10;
     match call.method.as_str() {
         _ if call.request.len() > BYTES_MAX => false,
+        KeepAlive::METHOD | UpdateTtl::METHOD | UpdateLease::METHOD | RenewLock::METHOD => true,
         frame::METHOD => frame::only_renews(call.request.clone()),
-        relief::LOADS | relief::CUT => true,
-        method => renews(method),
+        _ => false,
     }
 }
 
@@ -120,11 +114,6 @@ pub(crate) trait Call {
     /// Makes the response to such a read that of a linearizable one, and returns the index that it has seen.
     fn hide_lag(_response: &mut Self::Response) -> u64 {
         0
-    }
-
-    /// The shortest TTL or hold in a request.
-    fn ttl_ms(_request: &Self::Request) -> Option<u64> {
-        None
     }
 
     /// Checks the rights of the caller.
@@ -176,7 +165,7 @@ macro_rules! kind {
 macro_rules! calls {
     (
         |$service:ident, $request:ident, $deadline:ident, $by:ident|
-        $($method:ident($input:ty) -> $output:ty, $kind:ident $(, ttl $ttl:expr)? => $run:block)*
+        $($method:ident($input:ty) -> $output:ty, $kind:ident => $run:block)*
     ) => {
         $(
             pub(crate) struct $method;
@@ -187,8 +176,6 @@ macro_rules! calls {
                 type Response = $output;
 
                 kind!($kind);
-
-                $(fn ttl_ms($request: &$input) -> Option<u64> { $ttl })?
 
                 async fn run(
                     $service: &Service,
@@ -224,7 +211,7 @@ macro_rules! calls {
 calls! {
     |service, request, deadline, by|
 
-    Put(v1::PutRequest) -> v1::WriteResponse, write, ttl request.ttl_ms => {
+    Put(v1::PutRequest) -> v1::WriteResponse, write => {
         let write = owned(put_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
@@ -250,7 +237,7 @@ calls! {
         service.write_one(request.group_id, deadline, write).await
     }
 
-    Mkdir(v1::MkdirRequest) -> v1::WriteResponse, write, ttl request.ttl_ms => {
+    Mkdir(v1::MkdirRequest) -> v1::WriteResponse, write => {
         let write = owned(mkdir_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
@@ -276,12 +263,12 @@ calls! {
         service.write_batch(request.group_id, deadline, &items, batch).await
     }
 
-    CompareAndSet(v1::CompareAndSetRequest) -> v1::WriteResponse, write, ttl compare_and_set_op(request).ttl_ms => {
+    CompareAndSet(v1::CompareAndSetRequest) -> v1::WriteResponse, write => {
         let write = owned(compare_and_set_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    UpdateTtl(v1::UpdateTtlRequest) -> v1::WriteResponse, write, ttl update_ttl_op(request).ttl_ms => {
+    UpdateTtl(v1::UpdateTtlRequest) -> v1::WriteResponse, write => {
         let write = owned(update_ttl_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
@@ -305,7 +292,7 @@ calls! {
         service.owned_page(deadline, request).await
     }
 
-    TryLock(v1::TryLockRequest) -> v1::LockResponse, write, ttl Some(request.hold_ms) => {
+    TryLock(v1::TryLockRequest) -> v1::LockResponse, write => {
         let wait = request.wait_ms.to_le_bytes();
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::TryLock, &request.key, &wait) };
         service.write_lock(request.group_id, deadline, owned(op, &request.session, &None, by)?).await
@@ -316,7 +303,7 @@ calls! {
         service.write_one(request.group_id, deadline, write).await
     }
 
-    UpdateLease(v1::UpdateLeaseRequest) -> v1::LockResponse, write, ttl Some(request.hold_ms) => {
+    UpdateLease(v1::UpdateLeaseRequest) -> v1::LockResponse, write => {
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::UpdateLease, &request.key, b"") };
         service.write_lock(request.group_id, deadline, owned(op, &request.session, &request.guard, by)?).await
     }
@@ -327,7 +314,7 @@ calls! {
         UpdateLease::run(service, &v1::UpdateLeaseRequest { hold_ms, ..request.clone() }, deadline, by).await
     }
 
-    Txn(v1::TxnRequest) -> v1::TxnResponse, write, ttl txn::shortest_ttl_ms(request) => {
+    Txn(v1::TxnRequest) -> v1::TxnResponse, write => {
         service.transact(deadline, request, by).await
     }
 }

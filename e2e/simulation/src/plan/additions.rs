@@ -37,8 +37,6 @@ pub enum Addition {
     Bursts,
     /// Disks of 16 to 64 MiB and 5 to 200 MB/s, which a client fills and empties
     SmallDisks,
-    /// A keyspace whose clients ask for more keys, answers, watches and calls than it may have
-    Greedy,
 }
 
 impl Addition {
@@ -62,7 +60,6 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
             Addition::LargeRequests | Addition::PausesInWork => fit_limits(setup),
             Addition::Bursts => fit_bursts(setup),
             Addition::SmallDisks => shrink_disks(setup, rng),
-            Addition::Greedy => fit_greedy(setup),
             Addition::NoDial => {}
         }
     }
@@ -114,17 +111,6 @@ fn fit_bursts(setup: &mut Setup) {
     }
     for config in &mut setup.configs {
         config.limits.inflight_bytes_max = QUEUE_BYTES_MIN;
-    }
-}
-
-/// Gives nodes little room for calls and watches, and enough for the answers that a keyspace may remember.
-fn fit_greedy(setup: &mut Setup) {
-    fit_bursts(setup);
-    for config in &mut setup.configs {
-        config.node.memory_bytes = Some(ByteSize::mib(256));
-        config.engine.queue_bytes_max = ByteSize::mib(64);
-        config.raft.snapshot_bytes_per_second = ByteSize::mib(64);
-        config.watch.watches_max = 200;
     }
 }
 

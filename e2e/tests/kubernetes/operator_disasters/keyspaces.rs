@@ -1,7 +1,5 @@
 //! Two teams share a cluster, each with the manifest of the examples, while it is scaled, deleted and restored.
 
-mod isolation;
-
 use super::VALUES;
 use super::manual::Manual;
 use crate::kubernetes::operator_security::{dtkv, refused};
@@ -47,24 +45,6 @@ async fn edit(team: &Managed, spec: Value, reason: &str) -> Result<DtKvKeyspace>
 }
 
 impl Teams {
-    async fn create(name: &str) -> Result<Teams> {
-        let values = ["--set", VALUES, "--set", "rbac.keyspaceNamespaces={*}"];
-        let store = Managed::install(Namespace::create(name).await?, "orders", &values).await?;
-        let team =
-            async |name| Managed::without_operator(store.namespace.neighbour(name).await?, "orders").await;
-        let teams = Teams { shop: team("shop").await?, bank: team("bank").await?, store };
-        teams.store.create(teams.spec()?).await?;
-        teams.store.wait_settled().await?;
-        Ok(teams)
-    }
-
-    async fn finish(self) -> Result<()> {
-        for part in [self.shop, self.bank, self.store] {
-            part.namespace.finish().await?;
-        }
-        Ok(())
-    }
-
     fn spec(&self) -> Result<DtKvClusterSpec> {
         let mut spec = self.store.spec(3, 1);
         (spec.tls, spec.access) = (Some(Tls::new(TlsMode::Required)), Some(Access::new(AccessMode::Enforce)));
@@ -196,8 +176,13 @@ async fn teams_get_keyspaces_with_one_manifest_and_keep_their_data() -> Result<(
     if Kubernetes::skips("it runs an S3 server").await? {
         return Ok(());
     }
-    let teams = Teams::create("keyspaces").await?;
+    let values = ["--set", VALUES, "--set", "rbac.keyspaceNamespaces={*}"];
+    let store = Managed::install(Namespace::create("keyspaces").await?, "orders", &values).await?;
+    let team = async |name| Managed::without_operator(store.namespace.neighbour(name).await?, "orders").await;
+    let teams = Teams { shop: team("shop").await?, bank: team("bank").await?, store };
     let Teams { store, shop, bank } = &teams;
+    store.create(teams.spec()?).await?;
+    store.wait_settled().await?;
     // Each key of the service is a partition.
     teams.apply(shop, &[SERVICE, ("Depth: 2", "Depth: 3"), ("shards: 2", "shards: 16")]).await?;
     teams.apply(bank, &[]).await?;
@@ -212,5 +197,8 @@ async fn teams_get_keyspaces_with_one_manifest_and_keep_their_data() -> Result<(
     let bucket = Bucket::start(store.namespace.cluster())?;
     let manual = Manual::open(&store.namespace, Some(&bucket))?;
     Box::pin(teams.everything_is_lost_and_restored(&manual)).await?;
-    teams.finish().await
+    for part in [teams.shop, teams.bank, teams.store] {
+        part.namespace.finish().await?;
+    }
+    Ok(())
 }

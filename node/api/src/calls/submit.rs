@@ -21,8 +21,6 @@ use std::time::Instant;
 
 /// A keyspace with at most this much in flight is not refused room for what others have in flight.
 const MODEST_BYTES_MAX: usize = 64 << 10;
-/// Enough for the largest entry of a keyspace, before and after.
-const CATALOG_CHANGE_BYTES_MAX: usize = 8 << 10;
 
 /// Packed operations for one group, as received.
 pub(crate) struct Submission {
@@ -142,9 +140,9 @@ impl Service {
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
         let of_modest_keyspace = hold.of_keyspace().filter(|bytes| *bytes <= MODEST_BYTES_MAX);
         let in_flight = of_modest_keyspace.unwrap_or(hold.of_others() + expected.created_bytes) as u64;
-        // Destroying a keyspace to make room begins with a change of its entry in the catalog.
+        // The catalog is small, and destroying a keyspace to make room begins with a write to it.
         let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
-        if !is_catalog || proceeding.len() > CATALOG_CHANGE_BYTES_MAX {
+        if !is_catalog {
             self.0.store.check_room(group, proceeding, in_flight)?;
         }
         self.check_disk_queue().map_err(|failure| group.refuse_write(failure))?;
