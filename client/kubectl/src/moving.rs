@@ -154,6 +154,13 @@ impl Mover {
                     tokio::time::sleep(POLL_INTERVAL).await;
                     continue;
                 }
+                Next::CompleteChange => {
+                    progress(format!("completing an interrupted change of the voters of group {group}"));
+                    self.admin
+                        .change_membership(group, status.config_index, status.voters, status.learners)
+                        .await
+                        .map_err(stopped)?;
+                }
                 Next::CatchUp { behind } => {
                     let since = learning_since.get_or_insert_with(Instant::now);
                     if since.elapsed() > self.catch_up {

@@ -151,7 +151,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Adds these nodes to the voters of a group, once they have its data. It takes as long as the group is large.
+    /// Adds these nodes to the voters of a group, once they have its data. It takes as long as the group is large. It
+    /// first completes a change of voters that was interrupted.
     ///
     /// # Errors
     /// `Timeout` if a node makes no progress for a minute, `Precondition` if it refuses the replica.
@@ -169,7 +170,12 @@ impl Admin {
             if lag < least_lag || peers().any(|peer| peer.snapshot_in_flight) {
                 (least_lag, progressed) = (lag, Instant::now());
             }
-            if status.config_committed && status.outgoing_voters.is_empty() {
+            if status.config_committed && !status.outgoing_voters.is_empty() {
+                // Only a caller ends a joint configuration, and the one that began it may be gone.
+                let returning = status.outgoing_voters.iter().filter(|id| is_new(**id));
+                let learners = learners.iter().chain(returning).copied().collect();
+                self.change_membership(group_id, *config_index, voters.clone(), learners).await?;
+            } else if status.config_committed {
                 if new.is_empty() {
                     return Ok(());
                 }

@@ -18,6 +18,7 @@ pub struct Move {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
     WaitForCommit,
+    CompleteChange,
     AddLearner { config_index: u64 },
     CatchUp { behind: u64 },
     TransferLeader { to: u64 },
@@ -38,8 +39,11 @@ pub fn next(plan: Move, leader: &GroupStatus) -> Result<Next, CommandError> {
              group repair first"
         )));
     }
-    if !leader.outgoing_voters.is_empty() || !leader.config_committed {
+    if !leader.config_committed {
         return Ok(Next::WaitForCommit);
+    }
+    if !leader.outgoing_voters.is_empty() {
+        return Ok(Next::CompleteChange);
     }
     if takes && !gives && !leader.learners.contains(&from) {
         return Ok(Next::Destroy { config_index: leader.config_index });
@@ -156,13 +160,13 @@ mod tests {
     }
 
     #[test]
-    fn a_change_under_way_is_waited_for() {
+    fn a_change_under_way_is_waited_for_and_completed() {
         let mut status = leader(2, &[1, 2, 3], &[4]);
         status.config_committed = false;
         assert_eq!(step(&status), Next::WaitForCommit);
         let mut status = leader(2, &[2, 3, 4], &[]);
         status.outgoing_voters = vec![1, 2, 3];
-        assert_eq!(step(&status), Next::WaitForCommit);
+        assert_eq!(step(&status), Next::CompleteChange);
     }
 
     #[test]

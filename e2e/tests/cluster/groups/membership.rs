@@ -1,6 +1,6 @@
 //! Membership changes of a group while clients write.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use dtkv_client::ErrorKind;
 use dtkv_client::v1::failure::Reason;
 use dtkv_e2e::checker::wait::wait_until;
@@ -140,5 +140,33 @@ async fn a_leader_that_is_voted_out_hands_over() -> Result<()> {
     workload.progress(200).await?;
     workload.stop().await?.verify(cluster.client()).await?;
     cluster.same_digest(1, &rest).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_grows_after_an_interrupted_change() -> Result<()> {
+    let options = ClusterOptions::new(3, 1);
+    let mut cluster = Cluster::start("interrupted-change", "the test kills a leader", options).await?;
+    let (leader, follower) = (cluster.leader(1).await?, cluster.follower(1).await?);
+    let third = 1 + 2 + 3 - leader - follower;
+    let (admin, index) = (cluster.client().admin(), config_index(&cluster, 1).await?);
+    // The joint configuration cannot commit without the follower, so the leader never appends the final one.
+    cluster.node_mut(follower).pause()?;
+    let is_joint = wait_until("the joint configuration", Duration::from_secs(20), async || {
+        Ok(!cluster.status(third, 1).await?.outgoing_voters.is_empty())
+    });
+    tokio::select! {
+        changed = admin.change_membership(1, index, vec![leader, follower], vec![]) => bail!("{changed:?}"),
+        is_joint = is_joint => is_joint?,
+    }
+    cluster.node_mut(leader).kill()?;
+    cluster.restart(leader).await?;
+    cluster.node_mut(follower).resume()?;
+    cluster.wait_ready().await?;
+    ensure!(admin.group_status(1, true).await?.outgoing_voters == [1, 2, 3]);
+
+    admin.grow_groups(&[1], Some(3)).await?;
+    let status = admin.group_status(1, true).await?;
+    ensure!(status.voters == [1, 2, 3] && status.outgoing_voters.is_empty(), "{status:?}");
     cluster.finish()
 }
