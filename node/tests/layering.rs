@@ -22,7 +22,7 @@ const CRATES: [(&str, Layers<'static>); 5] = [
         Layers(&[
             &["access", "errors"],
             &["admission", "caller"],
-            &["metrics"],
+            &["metrics", "pacing"],
             &["calls"],
             &["watch", "monitoring"],
             &["keyspace"],

@@ -24,6 +24,8 @@ mod lifecycle;
 mod once;
 #[path = "service/owned.rs"]
 mod owned;
+#[path = "service/pacing.rs"]
+mod pacing;
 #[path = "service/pipe.rs"]
 mod pipe;
 #[path = "service/plain_watch.rs"]

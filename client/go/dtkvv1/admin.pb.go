@@ -177,7 +177,7 @@ func (x Keyspace_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_Kind.Descriptor instead.
 func (Keyspace_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79, 0}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80, 0}
 }
 
 type Keyspace_State int32
@@ -226,7 +226,7 @@ func (x Keyspace_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_State.Descriptor instead.
 func (Keyspace_State) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79, 1}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80, 1}
 }
 
 type IdentityRequest struct {
@@ -600,7 +600,9 @@ type NodeHealth struct {
 	// One for each node that this one calls.
 	Links []*PeerLink `protobuf:"bytes,8,rep,name=links,proto3" json:"links,omitempty"`
 	// Which part of the loaded access file it cannot use; empty if it uses all.
-	RulesWarning  string `protobuf:"bytes,9,opt,name=rules_warning,json=rulesWarning,proto3" json:"rules_warning,omitempty"`
+	RulesWarning string `protobuf:"bytes,9,opt,name=rules_warning,json=rulesWarning,proto3" json:"rules_warning,omitempty"`
+	// The keyspaces that have calls or watches on this node.
+	Keyspaces     []*KeyspaceActivity `protobuf:"bytes,10,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -698,6 +700,103 @@ func (x *NodeHealth) GetRulesWarning() string {
 	return ""
 }
 
+func (x *NodeHealth) GetKeyspaces() []*KeyspaceActivity {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
+// What the clients of a keyspace use of one node at the moment.
+type KeyspaceActivity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the keyspace.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// Bytes of its requests and responses in flight.
+	InflightBytes uint64 `protobuf:"varint,2,opt,name=inflight_bytes,json=inflightBytes,proto3" json:"inflight_bytes,omitempty"`
+	// Watches that the node's replicas serve, and the memory that is reserved for watches.
+	Watches    uint64 `protobuf:"varint,3,opt,name=watches,proto3" json:"watches,omitempty"`
+	WatchBytes uint64 `protobuf:"varint,4,opt,name=watch_bytes,json=watchBytes,proto3" json:"watch_bytes,omitempty"`
+	// The estimated work of the calls that enter at this node, in thousandths of a core.
+	LoadMillicores uint64 `protobuf:"varint,5,opt,name=load_millicores,json=loadMillicores,proto3" json:"load_millicores,omitempty"`
+	// Whether its calls wait, because they have slowed another keyspace.
+	Paced         bool `protobuf:"varint,6,opt,name=paced,proto3" json:"paced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyspaceActivity) Reset() {
+	*x = KeyspaceActivity{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyspaceActivity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyspaceActivity) ProtoMessage() {}
+
+func (x *KeyspaceActivity) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyspaceActivity.ProtoReflect.Descriptor instead.
+func (*KeyspaceActivity) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *KeyspaceActivity) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *KeyspaceActivity) GetInflightBytes() uint64 {
+	if x != nil {
+		return x.InflightBytes
+	}
+	return 0
+}
+
+func (x *KeyspaceActivity) GetWatches() uint64 {
+	if x != nil {
+		return x.Watches
+	}
+	return 0
+}
+
+func (x *KeyspaceActivity) GetWatchBytes() uint64 {
+	if x != nil {
+		return x.WatchBytes
+	}
+	return 0
+}
+
+func (x *KeyspaceActivity) GetLoadMillicores() uint64 {
+	if x != nil {
+		return x.LoadMillicores
+	}
+	return 0
+}
+
+func (x *KeyspaceActivity) GetPaced() bool {
+	if x != nil {
+		return x.Paced
+	}
+	return false
+}
+
 // The connections that a node opens to another one. Those in the other direction may work when these do not.
 type PeerLink struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -716,7 +815,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -728,7 +827,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -741,7 +840,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PeerLink) GetNodeId() uint64 {
@@ -805,7 +904,7 @@ type TlsState struct {
 
 func (x *TlsState) Reset() {
 	*x = TlsState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +916,7 @@ func (x *TlsState) String() string {
 func (*TlsState) ProtoMessage() {}
 
 func (x *TlsState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +929,7 @@ func (x *TlsState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TlsState.ProtoReflect.Descriptor instead.
 func (*TlsState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TlsState) GetMode() string {
@@ -918,7 +1017,7 @@ type ClientConnections struct {
 
 func (x *ClientConnections) Reset() {
 	*x = ClientConnections{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -930,7 +1029,7 @@ func (x *ClientConnections) String() string {
 func (*ClientConnections) ProtoMessage() {}
 
 func (x *ClientConnections) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -943,7 +1042,7 @@ func (x *ClientConnections) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientConnections.ProtoReflect.Descriptor instead.
 func (*ClientConnections) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ClientConnections) GetOpen() uint32 {
@@ -984,7 +1083,7 @@ type AccessState struct {
 
 func (x *AccessState) Reset() {
 	*x = AccessState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1095,7 @@ func (x *AccessState) String() string {
 func (*AccessState) ProtoMessage() {}
 
 func (x *AccessState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1108,7 @@ func (x *AccessState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessState.ProtoReflect.Descriptor instead.
 func (*AccessState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AccessState) GetMode() string {
@@ -1048,7 +1147,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1159,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1172,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 type WhoAmIResponse struct {
@@ -1095,7 +1194,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1107,7 +1206,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1120,7 +1219,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -1173,7 +1272,7 @@ type LimitsRequest struct {
 
 func (x *LimitsRequest) Reset() {
 	*x = LimitsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1284,7 @@ func (x *LimitsRequest) String() string {
 func (*LimitsRequest) ProtoMessage() {}
 
 func (x *LimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1297,7 @@ func (x *LimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitsRequest.ProtoReflect.Descriptor instead.
 func (*LimitsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 type LimitsResponse struct {
@@ -1238,7 +1337,7 @@ type LimitsResponse struct {
 
 func (x *LimitsResponse) Reset() {
 	*x = LimitsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1349,7 @@ func (x *LimitsResponse) String() string {
 func (*LimitsResponse) ProtoMessage() {}
 
 func (x *LimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1362,7 @@ func (x *LimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitsResponse.ProtoReflect.Descriptor instead.
 func (*LimitsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LimitsResponse) GetKeyBytesMax() uint32 {
@@ -1435,7 +1534,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1447,7 +1546,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1460,7 +1559,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 type ListGroupsResponse struct {
@@ -1472,7 +1571,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1583,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1596,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupStatus {
@@ -1518,7 +1617,7 @@ type GroupStatusRequest struct {
 
 func (x *GroupStatusRequest) Reset() {
 	*x = GroupStatusRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +1629,7 @@ func (x *GroupStatusRequest) String() string {
 func (*GroupStatusRequest) ProtoMessage() {}
 
 func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +1642,7 @@ func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatusRequest.ProtoReflect.Descriptor instead.
 func (*GroupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupStatusRequest) GetGroupId() uint32 {
@@ -1641,7 +1740,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +1752,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +1765,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupStatus) GetGroupId() uint32 {
@@ -1969,7 +2068,7 @@ type PeerProgress struct {
 
 func (x *PeerProgress) Reset() {
 	*x = PeerProgress{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1981,7 +2080,7 @@ func (x *PeerProgress) String() string {
 func (*PeerProgress) ProtoMessage() {}
 
 func (x *PeerProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1994,7 +2093,7 @@ func (x *PeerProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerProgress.ProtoReflect.Descriptor instead.
 func (*PeerProgress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PeerProgress) GetNodeId() uint64 {
@@ -2033,7 +2132,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2045,7 +2144,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2058,7 +2157,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 type ListNodesResponse struct {
@@ -2070,7 +2169,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +2181,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +2194,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeStatus {
@@ -2119,7 +2218,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2131,7 +2230,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2144,7 +2243,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeStatus) GetAddress() *NodeAddress {
@@ -2192,7 +2291,7 @@ type AddNodesRequest struct {
 
 func (x *AddNodesRequest) Reset() {
 	*x = AddNodesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2204,7 +2303,7 @@ func (x *AddNodesRequest) String() string {
 func (*AddNodesRequest) ProtoMessage() {}
 
 func (x *AddNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2217,7 +2316,7 @@ func (x *AddNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodesRequest.ProtoReflect.Descriptor instead.
 func (*AddNodesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AddNodesRequest) GetEpoch() uint64 {
@@ -2242,7 +2341,7 @@ type AddNodesResponse struct {
 
 func (x *AddNodesResponse) Reset() {
 	*x = AddNodesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2353,7 @@ func (x *AddNodesResponse) String() string {
 func (*AddNodesResponse) ProtoMessage() {}
 
 func (x *AddNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2366,7 @@ func (x *AddNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodesResponse.ProtoReflect.Descriptor instead.
 func (*AddNodesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 // The address at which clients outside the nodes' network reach a node.
@@ -2282,7 +2381,7 @@ type ExternalAddress struct {
 
 func (x *ExternalAddress) Reset() {
 	*x = ExternalAddress{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2393,7 @@ func (x *ExternalAddress) String() string {
 func (*ExternalAddress) ProtoMessage() {}
 
 func (x *ExternalAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2406,7 @@ func (x *ExternalAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExternalAddress.ProtoReflect.Descriptor instead.
 func (*ExternalAddress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ExternalAddress) GetNodeId() uint64 {
@@ -2332,7 +2431,7 @@ type ListExternalAddressesRequest struct {
 
 func (x *ListExternalAddressesRequest) Reset() {
 	*x = ListExternalAddressesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2344,7 +2443,7 @@ func (x *ListExternalAddressesRequest) String() string {
 func (*ListExternalAddressesRequest) ProtoMessage() {}
 
 func (x *ListExternalAddressesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2357,7 +2456,7 @@ func (x *ListExternalAddressesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExternalAddressesRequest.ProtoReflect.Descriptor instead.
 func (*ListExternalAddressesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 type ListExternalAddressesResponse struct {
@@ -2370,7 +2469,7 @@ type ListExternalAddressesResponse struct {
 
 func (x *ListExternalAddressesResponse) Reset() {
 	*x = ListExternalAddressesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2382,7 +2481,7 @@ func (x *ListExternalAddressesResponse) String() string {
 func (*ListExternalAddressesResponse) ProtoMessage() {}
 
 func (x *ListExternalAddressesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2395,7 +2494,7 @@ func (x *ListExternalAddressesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExternalAddressesResponse.ProtoReflect.Descriptor instead.
 func (*ListExternalAddressesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListExternalAddressesResponse) GetAddresses() []*ExternalAddress {
@@ -2416,7 +2515,7 @@ type SetExternalAddressesRequest struct {
 
 func (x *SetExternalAddressesRequest) Reset() {
 	*x = SetExternalAddressesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2428,7 +2527,7 @@ func (x *SetExternalAddressesRequest) String() string {
 func (*SetExternalAddressesRequest) ProtoMessage() {}
 
 func (x *SetExternalAddressesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2441,7 +2540,7 @@ func (x *SetExternalAddressesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExternalAddressesRequest.ProtoReflect.Descriptor instead.
 func (*SetExternalAddressesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetExternalAddressesRequest) GetEpoch() uint64 {
@@ -2468,7 +2567,7 @@ type SetExternalAddressesResponse struct {
 
 func (x *SetExternalAddressesResponse) Reset() {
 	*x = SetExternalAddressesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2480,7 +2579,7 @@ func (x *SetExternalAddressesResponse) String() string {
 func (*SetExternalAddressesResponse) ProtoMessage() {}
 
 func (x *SetExternalAddressesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2493,7 +2592,7 @@ func (x *SetExternalAddressesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExternalAddressesResponse.ProtoReflect.Descriptor instead.
 func (*SetExternalAddressesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SetExternalAddressesResponse) GetChanged() bool {
@@ -2514,7 +2613,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2526,7 +2625,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2539,7 +2638,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JoinClusterRequest) GetEpoch() uint64 {
@@ -2571,7 +2670,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2583,7 +2682,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2596,7 +2695,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 type BootstrapRequest struct {
@@ -2619,7 +2718,7 @@ type BootstrapRequest struct {
 
 func (x *BootstrapRequest) Reset() {
 	*x = BootstrapRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2631,7 +2730,7 @@ func (x *BootstrapRequest) String() string {
 func (*BootstrapRequest) ProtoMessage() {}
 
 func (x *BootstrapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2644,7 +2743,7 @@ func (x *BootstrapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapRequest.ProtoReflect.Descriptor instead.
 func (*BootstrapRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BootstrapRequest) GetEpoch() uint64 {
@@ -2699,7 +2798,7 @@ type BootstrapResponse struct {
 
 func (x *BootstrapResponse) Reset() {
 	*x = BootstrapResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2711,7 +2810,7 @@ func (x *BootstrapResponse) String() string {
 func (*BootstrapResponse) ProtoMessage() {}
 
 func (x *BootstrapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2724,7 +2823,7 @@ func (x *BootstrapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapResponse.ProtoReflect.Descriptor instead.
 func (*BootstrapResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BootstrapResponse) GetCreated() bool {
@@ -2749,7 +2848,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2860,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2873,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AddLearnerRequest) GetEpoch() uint64 {
@@ -2826,7 +2925,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +2937,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +2950,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ChangeMembershipRequest) GetEpoch() uint64 {
@@ -2898,7 +2997,7 @@ type MembershipResponse struct {
 
 func (x *MembershipResponse) Reset() {
 	*x = MembershipResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2910,7 +3009,7 @@ func (x *MembershipResponse) String() string {
 func (*MembershipResponse) ProtoMessage() {}
 
 func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2923,7 +3022,7 @@ func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipResponse.ProtoReflect.Descriptor instead.
 func (*MembershipResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MembershipResponse) GetConfigIndex() uint64 {
@@ -2946,7 +3045,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2958,7 +3057,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2971,7 +3070,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TransferLeaderRequest) GetEpoch() uint64 {
@@ -3014,7 +3113,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3026,7 +3125,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3039,7 +3138,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TransferLeaderResponse) GetLeaderId() uint64 {
@@ -3073,7 +3172,7 @@ type SetLeaderEvictionRequest struct {
 
 func (x *SetLeaderEvictionRequest) Reset() {
 	*x = SetLeaderEvictionRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3085,7 +3184,7 @@ func (x *SetLeaderEvictionRequest) String() string {
 func (*SetLeaderEvictionRequest) ProtoMessage() {}
 
 func (x *SetLeaderEvictionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3098,7 +3197,7 @@ func (x *SetLeaderEvictionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLeaderEvictionRequest.ProtoReflect.Descriptor instead.
 func (*SetLeaderEvictionRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetLeaderEvictionRequest) GetEpoch() uint64 {
@@ -3125,7 +3224,7 @@ type SetLeaderEvictionResponse struct {
 
 func (x *SetLeaderEvictionResponse) Reset() {
 	*x = SetLeaderEvictionResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3137,7 +3236,7 @@ func (x *SetLeaderEvictionResponse) String() string {
 func (*SetLeaderEvictionResponse) ProtoMessage() {}
 
 func (x *SetLeaderEvictionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3150,7 +3249,7 @@ func (x *SetLeaderEvictionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLeaderEvictionResponse.ProtoReflect.Descriptor instead.
 func (*SetLeaderEvictionResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetLeaderEvictionResponse) GetLeaders() uint32 {
@@ -3170,7 +3269,7 @@ type SetDrainingRequest struct {
 
 func (x *SetDrainingRequest) Reset() {
 	*x = SetDrainingRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3182,7 +3281,7 @@ func (x *SetDrainingRequest) String() string {
 func (*SetDrainingRequest) ProtoMessage() {}
 
 func (x *SetDrainingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3195,7 +3294,7 @@ func (x *SetDrainingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDrainingRequest.ProtoReflect.Descriptor instead.
 func (*SetDrainingRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetDrainingRequest) GetEpoch() uint64 {
@@ -3222,7 +3321,7 @@ type SetDrainingResponse struct {
 
 func (x *SetDrainingResponse) Reset() {
 	*x = SetDrainingResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3234,7 +3333,7 @@ func (x *SetDrainingResponse) String() string {
 func (*SetDrainingResponse) ProtoMessage() {}
 
 func (x *SetDrainingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3247,7 +3346,7 @@ func (x *SetDrainingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDrainingResponse.ProtoReflect.Descriptor instead.
 func (*SetDrainingResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetDrainingResponse) GetReplicas() uint32 {
@@ -3269,7 +3368,7 @@ type DestroyReplicaRequest struct {
 
 func (x *DestroyReplicaRequest) Reset() {
 	*x = DestroyReplicaRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3380,7 @@ func (x *DestroyReplicaRequest) String() string {
 func (*DestroyReplicaRequest) ProtoMessage() {}
 
 func (x *DestroyReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3393,7 @@ func (x *DestroyReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyReplicaRequest.ProtoReflect.Descriptor instead.
 func (*DestroyReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DestroyReplicaRequest) GetEpoch() uint64 {
@@ -3328,7 +3427,7 @@ type DestroyReplicaResponse struct {
 
 func (x *DestroyReplicaResponse) Reset() {
 	*x = DestroyReplicaResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3439,7 @@ func (x *DestroyReplicaResponse) String() string {
 func (*DestroyReplicaResponse) ProtoMessage() {}
 
 func (x *DestroyReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3452,7 @@ func (x *DestroyReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyReplicaResponse.ProtoReflect.Descriptor instead.
 func (*DestroyReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DestroyReplicaResponse) GetDestroyed() bool {
@@ -3375,7 +3474,7 @@ type DestroyGroupRequest struct {
 
 func (x *DestroyGroupRequest) Reset() {
 	*x = DestroyGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3387,7 +3486,7 @@ func (x *DestroyGroupRequest) String() string {
 func (*DestroyGroupRequest) ProtoMessage() {}
 
 func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3400,7 +3499,7 @@ func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DestroyGroupRequest) GetEpoch() uint64 {
@@ -3433,7 +3532,7 @@ type DestroyGroupResponse struct {
 
 func (x *DestroyGroupResponse) Reset() {
 	*x = DestroyGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3445,7 +3544,7 @@ func (x *DestroyGroupResponse) String() string {
 func (*DestroyGroupResponse) ProtoMessage() {}
 
 func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3458,7 +3557,7 @@ func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupResponse.ProtoReflect.Descriptor instead.
 func (*DestroyGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DestroyGroupResponse) GetDestroyed() bool {
@@ -3478,7 +3577,7 @@ type TombstoneRequest struct {
 
 func (x *TombstoneRequest) Reset() {
 	*x = TombstoneRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3490,7 +3589,7 @@ func (x *TombstoneRequest) String() string {
 func (*TombstoneRequest) ProtoMessage() {}
 
 func (x *TombstoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3503,7 +3602,7 @@ func (x *TombstoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TombstoneRequest.ProtoReflect.Descriptor instead.
 func (*TombstoneRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TombstoneRequest) GetEpoch() uint64 {
@@ -3528,7 +3627,7 @@ type TombstoneResponse struct {
 
 func (x *TombstoneResponse) Reset() {
 	*x = TombstoneResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3540,7 +3639,7 @@ func (x *TombstoneResponse) String() string {
 func (*TombstoneResponse) ProtoMessage() {}
 
 func (x *TombstoneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3553,7 +3652,7 @@ func (x *TombstoneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TombstoneResponse.ProtoReflect.Descriptor instead.
 func (*TombstoneResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 // A group of the cluster, wherever its replicas are.
@@ -3572,7 +3671,7 @@ type KnownGroup struct {
 
 func (x *KnownGroup) Reset() {
 	*x = KnownGroup{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3584,7 +3683,7 @@ func (x *KnownGroup) String() string {
 func (*KnownGroup) ProtoMessage() {}
 
 func (x *KnownGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3597,7 +3696,7 @@ func (x *KnownGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGroup.ProtoReflect.Descriptor instead.
 func (*KnownGroup) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *KnownGroup) GetGroupId() uint32 {
@@ -3638,7 +3737,7 @@ type RecordGroupsRequest struct {
 
 func (x *RecordGroupsRequest) Reset() {
 	*x = RecordGroupsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3749,7 @@ func (x *RecordGroupsRequest) String() string {
 func (*RecordGroupsRequest) ProtoMessage() {}
 
 func (x *RecordGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3762,7 @@ func (x *RecordGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGroupsRequest.ProtoReflect.Descriptor instead.
 func (*RecordGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RecordGroupsRequest) GetEpoch() uint64 {
@@ -3688,7 +3787,7 @@ type RecordGroupsResponse struct {
 
 func (x *RecordGroupsResponse) Reset() {
 	*x = RecordGroupsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3700,7 +3799,7 @@ func (x *RecordGroupsResponse) String() string {
 func (*RecordGroupsResponse) ProtoMessage() {}
 
 func (x *RecordGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3713,7 +3812,7 @@ func (x *RecordGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGroupsResponse.ProtoReflect.Descriptor instead.
 func (*RecordGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 type AcceptLossRequest struct {
@@ -3732,7 +3831,7 @@ type AcceptLossRequest struct {
 
 func (x *AcceptLossRequest) Reset() {
 	*x = AcceptLossRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3744,7 +3843,7 @@ func (x *AcceptLossRequest) String() string {
 func (*AcceptLossRequest) ProtoMessage() {}
 
 func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3757,7 +3856,7 @@ func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AcceptLossRequest) GetEpoch() uint64 {
@@ -3804,7 +3903,7 @@ type AcceptLossResponse struct {
 
 func (x *AcceptLossResponse) Reset() {
 	*x = AcceptLossResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3816,7 +3915,7 @@ func (x *AcceptLossResponse) String() string {
 func (*AcceptLossResponse) ProtoMessage() {}
 
 func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3829,7 +3928,7 @@ func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AcceptLossResponse) GetAccepted() bool {
@@ -3848,7 +3947,7 @@ type TreeDigestRequest struct {
 
 func (x *TreeDigestRequest) Reset() {
 	*x = TreeDigestRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +3959,7 @@ func (x *TreeDigestRequest) String() string {
 func (*TreeDigestRequest) ProtoMessage() {}
 
 func (x *TreeDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +3972,7 @@ func (x *TreeDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDigestRequest.ProtoReflect.Descriptor instead.
 func (*TreeDigestRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TreeDigestRequest) GetGroupId() uint32 {
@@ -3895,7 +3994,7 @@ type TreeDigestResponse struct {
 
 func (x *TreeDigestResponse) Reset() {
 	*x = TreeDigestResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3907,7 +4006,7 @@ func (x *TreeDigestResponse) String() string {
 func (*TreeDigestResponse) ProtoMessage() {}
 
 func (x *TreeDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3920,7 +4019,7 @@ func (x *TreeDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDigestResponse.ProtoReflect.Descriptor instead.
 func (*TreeDigestResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TreeDigestResponse) GetAppliedIndex() uint64 {
@@ -3955,7 +4054,7 @@ type RepairReplicaRequest struct {
 
 func (x *RepairReplicaRequest) Reset() {
 	*x = RepairReplicaRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3967,7 +4066,7 @@ func (x *RepairReplicaRequest) String() string {
 func (*RepairReplicaRequest) ProtoMessage() {}
 
 func (x *RepairReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3980,7 +4079,7 @@ func (x *RepairReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReplicaRequest.ProtoReflect.Descriptor instead.
 func (*RepairReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RepairReplicaRequest) GetGroupId() uint32 {
@@ -4005,7 +4104,7 @@ type RepairReplicaResponse struct {
 
 func (x *RepairReplicaResponse) Reset() {
 	*x = RepairReplicaResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4017,7 +4116,7 @@ func (x *RepairReplicaResponse) String() string {
 func (*RepairReplicaResponse) ProtoMessage() {}
 
 func (x *RepairReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4030,7 +4129,7 @@ func (x *RepairReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReplicaResponse.ProtoReflect.Descriptor instead.
 func (*RepairReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 // The state of a replica before it was replaced: a file of JSON Lines in the node's data directory.
@@ -4052,7 +4151,7 @@ type SetAside struct {
 
 func (x *SetAside) Reset() {
 	*x = SetAside{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4064,7 +4163,7 @@ func (x *SetAside) String() string {
 func (*SetAside) ProtoMessage() {}
 
 func (x *SetAside) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4077,7 +4176,7 @@ func (x *SetAside) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAside.ProtoReflect.Descriptor instead.
 func (*SetAside) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetAside) GetName() string {
@@ -4130,7 +4229,7 @@ type ListSetAsideRequest struct {
 
 func (x *ListSetAsideRequest) Reset() {
 	*x = ListSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4142,7 +4241,7 @@ func (x *ListSetAsideRequest) String() string {
 func (*ListSetAsideRequest) ProtoMessage() {}
 
 func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4155,7 +4254,7 @@ func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ListSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 type ListSetAsideResponse struct {
@@ -4168,7 +4267,7 @@ type ListSetAsideResponse struct {
 
 func (x *ListSetAsideResponse) Reset() {
 	*x = ListSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4180,7 +4279,7 @@ func (x *ListSetAsideResponse) String() string {
 func (*ListSetAsideResponse) ProtoMessage() {}
 
 func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4193,7 +4292,7 @@ func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ListSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListSetAsideResponse) GetStates() []*SetAside {
@@ -4214,7 +4313,7 @@ type ReadSetAsideRequest struct {
 
 func (x *ReadSetAsideRequest) Reset() {
 	*x = ReadSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4226,7 +4325,7 @@ func (x *ReadSetAsideRequest) String() string {
 func (*ReadSetAsideRequest) ProtoMessage() {}
 
 func (x *ReadSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4239,7 +4338,7 @@ func (x *ReadSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ReadSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReadSetAsideRequest) GetName() string {
@@ -4266,7 +4365,7 @@ type ReadSetAsideResponse struct {
 
 func (x *ReadSetAsideResponse) Reset() {
 	*x = ReadSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4278,7 +4377,7 @@ func (x *ReadSetAsideResponse) String() string {
 func (*ReadSetAsideResponse) ProtoMessage() {}
 
 func (x *ReadSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4291,7 +4390,7 @@ func (x *ReadSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ReadSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReadSetAsideResponse) GetData() []byte {
@@ -4310,7 +4409,7 @@ type RemoveSetAsideRequest struct {
 
 func (x *RemoveSetAsideRequest) Reset() {
 	*x = RemoveSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4322,7 +4421,7 @@ func (x *RemoveSetAsideRequest) String() string {
 func (*RemoveSetAsideRequest) ProtoMessage() {}
 
 func (x *RemoveSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4335,7 +4434,7 @@ func (x *RemoveSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RemoveSetAsideRequest) GetName() string {
@@ -4354,7 +4453,7 @@ type RemoveSetAsideResponse struct {
 
 func (x *RemoveSetAsideResponse) Reset() {
 	*x = RemoveSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4366,7 +4465,7 @@ func (x *RemoveSetAsideResponse) String() string {
 func (*RemoveSetAsideResponse) ProtoMessage() {}
 
 func (x *RemoveSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4379,7 +4478,7 @@ func (x *RemoveSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*RemoveSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RemoveSetAsideResponse) GetRemoved() bool {
@@ -4406,7 +4505,7 @@ type GroupOrigin struct {
 
 func (x *GroupOrigin) Reset() {
 	*x = GroupOrigin{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4418,7 +4517,7 @@ func (x *GroupOrigin) String() string {
 func (*GroupOrigin) ProtoMessage() {}
 
 func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4431,7 +4530,7 @@ func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOrigin.ProtoReflect.Descriptor instead.
 func (*GroupOrigin) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GroupOrigin) GetBackup() string {
@@ -4475,7 +4574,7 @@ type BackupGroupRequest struct {
 
 func (x *BackupGroupRequest) Reset() {
 	*x = BackupGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +4586,7 @@ func (x *BackupGroupRequest) String() string {
 func (*BackupGroupRequest) ProtoMessage() {}
 
 func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +4599,7 @@ func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupGroupRequest.ProtoReflect.Descriptor instead.
 func (*BackupGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *BackupGroupRequest) GetGroupId() uint32 {
@@ -4538,7 +4637,7 @@ type BackupChunk struct {
 
 func (x *BackupChunk) Reset() {
 	*x = BackupChunk{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4550,7 +4649,7 @@ func (x *BackupChunk) String() string {
 func (*BackupChunk) ProtoMessage() {}
 
 func (x *BackupChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4563,7 +4662,7 @@ func (x *BackupChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
 func (*BackupChunk) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *BackupChunk) GetPart() isBackupChunk_Part {
@@ -4643,7 +4742,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4655,7 +4754,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4668,7 +4767,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -4740,7 +4839,7 @@ type RecordsSum struct {
 
 func (x *RecordsSum) Reset() {
 	*x = RecordsSum{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4752,7 +4851,7 @@ func (x *RecordsSum) String() string {
 func (*RecordsSum) ProtoMessage() {}
 
 func (x *RecordsSum) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4765,7 +4864,7 @@ func (x *RecordsSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsSum.ProtoReflect.Descriptor instead.
 func (*RecordsSum) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RecordsSum) GetRecords() uint64 {
@@ -4800,7 +4899,7 @@ type RestoreGroupRequest struct {
 
 func (x *RestoreGroupRequest) Reset() {
 	*x = RestoreGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4812,7 +4911,7 @@ func (x *RestoreGroupRequest) String() string {
 func (*RestoreGroupRequest) ProtoMessage() {}
 
 func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4825,7 +4924,7 @@ func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RestoreGroupRequest) GetHeader() *RestoreHeader {
@@ -4857,7 +4956,7 @@ type RestoreHeader struct {
 
 func (x *RestoreHeader) Reset() {
 	*x = RestoreHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4869,7 +4968,7 @@ func (x *RestoreHeader) String() string {
 func (*RestoreHeader) ProtoMessage() {}
 
 func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4882,7 +4981,7 @@ func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreHeader.ProtoReflect.Descriptor instead.
 func (*RestoreHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RestoreHeader) GetClusterId() string {
@@ -4929,7 +5028,7 @@ type RestoreGroupResponse struct {
 
 func (x *RestoreGroupResponse) Reset() {
 	*x = RestoreGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4941,7 +5040,7 @@ func (x *RestoreGroupResponse) String() string {
 func (*RestoreGroupResponse) ProtoMessage() {}
 
 func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4954,7 +5053,7 @@ func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RestoreGroupResponse) GetIndex() uint64 {
@@ -4983,7 +5082,7 @@ type ReviveGroupRequest struct {
 
 func (x *ReviveGroupRequest) Reset() {
 	*x = ReviveGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4995,7 +5094,7 @@ func (x *ReviveGroupRequest) String() string {
 func (*ReviveGroupRequest) ProtoMessage() {}
 
 func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5008,7 +5107,7 @@ func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupRequest.ProtoReflect.Descriptor instead.
 func (*ReviveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReviveGroupRequest) GetEpoch() uint64 {
@@ -5076,7 +5175,7 @@ type ReviveGroupResponse struct {
 
 func (x *ReviveGroupResponse) Reset() {
 	*x = ReviveGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5088,7 +5187,7 @@ func (x *ReviveGroupResponse) String() string {
 func (*ReviveGroupResponse) ProtoMessage() {}
 
 func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5101,7 +5200,7 @@ func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupResponse.ProtoReflect.Descriptor instead.
 func (*ReviveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReviveGroupResponse) GetRevived() bool {
@@ -5124,7 +5223,7 @@ type DestroyGenerationRequest struct {
 
 func (x *DestroyGenerationRequest) Reset() {
 	*x = DestroyGenerationRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5136,7 +5235,7 @@ func (x *DestroyGenerationRequest) String() string {
 func (*DestroyGenerationRequest) ProtoMessage() {}
 
 func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5149,7 +5248,7 @@ func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGenerationRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGenerationRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DestroyGenerationRequest) GetEpoch() uint64 {
@@ -5196,7 +5295,7 @@ type BackupHistory struct {
 
 func (x *BackupHistory) Reset() {
 	*x = BackupHistory{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5208,7 +5307,7 @@ func (x *BackupHistory) String() string {
 func (*BackupHistory) ProtoMessage() {}
 
 func (x *BackupHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5221,7 +5320,7 @@ func (x *BackupHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHistory.ProtoReflect.Descriptor instead.
 func (*BackupHistory) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *BackupHistory) GetNewestId() string {
@@ -5266,7 +5365,7 @@ type RestoreState struct {
 
 func (x *RestoreState) Reset() {
 	*x = RestoreState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5278,7 +5377,7 @@ func (x *RestoreState) String() string {
 func (*RestoreState) ProtoMessage() {}
 
 func (x *RestoreState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5291,7 +5390,7 @@ func (x *RestoreState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreState.ProtoReflect.Descriptor instead.
 func (*RestoreState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RestoreState) GetRevision() uint64 {
@@ -5333,7 +5432,7 @@ type UnfinishedRestore struct {
 
 func (x *UnfinishedRestore) Reset() {
 	*x = UnfinishedRestore{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5345,7 +5444,7 @@ func (x *UnfinishedRestore) String() string {
 func (*UnfinishedRestore) ProtoMessage() {}
 
 func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5358,7 +5457,7 @@ func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedRestore.ProtoReflect.Descriptor instead.
 func (*UnfinishedRestore) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *UnfinishedRestore) GetBackup() string {
@@ -5405,7 +5504,7 @@ type ListDestroyedRequest struct {
 
 func (x *ListDestroyedRequest) Reset() {
 	*x = ListDestroyedRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5417,7 +5516,7 @@ func (x *ListDestroyedRequest) String() string {
 func (*ListDestroyedRequest) ProtoMessage() {}
 
 func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5430,7 +5529,7 @@ func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDestroyedRequest.ProtoReflect.Descriptor instead.
 func (*ListDestroyedRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListDestroyedRequest) GetGroupIds() []uint32 {
@@ -5449,7 +5548,7 @@ type ListDestroyedResponse struct {
 
 func (x *ListDestroyedResponse) Reset() {
 	*x = ListDestroyedResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5461,7 +5560,7 @@ func (x *ListDestroyedResponse) String() string {
 func (*ListDestroyedResponse) ProtoMessage() {}
 
 func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5474,7 +5573,7 @@ func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDestroyedResponse.ProtoReflect.Descriptor instead.
 func (*ListDestroyedResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListDestroyedResponse) GetGenerations() []uint64 {
@@ -5495,7 +5594,7 @@ type RecordBackupRequest struct {
 
 func (x *RecordBackupRequest) Reset() {
 	*x = RecordBackupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5507,7 +5606,7 @@ func (x *RecordBackupRequest) String() string {
 func (*RecordBackupRequest) ProtoMessage() {}
 
 func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5520,7 +5619,7 @@ func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackupRequest.ProtoReflect.Descriptor instead.
 func (*RecordBackupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RecordBackupRequest) GetId() string {
@@ -5548,7 +5647,7 @@ type RecordRestoreRequest struct {
 
 func (x *RecordRestoreRequest) Reset() {
 	*x = RecordRestoreRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5659,7 @@ func (x *RecordRestoreRequest) String() string {
 func (*RecordRestoreRequest) ProtoMessage() {}
 
 func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5672,7 @@ func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RecordRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RecordRestoreRequest) GetAtMs() uint64 {
@@ -5622,7 +5721,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5634,7 +5733,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5647,7 +5746,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Keyspace) GetName() string {
@@ -5730,7 +5829,7 @@ type FirstMembers struct {
 
 func (x *FirstMembers) Reset() {
 	*x = FirstMembers{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5742,7 +5841,7 @@ func (x *FirstMembers) String() string {
 func (*FirstMembers) ProtoMessage() {}
 
 func (x *FirstMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5755,7 +5854,7 @@ func (x *FirstMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstMembers.ProtoReflect.Descriptor instead.
 func (*FirstMembers) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FirstMembers) GetNodes() []uint64 {
@@ -5779,7 +5878,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5791,7 +5890,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5804,7 +5903,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Shard) GetKeyspace() string {
@@ -5846,7 +5945,7 @@ type GetKeyspaceRequest struct {
 
 func (x *GetKeyspaceRequest) Reset() {
 	*x = GetKeyspaceRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5858,7 +5957,7 @@ func (x *GetKeyspaceRequest) String() string {
 func (*GetKeyspaceRequest) ProtoMessage() {}
 
 func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5871,7 +5970,7 @@ func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*GetKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetKeyspaceRequest) GetName() string {
@@ -5898,7 +5997,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +6009,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +6022,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListKeyspacesRequest) GetFresh() bool {
@@ -5947,7 +6046,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5959,7 +6058,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5972,7 +6071,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -6007,7 +6106,7 @@ type DefineShardRequest struct {
 
 func (x *DefineShardRequest) Reset() {
 	*x = DefineShardRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6019,7 +6118,7 @@ func (x *DefineShardRequest) String() string {
 func (*DefineShardRequest) ProtoMessage() {}
 
 func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6032,7 +6131,7 @@ func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardRequest.ProtoReflect.Descriptor instead.
 func (*DefineShardRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DefineShardRequest) GetEpoch() uint64 {
@@ -6064,7 +6163,7 @@ type DefineShardResponse struct {
 
 func (x *DefineShardResponse) Reset() {
 	*x = DefineShardResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6076,7 +6175,7 @@ func (x *DefineShardResponse) String() string {
 func (*DefineShardResponse) ProtoMessage() {}
 
 func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6089,7 +6188,7 @@ func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardResponse.ProtoReflect.Descriptor instead.
 func (*DefineShardResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
@@ -6135,7 +6234,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x0eawaits_restore\x18) \x01(\bR\rawaitsRestore\x126\n" +
 	"\fknown_groups\x18- \x03(\v2\x13.dtkv.v1.KnownGroupR\vknownGroups\x12+\n" +
 	"\x06health\x182 \x01(\v2\x13.dtkv.v1.NodeHealthR\x06health\x12(\n" +
-	"\x10next_first_index\x18< \x01(\x04R\x0enextFirstIndex\"\xdb\x02\n" +
+	"\x10next_first_index\x18< \x01(\x04R\x0enextFirstIndex\"\x94\x03\n" +
 	"\n" +
 	"NodeHealth\x12\x1a\n" +
 	"\bstopping\x18\x01 \x01(\bR\bstopping\x12 \n" +
@@ -6147,7 +6246,17 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x13certificate_problem\x18\x06 \x01(\tR\x12certificateProblem\x12#\n" +
 	"\rrules_problem\x18\a \x01(\tR\frulesProblem\x12'\n" +
 	"\x05links\x18\b \x03(\v2\x11.dtkv.v1.PeerLinkR\x05links\x12#\n" +
-	"\rrules_warning\x18\t \x01(\tR\frulesWarning\"\xa8\x01\n" +
+	"\rrules_warning\x18\t \x01(\tR\frulesWarning\x127\n" +
+	"\tkeyspaces\x18\n" +
+	" \x03(\v2\x19.dtkv.v1.KeyspaceActivityR\tkeyspaces\"\xcb\x01\n" +
+	"\x10KeyspaceActivity\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12%\n" +
+	"\x0einflight_bytes\x18\x02 \x01(\x04R\rinflightBytes\x12\x18\n" +
+	"\awatches\x18\x03 \x01(\x04R\awatches\x12\x1f\n" +
+	"\vwatch_bytes\x18\x04 \x01(\x04R\n" +
+	"watchBytes\x12'\n" +
+	"\x0fload_millicores\x18\x05 \x01(\x04R\x0eloadMillicores\x12\x14\n" +
+	"\x05paced\x18\x06 \x01(\bR\x05paced\"\xa8\x01\n" +
 	"\bPeerLink\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12#\n" +
@@ -6631,7 +6740,7 @@ func file_dtkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_dtkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
 var file_dtkv_v1_admin_proto_goTypes = []any{
 	(Role)(0),                             // 0: dtkv.v1.Role
 	(Integrity)(0),                        // 1: dtkv.v1.Integrity
@@ -6640,212 +6749,214 @@ var file_dtkv_v1_admin_proto_goTypes = []any{
 	(*IdentityRequest)(nil),               // 4: dtkv.v1.IdentityRequest
 	(*IdentityResponse)(nil),              // 5: dtkv.v1.IdentityResponse
 	(*NodeHealth)(nil),                    // 6: dtkv.v1.NodeHealth
-	(*PeerLink)(nil),                      // 7: dtkv.v1.PeerLink
-	(*TlsState)(nil),                      // 8: dtkv.v1.TlsState
-	(*ClientConnections)(nil),             // 9: dtkv.v1.ClientConnections
-	(*AccessState)(nil),                   // 10: dtkv.v1.AccessState
-	(*WhoAmIRequest)(nil),                 // 11: dtkv.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),                // 12: dtkv.v1.WhoAmIResponse
-	(*LimitsRequest)(nil),                 // 13: dtkv.v1.LimitsRequest
-	(*LimitsResponse)(nil),                // 14: dtkv.v1.LimitsResponse
-	(*ListGroupsRequest)(nil),             // 15: dtkv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),            // 16: dtkv.v1.ListGroupsResponse
-	(*GroupStatusRequest)(nil),            // 17: dtkv.v1.GroupStatusRequest
-	(*GroupStatus)(nil),                   // 18: dtkv.v1.GroupStatus
-	(*PeerProgress)(nil),                  // 19: dtkv.v1.PeerProgress
-	(*ListNodesRequest)(nil),              // 20: dtkv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),             // 21: dtkv.v1.ListNodesResponse
-	(*NodeStatus)(nil),                    // 22: dtkv.v1.NodeStatus
-	(*AddNodesRequest)(nil),               // 23: dtkv.v1.AddNodesRequest
-	(*AddNodesResponse)(nil),              // 24: dtkv.v1.AddNodesResponse
-	(*ExternalAddress)(nil),               // 25: dtkv.v1.ExternalAddress
-	(*ListExternalAddressesRequest)(nil),  // 26: dtkv.v1.ListExternalAddressesRequest
-	(*ListExternalAddressesResponse)(nil), // 27: dtkv.v1.ListExternalAddressesResponse
-	(*SetExternalAddressesRequest)(nil),   // 28: dtkv.v1.SetExternalAddressesRequest
-	(*SetExternalAddressesResponse)(nil),  // 29: dtkv.v1.SetExternalAddressesResponse
-	(*JoinClusterRequest)(nil),            // 30: dtkv.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),           // 31: dtkv.v1.JoinClusterResponse
-	(*BootstrapRequest)(nil),              // 32: dtkv.v1.BootstrapRequest
-	(*BootstrapResponse)(nil),             // 33: dtkv.v1.BootstrapResponse
-	(*AddLearnerRequest)(nil),             // 34: dtkv.v1.AddLearnerRequest
-	(*ChangeMembershipRequest)(nil),       // 35: dtkv.v1.ChangeMembershipRequest
-	(*MembershipResponse)(nil),            // 36: dtkv.v1.MembershipResponse
-	(*TransferLeaderRequest)(nil),         // 37: dtkv.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),        // 38: dtkv.v1.TransferLeaderResponse
-	(*SetLeaderEvictionRequest)(nil),      // 39: dtkv.v1.SetLeaderEvictionRequest
-	(*SetLeaderEvictionResponse)(nil),     // 40: dtkv.v1.SetLeaderEvictionResponse
-	(*SetDrainingRequest)(nil),            // 41: dtkv.v1.SetDrainingRequest
-	(*SetDrainingResponse)(nil),           // 42: dtkv.v1.SetDrainingResponse
-	(*DestroyReplicaRequest)(nil),         // 43: dtkv.v1.DestroyReplicaRequest
-	(*DestroyReplicaResponse)(nil),        // 44: dtkv.v1.DestroyReplicaResponse
-	(*DestroyGroupRequest)(nil),           // 45: dtkv.v1.DestroyGroupRequest
-	(*DestroyGroupResponse)(nil),          // 46: dtkv.v1.DestroyGroupResponse
-	(*TombstoneRequest)(nil),              // 47: dtkv.v1.TombstoneRequest
-	(*TombstoneResponse)(nil),             // 48: dtkv.v1.TombstoneResponse
-	(*KnownGroup)(nil),                    // 49: dtkv.v1.KnownGroup
-	(*RecordGroupsRequest)(nil),           // 50: dtkv.v1.RecordGroupsRequest
-	(*RecordGroupsResponse)(nil),          // 51: dtkv.v1.RecordGroupsResponse
-	(*AcceptLossRequest)(nil),             // 52: dtkv.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),            // 53: dtkv.v1.AcceptLossResponse
-	(*TreeDigestRequest)(nil),             // 54: dtkv.v1.TreeDigestRequest
-	(*TreeDigestResponse)(nil),            // 55: dtkv.v1.TreeDigestResponse
-	(*RepairReplicaRequest)(nil),          // 56: dtkv.v1.RepairReplicaRequest
-	(*RepairReplicaResponse)(nil),         // 57: dtkv.v1.RepairReplicaResponse
-	(*SetAside)(nil),                      // 58: dtkv.v1.SetAside
-	(*ListSetAsideRequest)(nil),           // 59: dtkv.v1.ListSetAsideRequest
-	(*ListSetAsideResponse)(nil),          // 60: dtkv.v1.ListSetAsideResponse
-	(*ReadSetAsideRequest)(nil),           // 61: dtkv.v1.ReadSetAsideRequest
-	(*ReadSetAsideResponse)(nil),          // 62: dtkv.v1.ReadSetAsideResponse
-	(*RemoveSetAsideRequest)(nil),         // 63: dtkv.v1.RemoveSetAsideRequest
-	(*RemoveSetAsideResponse)(nil),        // 64: dtkv.v1.RemoveSetAsideResponse
-	(*GroupOrigin)(nil),                   // 65: dtkv.v1.GroupOrigin
-	(*BackupGroupRequest)(nil),            // 66: dtkv.v1.BackupGroupRequest
-	(*BackupChunk)(nil),                   // 67: dtkv.v1.BackupChunk
-	(*BackupHeader)(nil),                  // 68: dtkv.v1.BackupHeader
-	(*RecordsSum)(nil),                    // 69: dtkv.v1.RecordsSum
-	(*RestoreGroupRequest)(nil),           // 70: dtkv.v1.RestoreGroupRequest
-	(*RestoreHeader)(nil),                 // 71: dtkv.v1.RestoreHeader
-	(*RestoreGroupResponse)(nil),          // 72: dtkv.v1.RestoreGroupResponse
-	(*ReviveGroupRequest)(nil),            // 73: dtkv.v1.ReviveGroupRequest
-	(*ReviveGroupResponse)(nil),           // 74: dtkv.v1.ReviveGroupResponse
-	(*DestroyGenerationRequest)(nil),      // 75: dtkv.v1.DestroyGenerationRequest
-	(*BackupHistory)(nil),                 // 76: dtkv.v1.BackupHistory
-	(*RestoreState)(nil),                  // 77: dtkv.v1.RestoreState
-	(*UnfinishedRestore)(nil),             // 78: dtkv.v1.UnfinishedRestore
-	(*ListDestroyedRequest)(nil),          // 79: dtkv.v1.ListDestroyedRequest
-	(*ListDestroyedResponse)(nil),         // 80: dtkv.v1.ListDestroyedResponse
-	(*RecordBackupRequest)(nil),           // 81: dtkv.v1.RecordBackupRequest
-	(*RecordRestoreRequest)(nil),          // 82: dtkv.v1.RecordRestoreRequest
-	(*Keyspace)(nil),                      // 83: dtkv.v1.Keyspace
-	(*FirstMembers)(nil),                  // 84: dtkv.v1.FirstMembers
-	(*Shard)(nil),                         // 85: dtkv.v1.Shard
-	(*GetKeyspaceRequest)(nil),            // 86: dtkv.v1.GetKeyspaceRequest
-	(*ListKeyspacesRequest)(nil),          // 87: dtkv.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),         // 88: dtkv.v1.ListKeyspacesResponse
-	(*DefineShardRequest)(nil),            // 89: dtkv.v1.DefineShardRequest
-	(*DefineShardResponse)(nil),           // 90: dtkv.v1.DefineShardResponse
-	(*NodeAddress)(nil),                   // 91: dtkv.v1.NodeAddress
+	(*KeyspaceActivity)(nil),              // 7: dtkv.v1.KeyspaceActivity
+	(*PeerLink)(nil),                      // 8: dtkv.v1.PeerLink
+	(*TlsState)(nil),                      // 9: dtkv.v1.TlsState
+	(*ClientConnections)(nil),             // 10: dtkv.v1.ClientConnections
+	(*AccessState)(nil),                   // 11: dtkv.v1.AccessState
+	(*WhoAmIRequest)(nil),                 // 12: dtkv.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),                // 13: dtkv.v1.WhoAmIResponse
+	(*LimitsRequest)(nil),                 // 14: dtkv.v1.LimitsRequest
+	(*LimitsResponse)(nil),                // 15: dtkv.v1.LimitsResponse
+	(*ListGroupsRequest)(nil),             // 16: dtkv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),            // 17: dtkv.v1.ListGroupsResponse
+	(*GroupStatusRequest)(nil),            // 18: dtkv.v1.GroupStatusRequest
+	(*GroupStatus)(nil),                   // 19: dtkv.v1.GroupStatus
+	(*PeerProgress)(nil),                  // 20: dtkv.v1.PeerProgress
+	(*ListNodesRequest)(nil),              // 21: dtkv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),             // 22: dtkv.v1.ListNodesResponse
+	(*NodeStatus)(nil),                    // 23: dtkv.v1.NodeStatus
+	(*AddNodesRequest)(nil),               // 24: dtkv.v1.AddNodesRequest
+	(*AddNodesResponse)(nil),              // 25: dtkv.v1.AddNodesResponse
+	(*ExternalAddress)(nil),               // 26: dtkv.v1.ExternalAddress
+	(*ListExternalAddressesRequest)(nil),  // 27: dtkv.v1.ListExternalAddressesRequest
+	(*ListExternalAddressesResponse)(nil), // 28: dtkv.v1.ListExternalAddressesResponse
+	(*SetExternalAddressesRequest)(nil),   // 29: dtkv.v1.SetExternalAddressesRequest
+	(*SetExternalAddressesResponse)(nil),  // 30: dtkv.v1.SetExternalAddressesResponse
+	(*JoinClusterRequest)(nil),            // 31: dtkv.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),           // 32: dtkv.v1.JoinClusterResponse
+	(*BootstrapRequest)(nil),              // 33: dtkv.v1.BootstrapRequest
+	(*BootstrapResponse)(nil),             // 34: dtkv.v1.BootstrapResponse
+	(*AddLearnerRequest)(nil),             // 35: dtkv.v1.AddLearnerRequest
+	(*ChangeMembershipRequest)(nil),       // 36: dtkv.v1.ChangeMembershipRequest
+	(*MembershipResponse)(nil),            // 37: dtkv.v1.MembershipResponse
+	(*TransferLeaderRequest)(nil),         // 38: dtkv.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),        // 39: dtkv.v1.TransferLeaderResponse
+	(*SetLeaderEvictionRequest)(nil),      // 40: dtkv.v1.SetLeaderEvictionRequest
+	(*SetLeaderEvictionResponse)(nil),     // 41: dtkv.v1.SetLeaderEvictionResponse
+	(*SetDrainingRequest)(nil),            // 42: dtkv.v1.SetDrainingRequest
+	(*SetDrainingResponse)(nil),           // 43: dtkv.v1.SetDrainingResponse
+	(*DestroyReplicaRequest)(nil),         // 44: dtkv.v1.DestroyReplicaRequest
+	(*DestroyReplicaResponse)(nil),        // 45: dtkv.v1.DestroyReplicaResponse
+	(*DestroyGroupRequest)(nil),           // 46: dtkv.v1.DestroyGroupRequest
+	(*DestroyGroupResponse)(nil),          // 47: dtkv.v1.DestroyGroupResponse
+	(*TombstoneRequest)(nil),              // 48: dtkv.v1.TombstoneRequest
+	(*TombstoneResponse)(nil),             // 49: dtkv.v1.TombstoneResponse
+	(*KnownGroup)(nil),                    // 50: dtkv.v1.KnownGroup
+	(*RecordGroupsRequest)(nil),           // 51: dtkv.v1.RecordGroupsRequest
+	(*RecordGroupsResponse)(nil),          // 52: dtkv.v1.RecordGroupsResponse
+	(*AcceptLossRequest)(nil),             // 53: dtkv.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),            // 54: dtkv.v1.AcceptLossResponse
+	(*TreeDigestRequest)(nil),             // 55: dtkv.v1.TreeDigestRequest
+	(*TreeDigestResponse)(nil),            // 56: dtkv.v1.TreeDigestResponse
+	(*RepairReplicaRequest)(nil),          // 57: dtkv.v1.RepairReplicaRequest
+	(*RepairReplicaResponse)(nil),         // 58: dtkv.v1.RepairReplicaResponse
+	(*SetAside)(nil),                      // 59: dtkv.v1.SetAside
+	(*ListSetAsideRequest)(nil),           // 60: dtkv.v1.ListSetAsideRequest
+	(*ListSetAsideResponse)(nil),          // 61: dtkv.v1.ListSetAsideResponse
+	(*ReadSetAsideRequest)(nil),           // 62: dtkv.v1.ReadSetAsideRequest
+	(*ReadSetAsideResponse)(nil),          // 63: dtkv.v1.ReadSetAsideResponse
+	(*RemoveSetAsideRequest)(nil),         // 64: dtkv.v1.RemoveSetAsideRequest
+	(*RemoveSetAsideResponse)(nil),        // 65: dtkv.v1.RemoveSetAsideResponse
+	(*GroupOrigin)(nil),                   // 66: dtkv.v1.GroupOrigin
+	(*BackupGroupRequest)(nil),            // 67: dtkv.v1.BackupGroupRequest
+	(*BackupChunk)(nil),                   // 68: dtkv.v1.BackupChunk
+	(*BackupHeader)(nil),                  // 69: dtkv.v1.BackupHeader
+	(*RecordsSum)(nil),                    // 70: dtkv.v1.RecordsSum
+	(*RestoreGroupRequest)(nil),           // 71: dtkv.v1.RestoreGroupRequest
+	(*RestoreHeader)(nil),                 // 72: dtkv.v1.RestoreHeader
+	(*RestoreGroupResponse)(nil),          // 73: dtkv.v1.RestoreGroupResponse
+	(*ReviveGroupRequest)(nil),            // 74: dtkv.v1.ReviveGroupRequest
+	(*ReviveGroupResponse)(nil),           // 75: dtkv.v1.ReviveGroupResponse
+	(*DestroyGenerationRequest)(nil),      // 76: dtkv.v1.DestroyGenerationRequest
+	(*BackupHistory)(nil),                 // 77: dtkv.v1.BackupHistory
+	(*RestoreState)(nil),                  // 78: dtkv.v1.RestoreState
+	(*UnfinishedRestore)(nil),             // 79: dtkv.v1.UnfinishedRestore
+	(*ListDestroyedRequest)(nil),          // 80: dtkv.v1.ListDestroyedRequest
+	(*ListDestroyedResponse)(nil),         // 81: dtkv.v1.ListDestroyedResponse
+	(*RecordBackupRequest)(nil),           // 82: dtkv.v1.RecordBackupRequest
+	(*RecordRestoreRequest)(nil),          // 83: dtkv.v1.RecordRestoreRequest
+	(*Keyspace)(nil),                      // 84: dtkv.v1.Keyspace
+	(*FirstMembers)(nil),                  // 85: dtkv.v1.FirstMembers
+	(*Shard)(nil),                         // 86: dtkv.v1.Shard
+	(*GetKeyspaceRequest)(nil),            // 87: dtkv.v1.GetKeyspaceRequest
+	(*ListKeyspacesRequest)(nil),          // 88: dtkv.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),         // 89: dtkv.v1.ListKeyspacesResponse
+	(*DefineShardRequest)(nil),            // 90: dtkv.v1.DefineShardRequest
+	(*DefineShardResponse)(nil),           // 91: dtkv.v1.DefineShardResponse
+	(*NodeAddress)(nil),                   // 92: dtkv.v1.NodeAddress
 }
 var file_dtkv_v1_admin_proto_depIdxs = []int32{
-	91, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
-	8,  // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
-	10, // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
-	76, // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
-	77, // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
-	49, // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
+	92, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
+	9,  // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
+	11, // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
+	77, // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
+	78, // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
+	50, // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
 	6,  // 6: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
-	7,  // 7: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
-	9,  // 8: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
-	9,  // 9: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
-	18, // 10: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
-	0,  // 11: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
-	19, // 12: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
-	1,  // 13: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
-	65, // 14: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
-	85, // 15: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
-	22, // 16: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
-	91, // 17: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
-	91, // 18: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	25, // 19: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
-	25, // 20: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
-	91, // 21: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	91, // 22: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
-	49, // 23: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
-	58, // 24: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
-	68, // 25: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
-	69, // 26: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
-	85, // 27: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
-	71, // 28: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
-	65, // 29: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
-	68, // 30: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
-	69, // 31: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
-	78, // 32: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
-	2,  // 33: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
-	3,  // 34: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
-	84, // 35: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
-	83, // 36: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
-	85, // 37: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
-	4,  // 38: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
-	11, // 39: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
-	13, // 40: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
-	15, // 41: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
-	17, // 42: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
-	20, // 43: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
-	23, // 44: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
-	26, // 45: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
-	28, // 46: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
-	30, // 47: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
-	32, // 48: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
-	34, // 49: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
-	35, // 50: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
-	37, // 51: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
-	39, // 52: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
-	41, // 53: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
-	43, // 54: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
-	45, // 55: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
-	47, // 56: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
-	50, // 57: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
-	52, // 58: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
-	54, // 59: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
-	56, // 60: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
-	59, // 61: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
-	61, // 62: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
-	63, // 63: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
-	66, // 64: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
-	70, // 65: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
-	47, // 66: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
-	73, // 67: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
-	75, // 68: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
-	79, // 69: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
-	81, // 70: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
-	82, // 71: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
-	77, // 72: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
-	86, // 73: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
-	87, // 74: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
-	89, // 75: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
-	5,  // 76: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
-	12, // 77: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
-	14, // 78: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
-	16, // 79: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
-	18, // 80: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
-	21, // 81: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
-	24, // 82: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
-	27, // 83: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
-	29, // 84: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
-	31, // 85: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
-	33, // 86: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
-	36, // 87: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
-	36, // 88: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
-	38, // 89: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
-	40, // 90: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
-	42, // 91: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
-	44, // 92: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
-	46, // 93: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
-	48, // 94: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
-	51, // 95: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
-	53, // 96: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
-	55, // 97: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
-	57, // 98: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
-	60, // 99: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
-	62, // 100: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
-	64, // 101: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
-	67, // 102: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
-	72, // 103: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
-	48, // 104: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
-	74, // 105: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
-	46, // 106: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
-	80, // 107: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
-	76, // 108: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
-	76, // 109: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
-	77, // 110: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
-	83, // 111: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
-	88, // 112: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
-	90, // 113: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
-	76, // [76:114] is the sub-list for method output_type
-	38, // [38:76] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	8,  // 7: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
+	7,  // 8: dtkv.v1.NodeHealth.keyspaces:type_name -> dtkv.v1.KeyspaceActivity
+	10, // 9: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
+	10, // 10: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
+	19, // 11: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
+	0,  // 12: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
+	20, // 13: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
+	1,  // 14: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
+	66, // 15: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
+	86, // 16: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
+	23, // 17: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
+	92, // 18: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
+	92, // 19: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	26, // 20: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
+	26, // 21: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
+	92, // 22: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	92, // 23: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
+	50, // 24: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
+	59, // 25: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
+	69, // 26: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
+	70, // 27: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
+	86, // 28: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
+	72, // 29: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
+	66, // 30: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
+	69, // 31: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
+	70, // 32: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
+	79, // 33: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
+	2,  // 34: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
+	3,  // 35: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
+	85, // 36: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
+	84, // 37: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
+	86, // 38: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
+	4,  // 39: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
+	12, // 40: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
+	14, // 41: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
+	16, // 42: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
+	18, // 43: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
+	21, // 44: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
+	24, // 45: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
+	27, // 46: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
+	29, // 47: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
+	31, // 48: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
+	33, // 49: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
+	35, // 50: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
+	36, // 51: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
+	38, // 52: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
+	40, // 53: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
+	42, // 54: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
+	44, // 55: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
+	46, // 56: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
+	48, // 57: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
+	51, // 58: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
+	53, // 59: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
+	55, // 60: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
+	57, // 61: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
+	60, // 62: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
+	62, // 63: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
+	64, // 64: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
+	67, // 65: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
+	71, // 66: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
+	48, // 67: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
+	74, // 68: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
+	76, // 69: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
+	80, // 70: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
+	82, // 71: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
+	83, // 72: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
+	78, // 73: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
+	87, // 74: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
+	88, // 75: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
+	90, // 76: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
+	5,  // 77: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
+	13, // 78: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
+	15, // 79: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
+	17, // 80: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
+	19, // 81: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
+	22, // 82: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
+	25, // 83: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
+	28, // 84: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
+	30, // 85: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
+	32, // 86: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
+	34, // 87: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
+	37, // 88: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
+	37, // 89: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
+	39, // 90: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
+	41, // 91: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
+	43, // 92: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
+	45, // 93: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
+	47, // 94: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
+	49, // 95: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
+	52, // 96: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
+	54, // 97: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
+	56, // 98: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
+	58, // 99: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
+	61, // 100: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
+	63, // 101: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
+	65, // 102: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
+	68, // 103: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
+	73, // 104: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
+	49, // 105: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
+	75, // 106: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
+	47, // 107: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
+	81, // 108: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
+	77, // 109: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
+	77, // 110: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
+	78, // 111: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
+	84, // 112: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
+	89, // 113: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
+	91, // 114: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
+	77, // [77:115] is the sub-list for method output_type
+	39, // [39:77] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_dtkv_v1_admin_proto_init() }
@@ -6854,8 +6965,8 @@ func file_dtkv_v1_admin_proto_init() {
 		return
 	}
 	file_dtkv_v1_kv_proto_init()
-	file_dtkv_v1_admin_proto_msgTypes[30].OneofWrappers = []any{}
-	file_dtkv_v1_admin_proto_msgTypes[63].OneofWrappers = []any{
+	file_dtkv_v1_admin_proto_msgTypes[31].OneofWrappers = []any{}
+	file_dtkv_v1_admin_proto_msgTypes[64].OneofWrappers = []any{
 		(*BackupChunk_Header)(nil),
 		(*BackupChunk_Records)(nil),
 		(*BackupChunk_End)(nil),
@@ -6866,7 +6977,7 @@ func file_dtkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_dtkv_v1_admin_proto_rawDesc), len(file_dtkv_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   87,
+			NumMessages:   88,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -52,10 +52,13 @@ pub(super) fn name_largest(faults: &mut [Fault], reports: &Reports) {
 }
 
 fn largest_on(node: u64, reports: &Reports) -> Option<(u64, &str)> {
-    let bytes_of = |entry| {
+    let bytes_of = |entry: &Keyspace| {
         let replicas = shards_of(entry, &reports.groups).iter().flat_map(|shard| &shard.replicas);
         let own = replicas.filter(|replica| replica.node_id == node);
-        own.map(|replica| replica.unloaded_bytes.max(replica.used_bytes + replica.answers_bytes)).sum::<u64>()
+        let stored =
+            own.map(|replica| replica.unloaded_bytes.max(replica.used_bytes + replica.answers_bytes));
+        let activity = reports.nodes.get(&node).and_then(|report| report.activity_of(entry.number));
+        stored.sum::<u64>() + activity.map_or(0, |it| it.inflight_bytes + it.watch_bytes)
     };
     let sizes =
         reports.keyspaces.as_ref()?.keyspaces.iter().map(|entry| (bytes_of(entry), entry.name.as_str()));

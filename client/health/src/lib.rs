@@ -26,7 +26,7 @@ pub use survey::{GroupInfo, GroupsReport, NodeInfo, can_hide, merge_groups};
 pub use view::{BackupsView, GroupView, KeyspaceView, NodeView, ReplicaView, ShardView, backup_history};
 
 use dtkv_contract::v1::{
-    GroupStatus, IdentityResponse, Keyspace, ListKeyspacesResponse, NodeHealth, PeerLink,
+    GroupStatus, IdentityResponse, Keyspace, KeyspaceActivity, ListKeyspacesResponse, NodeHealth, PeerLink,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -228,6 +228,10 @@ impl NodeReport {
     /// The identity and state of the node, if it has answered.
     pub fn identity(&self) -> Option<&IdentityResponse> {
         if let NodeReport::Answered(identity) = self { Some(identity) } else { None }
+    }
+
+    fn activity_of(&self, keyspace: u32) -> Option<&KeyspaceActivity> {
+        self.health()?.keyspaces.iter().find(|activity| activity.number == keyspace)
     }
 
     fn health(&self) -> Option<&NodeHealth> {

@@ -1,6 +1,6 @@
 use super::FindingKind::*;
 use super::*;
-use dtkv_contract::v1::{Integrity, PeerProgress, Role, TlsState};
+use dtkv_contract::v1::{Integrity, Keyspace, PeerProgress, Role, TlsState};
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Three nodes with 100 groups, all led by n1.
@@ -423,4 +423,23 @@ fn a_recorded_group_without_a_replica_is_missing() {
     cluster.node(3).known_groups =
         vec![dtkv_contract::v1::KnownGroup { revision: 1, destroyed: true, ..record(101) }];
     cluster.check(true, &[]);
+}
+
+#[test]
+fn a_full_node_names_the_keyspace_that_takes_the_most_of_it() {
+    let mut cluster = Cluster::new();
+    let keyspace =
+        |(number, name): (u32, &str)| Keyspace { number, name: name.into(), shards: 1, ..Default::default() };
+    let keyspaces = [(1, "keys"), (2, "watches")].map(keyspace).to_vec();
+    for (keyspace, used_bytes) in keyspaces.iter().zip([3 << 20, 1 << 20]) {
+        let like = cluster.replica(1, 1).clone();
+        cluster.replicas.push(GroupStatus { group_id: keyspace.group_id(0), used_bytes, ..like });
+    }
+    cluster.node(1).memory_low = true;
+    for (watch_bytes, largest) in [(0, "keys with 3.0 MiB"), (4 << 20, "watches with 5.0 MiB")] {
+        cluster.health(1).keyspaces = vec![KeyspaceActivity { number: 2, watch_bytes, ..Default::default() }];
+        let listed = ListKeyspacesResponse { keyspaces: keyspaces.clone(), ..Default::default() };
+        let findings = assess(&Reports { keyspaces: Some(listed), ..cluster.reports() }).findings;
+        assert!(findings.iter().any(|it| it.kind == MemoryFull && it.text.contains(largest)), "{findings:?}");
+    }
 }

@@ -6,6 +6,7 @@ mod messages;
 mod owed;
 mod progress;
 mod replicas;
+mod shares;
 mod waste;
 
 pub(crate) use messages::tap;

@@ -4,6 +4,7 @@ mod accounts;
 pub(crate) mod admin;
 mod bursts;
 mod filling;
+mod greedy;
 mod imports;
 pub(crate) mod keyspaces;
 mod leases;

@@ -16,6 +16,7 @@ pub(crate) mod scan;
 pub(crate) mod submit;
 pub(crate) mod txn;
 pub(crate) mod unary;
+mod work;
 
 use crate::access::Pass;
 use crate::access::effects::Effects;
@@ -25,6 +26,7 @@ use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, upd
 use crate::calls::rights::Guarded;
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::unary::{items, owned, put_item};
+use crate::pacing::loads;
 use crate::service::Service;
 use bytes::Bytes;
 use dtkv_contract::packed::{Kind, Op};
@@ -70,15 +72,20 @@ pub(crate) fn is_light(method: &str) -> bool {
     )
 }
 
-/// Whether a forwarded call only renews TTLs.
-fn is_renewal(call: &ForwardedCall) -> bool {
-    /// More than this would hold up the other renewals.
+/// Whether the call with this name only renews TTLs.
+fn renews(method: &str) -> bool {
+    matches!(method, KeepAlive::METHOD | UpdateTtl::METHOD | UpdateLease::METHOD | RenewLock::METHOD)
+}
+
+/// Whether a forwarded call must not wait behind large ones.
+fn is_urgent(call: &ForwardedCall) -> bool {
+    /// More than this would hold up the other urgent calls.
     const BYTES_MAX: usize = 16 << 10;
     match call.method.as_str() {
         _ if call.request.len() > BYTES_MAX => false,
-        KeepAlive::METHOD | UpdateTtl::METHOD | UpdateLease::METHOD | RenewLock::METHOD => true,
         frame::METHOD => frame::only_renews(call.request.clone()),
-        _ => false,
+        loads::LOADS | loads::CUT => true,
+        method => renews(method),
     }
 }
 
@@ -114,6 +121,11 @@ pub(crate) trait Call {
     /// Makes the response to such a read that of a linearizable one, and returns the index that it has seen.
     fn hide_lag(_response: &mut Self::Response) -> u64 {
         0
+    }
+
+    /// The shortest TTL or hold in a request.
+    fn ttl_ms(_request: &Self::Request) -> Option<u64> {
+        None
     }
 
     /// Checks the rights of the caller.
@@ -165,7 +177,7 @@ macro_rules! kind {
 macro_rules! calls {
     (
         |$service:ident, $request:ident, $deadline:ident, $by:ident|
-        $($method:ident($input:ty) -> $output:ty, $kind:ident => $run:block)*
+        $($method:ident($input:ty) -> $output:ty, $kind:ident $(, ttl $ttl:expr)? => $run:block)*
     ) => {
         $(
             pub(crate) struct $method;
@@ -176,6 +188,8 @@ macro_rules! calls {
                 type Response = $output;
 
                 kind!($kind);
+
+                $(fn ttl_ms($request: &$input) -> Option<u64> { $ttl })?
 
                 async fn run(
                     $service: &Service,
@@ -211,7 +225,7 @@ macro_rules! calls {
 calls! {
     |service, request, deadline, by|
 
-    Put(v1::PutRequest) -> v1::WriteResponse, write => {
+    Put(v1::PutRequest) -> v1::WriteResponse, write, ttl request.ttl_ms => {
         let write = owned(put_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
@@ -237,7 +251,7 @@ calls! {
         service.write_one(request.group_id, deadline, write).await
     }
 
-    Mkdir(v1::MkdirRequest) -> v1::WriteResponse, write => {
+    Mkdir(v1::MkdirRequest) -> v1::WriteResponse, write, ttl request.ttl_ms => {
         let write = owned(mkdir_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
@@ -263,12 +277,12 @@ calls! {
         service.write_batch(request.group_id, deadline, &items, batch).await
     }
 
-    CompareAndSet(v1::CompareAndSetRequest) -> v1::WriteResponse, write => {
+    CompareAndSet(v1::CompareAndSetRequest) -> v1::WriteResponse, write, ttl compare_and_set_op(request).ttl_ms => {
         let write = owned(compare_and_set_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    UpdateTtl(v1::UpdateTtlRequest) -> v1::WriteResponse, write => {
+    UpdateTtl(v1::UpdateTtlRequest) -> v1::WriteResponse, write, ttl update_ttl_op(request).ttl_ms => {
         let write = owned(update_ttl_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
@@ -292,7 +306,7 @@ calls! {
         service.owned_page(deadline, request).await
     }
 
-    TryLock(v1::TryLockRequest) -> v1::LockResponse, write => {
+    TryLock(v1::TryLockRequest) -> v1::LockResponse, write, ttl Some(request.hold_ms) => {
         let wait = request.wait_ms.to_le_bytes();
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::TryLock, &request.key, &wait) };
         service.write_lock(request.group_id, deadline, owned(op, &request.session, &None, by)?).await
@@ -303,7 +317,7 @@ calls! {
         service.write_one(request.group_id, deadline, write).await
     }
 
-    UpdateLease(v1::UpdateLeaseRequest) -> v1::LockResponse, write => {
+    UpdateLease(v1::UpdateLeaseRequest) -> v1::LockResponse, write, ttl Some(request.hold_ms) => {
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::UpdateLease, &request.key, b"") };
         service.write_lock(request.group_id, deadline, owned(op, &request.session, &request.guard, by)?).await
     }
@@ -314,7 +328,7 @@ calls! {
         UpdateLease::run(service, &v1::UpdateLeaseRequest { hold_ms, ..request.clone() }, deadline, by).await
     }
 
-    Txn(v1::TxnRequest) -> v1::TxnResponse, write => {
+    Txn(v1::TxnRequest) -> v1::TxnResponse, write, ttl txn::shortest_ttl_ms(request) => {
         service.transact(deadline, request, by).await
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod catalog;
 mod list;
 mod merge;
 pub(crate) mod quota;
+mod relief;
 mod router;
 mod routes;
 mod shard_watch;
@@ -63,12 +64,12 @@ impl Address {
 }
 
 impl Service {
-    /// Keeps the copy of the catalog and the usage of keyspaces up to date, and trims remembered answers.
+    /// Keeps the copy of the catalog and the usage of keyspaces up to date, trims remembered answers, and paces keyspaces.
     pub async fn follow_keyspaces(&self) -> Infallible {
         let catalog =
             futures::future::join3(self.follow_catalog(), self.compare_copies(), self.announce_catalog());
         let answers = futures::future::join(self.trim_excess_answers(), self.drop_idle_sessions());
-        futures::future::join3(catalog, answers, self.follow_usage()).await.2
+        futures::future::join4(catalog, answers, self.follow_usage(), self.relieve_slowed_keyspaces()).await.2
     }
 
     /// Answers a client's call for a keyspace or, without one, for the group in its request.
@@ -80,6 +81,7 @@ impl Service {
         account: &Account,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
+        let caller = Caller { is_first: account.take_first_call(), ..caller };
         let Some(address) = address else {
             return self.answer_measured::<C>(caller, pass, account, request).await;
         };

@@ -10,6 +10,7 @@ use crate::keyspace::catalog::Follower;
 use crate::keyspace::quota::Quotas;
 use crate::metrics::ServiceMetrics;
 use crate::monitoring::{load, overview};
+use crate::pacing::Meters;
 use crate::watch::budgets::WatchBudgets;
 use crate::watch::packed::WatchLimits;
 use dtkv_contract::{limits, v1};
@@ -34,6 +35,8 @@ pub struct ServiceOptions {
     pub inflight_bytes_max: usize,
     /// Maximum groups that are streamed to backups at the same time.
     pub backups_max: usize,
+    /// Whether the calls of a busy keyspace wait while it slows another one.
+    pub paces_keyspaces: bool,
     /// Whether clients of other clusters are asked to retry until a backup has been restored.
     pub awaits_restore: bool,
     /// Maximum bytes of writes that wait for the disk.
@@ -66,6 +69,7 @@ pub(crate) struct Inner {
     pub directory: Directory,
     pub catalog: Follower,
     pub quotas: Quotas,
+    pub meters: Meters,
     pub history: load::LoadHistory,
     pub overview: overview::Cache,
     pub options: ServiceOptions,
@@ -115,6 +119,7 @@ impl Service {
             directory,
             catalog: Follower::default(),
             quotas: Quotas::default(),
+            meters: Meters::default(),
             history: load::LoadHistory::default(),
             overview: overview::Cache::default(),
             backups: Semaphore::new(options.backups_max),

@@ -283,6 +283,12 @@ mistakes! {
     UnsentNotCounted,
     /// A connection is closed for the age of its responses, although it reads them.
     SlowReaderClosed,
+    /// A keyspace grows beyond its quota.
+    QuotaIgnored,
+    /// The answers that a keyspace remembers have no limit.
+    AnswersUnbounded,
+    /// A keyspace may take a whole limit of a node.
+    ShareIgnored,
     /// Events wait for their streams without a limit for the node.
     QueuedEventsNotCounted,
     /// A write succeeds with any fencing token.

@@ -3,6 +3,8 @@
 
 use crate::harness::{GROUP, Running, failure};
 use dtkv_checker::wait::eventually;
+use dtkv_client::admin::NewKeyspace;
+use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::config::ByteSize;
@@ -100,4 +102,21 @@ async fn a_keyspace_can_be_destroyed_to_make_room() {
     assert_refused(node.kv().await.put(put("a")).await.expect_err("it grows"));
     assert!(node.client().await.admin().keyspace_destroy("large").await.expect("it needs no space"));
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_node_destroys_a_keyspace_but_takes_no_data_into_the_catalog() {
+    let node = Running::start().await;
+    let new = NewKeyspace::new("large");
+    node.client().await.admin().keyspace_create(&new).await.expect("a keyspace");
+    let directory = node.stop().await;
+    let node = Running::start_empty(|config| {
+        config.node.data_dir = directory;
+        config.node.disk_reserve_bytes = Some(TOO_MUCH);
+    })
+    .await;
+    eventually("a ready node", || async { node.get("/readyz").await.0 == 200 }).await;
+    let data = v1::PutRequest { group_id: CATALOG_GROUP, value: vec![1; 100_000].into(), ..put("a") };
+    assert_refused(node.kv().await.put(data).await.expect_err("it grows"));
+    assert!(node.client().await.admin().keyspace_destroy("large").await.expect("it makes room"));
 }

@@ -245,7 +245,7 @@ spec:
     readinessProbe:
       failureThreshold: 2
       httpGet:
-        path: /readyz?joined
+        path: /readyz?joined&serving
         port: http
       periodSeconds: 2
       timeoutSeconds: 2

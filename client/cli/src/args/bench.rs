@@ -1,6 +1,6 @@
 //! Arguments of `bench`.
 
-use super::{SuiteArgs, parse_duration};
+use super::{FloodArgs, SuiteArgs, parse_duration};
 use clap::{Args, FromArgMatches, Subcommand, ValueEnum};
 use std::str::FromStr;
 use std::time::Duration;
@@ -106,6 +106,8 @@ pub struct BenchArgs {
 pub enum BenchCommand {
     /// Measure a set of loads on clusters that it starts, to compare versions
     Suite(SuiteArgs),
+    /// Overload one keyspace, to try how well the others are isolated from it
+    Flood(FloodArgs),
 }
 
 impl BenchArgs {

@@ -1,6 +1,6 @@
 //! Arguments of `bench suite`.
 
-use super::parse_duration;
+use super::{Flood, parse_duration};
 use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +16,8 @@ programs take turns, so that a change of the machine's speed affects both. If a 
 measured, or after Ctrl-C, the table shows what was measured before.
 
 --keyspaces compares keyspaces with groups instead, in turns on one cluster: puts and gets on one
-shard and on 16, and the first page of a listing over 16 shards.
+shard and on 16, and the first page of a listing over 16 shards. --neighbour measures 200 puts
+a second in one keyspace, beside each kind of dtkv bench flood in another.
 
 Examples:
   dtkv bench suite
@@ -43,6 +44,9 @@ pub struct SuiteArgs {
     /// Measure a quiet keyspace instead, while another one floods the cluster
     #[arg(long, conflicts_with_all = ["only", "against", "keyspaces"])]
     pub neighbour: bool,
+    /// With --neighbour: measure only beside these floods
+    #[arg(long, value_enum, value_delimiter = ',', num_args = 1.., requires = "neighbour", value_name = "KIND")]
+    pub floods: Vec<Flood>,
     /// With --keyspaces: number of keys in the directory that is listed
     #[arg(long, default_value_t = 1_000_000, requires = "keyspaces", value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
@@ -132,7 +136,7 @@ mod tests {
     fn read(line: &str) -> Result<SuiteArgs, String> {
         match BenchArgs::read(&format!("suite {line}")).map_err(|error| error.to_string())?.command {
             Some(BenchCommand::Suite(args)) => Ok(args),
-            None => Err("no command".into()),
+            _ => Err("no command".into()),
         }
     }
 

@@ -5,6 +5,7 @@
 //! producer thread for each connection passes operations to the client without waiting for answers, and
 //! callbacks record the answers on the threads where they arrive.
 
+mod flood;
 mod gate;
 mod issue;
 mod load;
@@ -37,9 +38,11 @@ const PREFILL_BYTES: usize = 1 << 20;
 const DIRECTORY: &str = "bench";
 
 pub async fn run(context: &Context, args: BenchArgs) -> Result<Exit, CommandError> {
-    // Only from the shell, which is connected; otherwise it starts without a cluster.
-    if let Some(BenchCommand::Suite(suite)) = &args.command {
-        return suite::run(&context.settings, suite).await;
+    match &args.command {
+        // Only from the shell, which is connected; otherwise it starts without a cluster.
+        Some(BenchCommand::Suite(args)) => return suite::run(&context.settings, args).await,
+        Some(BenchCommand::Flood(args)) => return flood::run(context, args).await,
+        None => {}
     }
     unoptimized::check_self();
     unoptimized::check_nodes(context).await;

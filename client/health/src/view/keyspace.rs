@@ -28,6 +28,16 @@ pub struct KeyspaceView {
     pub used_bytes: u64,
     /// Memory of the answers that all shards remember for retries.
     pub answers_bytes: u64,
+    /// Bytes of its requests and responses in flight on all nodes.
+    pub inflight_bytes: u64,
+    /// Its watches. One across partitions counts once for each shard.
+    pub watches: u64,
+    /// Memory that is reserved for them.
+    pub watch_bytes: u64,
+    /// The estimated work of its calls, in thousandths of a core.
+    pub load_millicores: u64,
+    /// Whether its calls wait, because they have slowed another keyspace.
+    pub is_paced: bool,
     /// Number of nodes in all trees. A directory above the partitions counts once in each shard.
     pub keys: u64,
     /// Whether the sums lack shards that no node has reported.
@@ -55,10 +65,13 @@ impl KeyspaceView {
     /// The keyspaces of [`Reports::with_keyspaces`], by name.
     pub fn all(reports: &Reports, health: &Health) -> Vec<KeyspaceView> {
         let entries = reports.keyspaces.iter().flat_map(|listed| &listed.keyspaces);
-        entries.map(|entry| KeyspaceView::new(entry, shards_of(entry, &reports.groups), health)).collect()
+        entries.map(|entry| KeyspaceView::new(entry, reports, health)).collect()
     }
 
-    fn new(entry: &Keyspace, shards: &[GroupInfo], health: &Health) -> KeyspaceView {
+    fn new(entry: &Keyspace, reports: &Reports, health: &Health) -> KeyspaceView {
+        let shards = shards_of(entry, &reports.groups);
+        let activities =
+            Vec::from_iter(reports.nodes.values().filter_map(|node| node.activity_of(entry.number)));
         let view = |info: &GroupInfo| ShardView {
             shard: info.group_id - entry.group_id(0),
             used_bytes: used_bytes(info),
@@ -79,6 +92,11 @@ impl KeyspaceView {
             quota_bytes: Some(entry.quota_bytes).filter(|bytes| *bytes > 0),
             used_bytes: groups.iter().map(|shard| shard.used_bytes).sum(),
             answers_bytes: shards.iter().filter_map(newest).map(|replica| replica.answers_bytes).sum(),
+            inflight_bytes: activities.iter().map(|it| it.inflight_bytes).sum(),
+            watches: activities.iter().map(|it| it.watches).sum(),
+            watch_bytes: activities.iter().map(|it| it.watch_bytes).sum(),
+            load_millicores: activities.iter().map(|it| it.load_millicores).sum(),
+            is_paced: activities.iter().any(|it| it.paced),
             keys: groups.iter().map(|shard| shard.group.keys).sum(),
             is_partial: groups.len() < entry.shards as usize,
             warnings: health
@@ -99,6 +117,11 @@ impl KeyspaceView {
         format!("{bound}{}", usage(self.used_bytes, self.quota_bytes.unwrap_or(0)))
     }
 
+    fn load(&self) -> String {
+        let note = if self.is_paced { " (paced)" } else { "" };
+        format!("{:.2} cores{note}", self.load_millicores as f64 / 1_000.0)
+    }
+
     /// A table with one line for each keyspace.
     pub fn table<'a>(views: impl IntoIterator<Item = &'a KeyspaceView>) -> String {
         let row = |it: &KeyspaceView| {
@@ -108,12 +131,14 @@ impl KeyspaceView {
                 it.shards.to_string(),
                 it.keys.to_string(),
                 it.usage(),
+                it.watches.to_string(),
+                it.load(),
                 state(&it.warnings),
             ]
         };
         text::table(
-            &["KEYSPACE", "DEPTH", "SHARDS", "KEYS", "USED", "STATE"],
-            &[1, 2, 3],
+            &["KEYSPACE", "DEPTH", "SHARDS", "KEYS", "USED", "WATCHES", "LOAD", "STATE"],
+            &[1, 2, 3, 5],
             views.into_iter().map(row),
         )
     }
@@ -127,6 +152,8 @@ impl KeyspaceView {
             ("shards", self.shards.to_string()),
             ("used", self.usage() + if self.quota_bytes.is_none() { ", no quota" } else { "" }),
             ("answers", format!("{}, remembered for retries", size(self.answers_bytes))),
+            ("watches", format!("{}, with {}", self.watches, size(self.watch_bytes))),
+            ("load", format!("{}, with {} in flight", self.load(), size(self.inflight_bytes))),
         ]);
         let row = |ShardView { shard, used_bytes, group }: &ShardView| {
             let (leader, voters) = (text::nodes(group.leader.as_slice()), text::nodes(&group.voters));

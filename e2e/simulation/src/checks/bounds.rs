@@ -1,6 +1,7 @@
 //! Queues, logs and histories stay within their settings, and nothing is left over in the end.
 
 use super::replicas::Replicas;
+use super::shares;
 use crate::cluster::{Cluster, Machine};
 use crate::machine::disk::Disk;
 use crate::plan::{Addition, Setup};
@@ -80,6 +81,7 @@ impl Bounds {
                 "n{node} has queued {queued} bytes"
             );
             check_memory(node, machine, setup, replicas);
+            shares::check(node, machine, setup, replicas);
             for group in setup.groups().filter(|_| !machine.disk.has(|_| true)) {
                 let Some(status) = replicas.get(group, node).filter(|status| may_purge(status)) else {
                     continue;

@@ -102,6 +102,9 @@ impl Program {
         if self.setup().has(crate::plan::Addition::Bursts) {
             tokio::task::spawn_local(super::bursts::run(self.clone()));
         }
+        if self.setup().has(crate::plan::Addition::Greedy) && !self.setup().holds_format {
+            tokio::task::spawn_local(super::greedy::run(self.clone()));
+        }
         if let Some(group) = self.setup().filled_group() {
             self.records.is_filling.set(true);
             tokio::task::spawn_local(filling::run(self.clone(), group));

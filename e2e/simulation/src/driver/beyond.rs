@@ -11,6 +11,7 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
             "it needs no fault, but calls that only the model of keyspaces makes"
         }
         ReserveIgnoresOwed | FollowerFillsDisk => "it needs `--with small-disks`",
+        QuotaIgnored | AnswersUnbounded | ShareIgnored => "it needs `--with greedy`",
         SlowReaderClosed => "it needs `--with bursts`",
         LossIgnored => "it is about the files of RocksDB",
         FreedMemoryIgnored

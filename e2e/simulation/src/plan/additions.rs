@@ -15,6 +15,7 @@ const ROUND_TRIPS: [Ms; 6] = [50, 150, 250, 300, 400, 400];
 const BYTES_PER_MEGABIT: u64 = 125_000;
 /// The lowest value that nodes accept for their queues. The largest request fits.
 const QUEUE_BYTES_MIN: ByteSize = ByteSize::mib(8);
+const FEW_WATCHES: u32 = 200;
 /// The slowest clock loses so many millionths. The product asks for "nearly the same rate".
 const DRIFT_MAX: u64 = 10_000;
 
@@ -37,6 +38,8 @@ pub enum Addition {
     Bursts,
     /// Disks of 16 to 64 MiB and 5 to 200 MB/s, which a client fills and empties
     SmallDisks,
+    /// A keyspace whose clients ask for more keys, answers, watches and calls than it may have
+    Greedy,
 }
 
 impl Addition {
@@ -60,6 +63,7 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
             Addition::LargeRequests | Addition::PausesInWork => fit_limits(setup),
             Addition::Bursts => fit_bursts(setup),
             Addition::SmallDisks => shrink_disks(setup, rng),
+            Addition::Greedy => fit_greedy(setup),
             Addition::NoDial => {}
         }
     }
@@ -111,6 +115,17 @@ fn fit_bursts(setup: &mut Setup) {
     }
     for config in &mut setup.configs {
         config.limits.inflight_bytes_max = QUEUE_BYTES_MIN;
+    }
+}
+
+/// Gives nodes little room for calls and watches, and enough for the answers that a keyspace may remember.
+fn fit_greedy(setup: &mut Setup) {
+    fit_bursts(setup);
+    for config in &mut setup.configs {
+        config.node.memory_bytes = Some(ByteSize::mib(256));
+        config.engine.queue_bytes_max = ByteSize::mib(64);
+        config.raft.snapshot_bytes_per_second = ByteSize::mib(64);
+        config.watch.watches_max = FEW_WATCHES;
     }
 }
 
@@ -168,6 +183,7 @@ mod tests {
         let added = |additions: &[Addition]| {
             let Plan { setup, faults } = Plan::new(7, None, additions);
             let has = |kind| faults.iter().any(|fault| fault.kind == kind);
+            let has_few_watches = setup.config(1).watch.watches_max == FEW_WATCHES;
             [
                 setup.links.round_trip > 0,
                 setup.links.bytes_per_second.is_some(),
@@ -175,11 +191,12 @@ mod tests {
                 has(Kind::PauseInWork),
                 has(Kind::NoDial),
                 !setup.drifts.is_empty(),
-                setup.config(1).limits.inflight_bytes_max == QUEUE_BYTES_MIN,
+                setup.config(1).limits.inflight_bytes_max == QUEUE_BYTES_MIN && !has_few_watches,
                 !setup.volumes.is_empty(),
+                has_few_watches,
             ]
         };
-        assert_eq!(added(&[]), [false; 8]);
+        assert_eq!(added(&[]), [false; 9]);
         for (position, addition) in Addition::value_variants().iter().enumerate() {
             assert_eq!(added(&[*addition]), std::array::from_fn(|at| at == position), "{addition:?}");
         }

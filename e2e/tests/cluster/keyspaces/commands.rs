@@ -87,9 +87,10 @@ async fn benchmarks_spread_their_keys_and_compare_with_groups() -> Result<()> {
         shell.json("dtkv bench suite --keyspaces --listed-keys 2000 --rounds 1 -d 500ms -w 0s").await?;
     let loads = report["loads"].as_array().context("no loads")?;
     ensure!(loads.len() == 7 && loads.iter().all(|load| load["ratio"].as_f64() > Some(0.0)), "{report}");
-    let report = shell.json("dtkv bench suite --neighbour --rounds 1 -d 200ms -w 0s").await?;
+    let report =
+        shell.json("dtkv bench suite --neighbour --floods keys,locks --rounds 1 -d 200ms -w 0s").await?;
     let floods = report["floods"].as_array().context("no floods")?;
-    ensure!(floods.len() == 8 && floods.iter().all(|flood| flood["failed"] == 0), "{report}");
+    ensure!(floods.len() == 3 && floods.iter().all(|flood| flood["failed"] == 0), "{report}");
     cluster.client().admin().keyspace_destroy(&name).await?;
     cluster.finish()
 }

@@ -50,9 +50,11 @@ async fn a_stopped_shard_holds_up_neither_load_balancers_nor_heartbeats() -> Res
     let new = NewKeyspace::new("pairs").partition_depth(1).shards(8).replicas(2);
     cluster.client().admin().keyspace_create(&new).await?;
     let (http, client) = (cluster.node(1).http_address(), cluster.node(1).client_address());
+    wait_for_status(&http, "/readyz", 200).await?;
 
     cluster.node_mut(3).kill()?;
     wait_for_status(&http, "/readyz", 503).await?;
+    wait_for_status(&http, "/readyz?joined&serving", 200).await?;
     wait_for_status(&client, "/v1/health", 200).await?;
     let curl = Curl::new(&cluster, 1).await?;
     let heartbeat = [("-X PATCH", "/v1/keyspaces/pairs/owners/me?timeout=60s", 503, "of 8 shards have done")];
@@ -62,6 +64,7 @@ async fn a_stopped_shard_holds_up_neither_load_balancers_nor_heartbeats() -> Res
 
     cluster.node_mut(2).kill()?;
     wait_for_status(&client, "/v1/health", 503).await?;
+    wait_for_status(&http, "/readyz?joined&serving", 503).await?;
     cluster.finish()
 }
 

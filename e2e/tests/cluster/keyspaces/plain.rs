@@ -35,9 +35,9 @@ async fn any_node_routes_merges_and_explains_partitions() -> Result<()> {
     let keys = Vec::from_iter((10..30).map(|number| format!("cart.{number}")));
     let txn = json!({"then": [{"op": "remove", "key": "cart.10"}, {"op": "remove", "key": "cart.11"}]});
     let (once, rule) = ("-H 'Idempotency-Key: k'", "first 2 segments of a key are its partition");
+    let batch = async || curl.expect(&format!("{once} {}", items(&keys)), &carts("batch/put"), 200).await;
+    ensure!(batch().await?.json == batch().await?.json, "the batch has happened twice");
     curl.steps(&[
-        (&format!("{once} {}", items(&keys)), &carts("batch/put"), 200, ""),
-        (&format!("{once} {}", items(&keys)), &carts("batch/put"), 200, ""),
         (&format!("-d '{txn}'"), &carts("txn"), 400, "CROSS_PARTITION"),
         ("-d v", &carts("keys/cart.10?guard=lock.a:1"), 400, "CROSS_PARTITION"),
         ("-d v", &carts("keys/cart"), 400, rule),

@@ -1,5 +1,7 @@
 //! Two teams share a cluster, each with the manifest of the examples, while it is scaled, deleted and restored.
 
+mod isolation;
+
 use super::VALUES;
 use super::manual::Manual;
 use crate::kubernetes::operator_security::{dtkv, refused};
@@ -45,6 +47,24 @@ async fn edit(team: &Managed, spec: Value, reason: &str) -> Result<DtKvKeyspace>
 }
 
 impl Teams {
+    async fn create(name: &str, nodes: u32) -> Result<Teams> {
+        let values = ["--set", VALUES, "--set", "rbac.keyspaceNamespaces={*}"];
+        let store = Managed::install(Namespace::create(name).await?, "orders", &values).await?;
+        let team =
+            async |name| Managed::without_operator(store.namespace.neighbour(name).await?, "orders").await;
+        let teams = Teams { shop: team("shop").await?, bank: team("bank").await?, store };
+        teams.store.create(DtKvClusterSpec { nodes, ..teams.spec()? }).await?;
+        teams.store.wait_settled().await?;
+        Ok(teams)
+    }
+
+    async fn finish(self) -> Result<()> {
+        for part in [self.shop, self.bank, self.store] {
+            part.namespace.finish().await?;
+        }
+        Ok(())
+    }
+
     fn spec(&self) -> Result<DtKvClusterSpec> {
         let mut spec = self.store.spec(3, 1);
         (spec.tls, spec.access) = (Some(Tls::new(TlsMode::Required)), Some(Access::new(AccessMode::Enforce)));
@@ -165,9 +185,12 @@ impl Teams {
         poll_slowly("growth is refused", LONG, put).await?;
         println!("{}", self.bank.namespace.kubectl(&["get", "dtkvk", "-o=wide"]).await?);
         edit(&self.bank, json!({"destroy": "carts"}), "Destroyed").await?;
-        let left = dtkv(&self.store, "orders-1", "keyspace ls").await?;
-        ensure!(left.contains(&keyspace(&self.shop)) && !left.contains(&keyspace(&self.bank)), "{left}");
-        Ok(())
+        // A node lists its copy of the catalog, which follows within a second.
+        poll_slowly("only the other keyspace is left", LONG, async || {
+            let left = dtkv(&self.store, "orders-1", "keyspace ls").await?;
+            Ok(left.contains(&keyspace(&self.shop)) && !left.contains(&keyspace(&self.bank)))
+        })
+        .await
     }
 }
 
@@ -176,13 +199,8 @@ async fn teams_get_keyspaces_with_one_manifest_and_keep_their_data() -> Result<(
     if Kubernetes::skips("it runs an S3 server").await? {
         return Ok(());
     }
-    let values = ["--set", VALUES, "--set", "rbac.keyspaceNamespaces={*}"];
-    let store = Managed::install(Namespace::create("keyspaces").await?, "orders", &values).await?;
-    let team = async |name| Managed::without_operator(store.namespace.neighbour(name).await?, "orders").await;
-    let teams = Teams { shop: team("shop").await?, bank: team("bank").await?, store };
+    let teams = Teams::create("keyspaces", 3).await?;
     let Teams { store, shop, bank } = &teams;
-    store.create(teams.spec()?).await?;
-    store.wait_settled().await?;
     // Each key of the service is a partition.
     teams.apply(shop, &[SERVICE, ("Depth: 2", "Depth: 3"), ("shards: 2", "shards: 16")]).await?;
     teams.apply(bank, &[]).await?;
@@ -197,8 +215,5 @@ async fn teams_get_keyspaces_with_one_manifest_and_keep_their_data() -> Result<(
     let bucket = Bucket::start(store.namespace.cluster())?;
     let manual = Manual::open(&store.namespace, Some(&bucket))?;
     Box::pin(teams.everything_is_lost_and_restored(&manual)).await?;
-    for part in [teams.shop, teams.bank, teams.store] {
-        part.namespace.finish().await?;
-    }
-    Ok(())
+    teams.finish().await
 }

@@ -78,6 +78,13 @@ impl Pass {
             || self.holder.grants.any_in(&Realm::Keyspace(name.into(), None)).is_some()
     }
 
+    /// Whether the caller has any right in a group, so that its requests may count for the keyspace. Nothing is audited.
+    pub(crate) fn may_use(&self, group: u32) -> bool {
+        self.mode != Mode::Enforce
+            || self.may_operate()
+            || self.holder.grants.any_in(&self.realm(group)).is_some()
+    }
+
     #[inline]
     pub(super) fn is_catalog(&self, group: u32) -> bool {
         group == CATALOG_GROUP && self.realm(group) == Realm::Catalog

@@ -220,7 +220,7 @@ impl Pass {
         }
     }
 
-    fn is_outdated(&self) -> bool {
+    pub(crate) fn is_outdated(&self) -> bool {
         self.policies.has_changed().unwrap_or(false)
             || seconds_left(self.not_after, EXPIRY_GRACE_SECONDS) == Some(0)
     }

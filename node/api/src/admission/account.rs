@@ -60,8 +60,15 @@ impl Ledger {
 
     /// The account of a new connection.
     pub fn open(self: &Arc<Self>, origin: Arc<Origin>) -> Arc<Account> {
-        let (held, is_watched) = Default::default();
-        Arc::new(Account { ledger: self.clone(), origin, held, is_watched, runtime: Handle::current() })
+        let (held, is_watched, has_called) = Default::default();
+        Arc::new(Account {
+            ledger: self.clone(),
+            origin,
+            held,
+            is_watched,
+            has_called,
+            runtime: Handle::current(),
+        })
     }
 
     /// The bytes in both directions.
@@ -106,6 +113,7 @@ pub(crate) struct Account {
     held: [AtomicUsize; 2],
     /// Whether a task checks that the connection reads.
     is_watched: AtomicBool,
+    has_called: AtomicBool,
     /// Groups answer on other threads too.
     runtime: Handle,
 }
@@ -138,6 +146,11 @@ impl Account {
             self.runtime.spawn(self.clone().close_if_stalled());
         }
         charge
+    }
+
+    /// True once, for the call whose keyspace pays for accepting the connection.
+    pub fn take_first_call(&self) -> bool {
+        !self.has_called.load(Relaxed) && !self.has_called.swap(true, Relaxed)
     }
 
     /// Checks that the connection may begin another call.

@@ -7,6 +7,7 @@ use super::{Access, RETRY_AFTER_MS};
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,6 +108,7 @@ impl Budget {
     }
 
     fn check_share(&self, account: Option<&AtomicUsize>, amount: usize) -> Result<(), Failure> {
+        let account = account.filter(|_| !planted::has(Mistake::ShareIgnored));
         let Some(own) = account.map(|account| account.load(Relaxed)) else { return Ok(()) };
         let free = self.limit.saturating_sub(self.used()).saturating_sub(amount);
         if own <= amount.saturating_mul(EARLIER_COPIES) || own + amount <= free.saturating_mul(SHARE_FACTOR) {

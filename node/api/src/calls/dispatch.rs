@@ -7,6 +7,7 @@ use crate::access::{Pass, Realm, Writes};
 use crate::admission::Access;
 use crate::admission::account::Account;
 use crate::caller::{Author, Caller, margin};
+use crate::pacing::work::Work;
 use crate::service::Service;
 use bytes::Bytes;
 use dtkv_contract::keyspace::CATALOG_GROUP;
@@ -41,7 +42,7 @@ impl Service {
         result
     }
 
-    /// Rights are checked, and writes audited, where the call enters.
+    /// Rights are checked, keyspaces paced and writes audited where the call enters.
     pub(crate) async fn answer_allowed<C: Call>(
         &self,
         caller: Caller,
@@ -51,9 +52,22 @@ impl Service {
         let (group, needs) = C::destination(request);
         let realm = pass.realm(group.0);
         C::check(pass, request)?;
+        let mut turn = self.turn(group, || Work::of_call::<C>(request).with_connection(caller.is_first));
+        if let Some(turn) = &mut turn {
+            self.await_turn(turn, request.encoded_len(), self.latest_turn_of(caller)).await?;
+            // The rules may have changed while it waited.
+            if pass.is_outdated() {
+                let mut renewed = pass.clone();
+                renewed.renew()?;
+                C::check(&renewed, request)?;
+            }
+        }
         let writes = Writes::new((needs == Needs::Write).then_some(pass), group.0, || request);
         let result = self.answer::<C>(caller, pass, &realm, request).await;
         writes.record(result.as_ref());
+        if let (Some(turn), Ok(response)) = (turn, &result) {
+            turn.end(response.encoded_len());
+        }
         result
     }
 

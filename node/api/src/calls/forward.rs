@@ -112,7 +112,7 @@ impl Service {
         checks_lane: bool,
         deadline: Instant,
     ) -> Result<Body, Failure> {
-        let forwarder = match super::is_renewal(&call) {
+        let forwarder = match super::is_urgent(&call) {
             true => self.0.transport.urgent_forwarder(next),
             false => self.0.transport.forwarder(next),
         };

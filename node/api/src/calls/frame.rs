@@ -39,7 +39,11 @@ struct ForwardedFrame {
 pub(super) fn only_renews(request: Bytes) -> bool {
     let Ok(ForwardedFrame { frame, .. }) = decode(request) else { return false };
     let mut kinds = packed::ops(&frame.ops).flatten().map(|op| op.kind);
-    kinds.all(|kind| matches!(kind, Kind::Scope | Kind::KeepAlive | Kind::UpdateTtl | Kind::UpdateLease))
+    kinds.all(|kind| kind == Kind::Scope || is_renewal(kind))
+}
+
+pub(super) fn is_renewal(kind: Kind) -> bool {
+    matches!(kind, Kind::KeepAlive | Kind::UpdateTtl | Kind::UpdateLease)
 }
 
 /// What the reply to a frame needs besides its results.
@@ -75,13 +79,13 @@ impl Service {
         self.deadline((frame.timeout_ms > 0).then(|| Duration::from_millis(frame.timeout_ms.into())))
     }
 
-    pub(crate) fn read_frame(&self, frame: Frame) -> Result<Submission, Failure> {
+    pub(crate) fn read_frame(&self, frame: Frame, deadline: Instant) -> Result<Submission, Failure> {
         admission::check_count(frame.count)?;
         let consistency = Consistency::try_from(frame.consistency);
         let consistency = consistency.map_err(|_| unknown_consistency(frame.consistency))?;
         Ok(Submission {
             group: GroupId(frame.group_id),
-            deadline: self.frame_deadline(&frame),
+            deadline,
             ops: frame.ops,
             count: frame.count,
             access: Access::of(frame.read),
@@ -89,6 +93,7 @@ impl Service {
             generation: frame.generation,
             stamp: frame.shard_stamp,
             has_other_owner: false,
+            follows_write: false,
             judged: Judged::Here,
         })
     }
@@ -190,7 +195,7 @@ impl Service {
     ) -> Result<FrameReply, Failure> {
         let head = self.head_of(&request.frame);
         let judged = Judged::AtEntry(request.forbidden.iter().map(|at| *at as usize).collect());
-        let submission = Submission { deadline, judged, ..self.read_frame(request.frame.clone())? };
+        let submission = Submission { judged, ..self.read_frame(request.frame.clone(), deadline)? };
         let answer = tokio::time::timeout_at(deadline.into(), self.ask(submission, pass)).await;
         let (answer, _hold) = answer.map_err(|_| late(request.destination()))??;
         Ok(self.frame_reply(head, answer))

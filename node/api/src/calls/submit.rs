@@ -21,6 +21,8 @@ use std::time::Instant;
 
 /// A keyspace with at most this much in flight is not refused room for what others have in flight.
 const MODEST_BYTES_MAX: usize = 64 << 10;
+/// Enough for the largest entry of a keyspace, before and after.
+const CATALOG_CHANGE_BYTES_MAX: usize = 8 << 10;
 
 /// Packed operations for one group, as received.
 pub(crate) struct Submission {
@@ -36,6 +38,8 @@ pub(crate) struct Submission {
     pub stamp: u64,
     /// The only operation names another client than its scope, which frames must not do; see `caller::Once`.
     pub has_other_owner: bool,
+    /// An earlier frame of writes from the same stream to this group was unanswered when it arrived.
+    pub follows_write: bool,
     pub judged: Judged,
 }
 
@@ -140,9 +144,9 @@ impl Service {
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
         let of_modest_keyspace = hold.of_keyspace().filter(|bytes| *bytes <= MODEST_BYTES_MAX);
         let in_flight = of_modest_keyspace.unwrap_or(hold.of_others() + expected.created_bytes) as u64;
-        // The catalog is small, and destroying a keyspace to make room begins with a write to it.
+        // Destroying a keyspace to make room begins with a change of its entry in the catalog.
         let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
-        if !is_catalog {
+        if !is_catalog || proceeding.len() > CATALOG_CHANGE_BYTES_MAX {
             self.0.store.check_room(group, proceeding, in_flight)?;
         }
         self.check_disk_queue().map_err(|failure| group.refuse_write(failure))?;
@@ -199,7 +203,7 @@ fn pass_to_group<F>(
 ) where
     F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
 {
-    let Submission { ops, count, access, consistency, deadline, judged, .. } = submission;
+    let Submission { ops, count, access, consistency, deadline, follows_write, .. } = submission;
     let give = move |answer: Result<FrameResult, Failure>| {
         let mut hold = hold;
         let answer = answer.and_then(|answer| {
@@ -220,16 +224,15 @@ fn pass_to_group<F>(
         }
     };
     match access {
-        Access::Write => write(group, WriteFrame { ops, count, deadline, reply }, note, &judged),
+        Access::Write => write(group, WriteFrame { ops, count, deadline, reply }, note, follows_write),
         Access::Read => group.read(ReadFrame { ops, count, consistency, deadline, reply }),
     }
 }
 
-fn write(group: &Group, frame: WriteFrame, note: Option<ShardNote>, judged: &Judged) {
+fn write(group: &Group, frame: WriteFrame, note: Option<ShardNote>, follows_write: bool) {
     let heartbeat = (frame.count == 1).then(|| EmptyHeartbeat::find(group, &frame.ops)).flatten();
-    // Unlike a call, a frame must not overtake the earlier ones of its stream.
-    let Some(heartbeat) = heartbeat.filter(|_| matches!(judged, Judged::AsCall) || !group.has_open_writes())
-    else {
+    // A frame must not overtake the earlier ones of its stream.
+    let Some(heartbeat) = heartbeat.filter(|_| !follows_write || !group.has_open_writes()) else {
         return group.propose_noted(frame, note);
     };
     let group = group.clone();

@@ -165,6 +165,7 @@ impl Service {
             generation: write.generation,
             stamp: write.stamp,
             has_other_owner: write.has_other_owner(),
+            follows_write: false,
             judged: Judged::AsCall,
         };
         self.ask(submission, write.pass).await
@@ -194,6 +195,7 @@ impl Service {
             generation: 0,
             stamp: by.stamp,
             has_other_owner: false,
+            follows_write: false,
             judged: Judged::AsCall,
         };
         self.ask(submission, by.pass).await

@@ -3,7 +3,10 @@
 //! needs no limit of its own: until the connection takes a reply, the reply keeps its frame's place among the
 //! frames in flight, and its bytes in the account of the connection.
 //!
-//! A client that cannot reach a leader opens a stream on which frames are forwarded. There, each frame has a task.
+//! Frames that are forwarded or paced are `deferred`.
+
+mod deferred;
+mod open_writes;
 
 use super::message;
 use super::unbuffered::UNCOPIED_BYTES;
@@ -12,24 +15,26 @@ use crate::admission::account::{Account, Charge};
 use crate::admission::arriving::{Arrival, Arriving, PREFIX_BYTES, window_bytes};
 use crate::admission::{Access, Hold};
 use crate::caller::Caller;
+use crate::calls::submit::Submission;
 use crate::metrics::Gauged;
+use crate::pacing::Turn;
+use crate::pacing::work::Work;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
-use dtkv_contract::v1::failure::Reason;
+use deferred::LastWrites;
 use dtkv_contract::v1::{Frame, FrameReply};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_raft::group::reply::FrameResult;
 use futures::{Stream, StreamExt};
+use open_writes::{OpenWrite, OpenWrites};
 use prost::Message;
-use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
 /// A stream that is only busy has a place again within this time.
@@ -57,8 +62,16 @@ impl Replies {
     }
 }
 
-/// For each group, the task that forwards its last frame of writes.
-type LastWrites = HashMap<u32, JoinHandle<()>>;
+/// A frame that has been read.
+struct Taken {
+    frame: Frame,
+    arrived: Instant,
+    deadline: Instant,
+    turn: Option<Turn>,
+    write: Option<OpenWrite>,
+    place: OwnedSemaphorePermit,
+    replies: Arc<Replies>,
+}
 
 /// The replies of one stream.
 pub struct FrameReplies {
@@ -110,7 +123,8 @@ impl Service {
         replies: &Arc<Replies>,
     ) -> Result<(), Failure> {
         let places = Arc::new(Semaphore::new(self.0.options.frames_per_stream_max as usize));
-        let mut last_writes = LastWrites::new();
+        let mut last_writes = LastWrites::default();
+        let mut open_writes = OpenWrites::default();
         loop {
             // Backpressure: stop reading while the client has too many frames in flight.
             let next = async {
@@ -138,17 +152,18 @@ impl Service {
                     .map_err(|error| Status::internal(error.to_string()))
             });
             let (frame, renewed) = (frame.map_err(|status| self.unreadable(&status))?, pass.renew());
-            if caller.forwards_frames && renewed.is_ok() {
-                self.take_frame_to_forward(
-                    caller,
-                    frame,
-                    pass.clone(),
-                    place,
-                    replies.clone(),
-                    &mut last_writes,
-                );
+            let work = || Work::of_frame(&frame).with_connection(replies.account.take_first_call());
+            let turn = self.turn(GroupId(frame.group_id), work);
+            let turn = turn.filter(|_| renewed.is_ok() && pass.may_use(frame.group_id));
+            let must_wait = turn.as_ref().is_some_and(|turn| !turn.try_begin());
+            let is_deferred = must_wait || caller.forwards_frames || last_writes.hold_up(&frame);
+            let (arrived, deadline) = (clock::now(), self.frame_deadline(&frame));
+            let write = (!frame.read).then(|| open_writes.add(frame.group_id));
+            let taken = Taken { frame, arrived, deadline, turn, write, place, replies: replies.clone() };
+            if is_deferred && renewed.is_ok() {
+                self.defer_frame(caller, pass.clone(), taken, must_wait, &mut last_writes);
             } else {
-                self.take_frame(frame, renewed.clone().map(|_| &pass), place, replies.clone());
+                self.submit_frame(taken, renewed.clone().map(|_| &pass));
             }
             renewed?;
         }
@@ -174,20 +189,20 @@ impl Service {
         }
     }
 
-    fn take_frame(
-        &self,
-        frame: Frame,
-        pass: Result<&Pass, Failure>,
-        place: OwnedSemaphorePermit,
-        replies: Arc<Replies>,
-    ) {
+    fn submit_frame(&self, taken: Taken, pass: Result<&Pass, Failure>) {
+        let Taken { frame, arrived, deadline, turn, write, place, replies } = taken;
+        let follows_write = write.as_ref().is_some_and(|write| write.follows_another);
         let (head, count, access) = (self.head_of(&frame), frame.count, Access::of(frame.read));
-        let (service, started, group) = (self.clone(), clock::now(), frame.group_id);
+        let (service, group) = (self.clone(), frame.group_id);
         let pass = pass.and_then(|pass| replies.account.check_call().map(|()| pass));
         let answer = move |answer: Result<FrameResult, Failure>, _: Option<Hold>| {
+            drop(write);
+            if let (Some(turn), Ok(answer)) = (turn, &answer) {
+                turn.end(answer.results.len());
+            }
             let answer =
                 answer.and_then(|it| replies.account.check_answer(it.results.len(), access).map(|()| it));
-            service.0.metrics.frame(group, access, count, started, answer.as_ref().err());
+            service.0.metrics.frame(group, access, count, arrived, answer.as_ref().err());
             let reply = match answer {
                 Ok(answer) => service.frame_reply(head, answer),
                 Err(failure) => {
@@ -196,50 +211,9 @@ impl Service {
             };
             replies.send(reply, place);
         };
-        match pass.and_then(|pass| Ok((pass, self.read_frame(frame)?))) {
-            Ok((pass, submission)) => self.submit(submission, pass, answer),
+        match pass.and_then(|pass| Ok((pass, self.read_frame(frame, deadline)?))) {
+            Ok((pass, submission)) => self.submit(Submission { follows_write, ..submission }, pass, answer),
             Err(failure) => answer(Err(failure), None),
-        }
-    }
-
-    /// Forwarded calls can overtake each other, so a frame of writes waits for the previous one of its group.
-    fn take_frame_to_forward(
-        &self,
-        caller: Caller,
-        frame: Frame,
-        pass: Pass,
-        place: OwnedSemaphorePermit,
-        replies: Arc<Replies>,
-        last_writes: &mut LastWrites,
-    ) {
-        let (id, group, count, is_read) = (frame.id, frame.group_id, frame.count, frame.read);
-        let (service, started, deadline) = (self.clone(), clock::now(), self.frame_deadline(&frame));
-        last_writes.retain(|_, task| !task.is_finished());
-        let mut previous = if is_read { None } else { last_writes.remove(&group) };
-        let task = tokio::spawn(async move {
-            let forward = async {
-                replies.account.check_call()?;
-                if let Some(previous) = &mut previous {
-                    let _hold =
-                        service.0.budget.take(GroupId(group), frame.ops.len() + REQUEST_OVERHEAD_BYTES)?;
-                    let message = "earlier writes were still being forwarded at the deadline; try again";
-                    let waited = tokio::time::timeout_at(deadline.into(), previous).await;
-                    drop(waited.map_err(|_| Failure::new(Reason::GroupNotReady, message))?);
-                }
-                let reply = service.forward_frame(caller, &pass, frame, deadline).await?;
-                replies.account.check_answer(reply.results.len(), Access::of(is_read)).map(|()| reply)
-            };
-            let result = forward.await;
-            service.0.metrics.frame(group, Access::of(is_read), count, started, result.as_ref().err());
-            let reply = result.unwrap_or_else(|failure| service.failed_frame(id, failure));
-            replies.send(reply, place);
-            // The next frame must not overtake the previous one, even if this one has failed early.
-            if let Some(previous) = previous.filter(|task| !task.is_finished()) {
-                drop(previous.await);
-            }
-        });
-        if !is_read {
-            last_writes.insert(group, task);
         }
     }
 

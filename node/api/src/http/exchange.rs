@@ -10,8 +10,8 @@ use super::problem::ProblemDetails;
 use super::query::{self, Query};
 use super::routes::{Named, Route};
 use crate::access::{Need, Pass};
-use crate::admission::Hold;
 use crate::admission::account::Account;
+use crate::admission::{Hold, NO_GROUP};
 use crate::caller::Caller;
 use crate::errors;
 use crate::keyspace::{Address, Routed};
@@ -86,7 +86,8 @@ impl Exchange {
         let account = body.account.clone();
         let first_shard =
             |address: &Address| Some(service.0.store.catalog().named(&address.name)?.group_id(0));
-        let payer = GroupId(keyspace.as_ref().and_then(first_shard).unwrap_or(group_id));
+        let named = keyspace.as_ref().and_then(first_shard).unwrap_or(group_id);
+        let payer = if pass.may_use(named) { GroupId(named) } else { NO_GROUP };
         let (body, _hold) = body.read(&service, payer, route.takes, &head.headers).await?;
         Ok(Exchange { service, pass, head, group_id, keyspace, key, query, body, account, _hold })
     }

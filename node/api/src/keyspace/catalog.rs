@@ -222,7 +222,7 @@ impl Service {
         Vec::new()
     }
 
-    pub(super) fn peers(&self) -> impl Iterator<Item = NodeId> + use<> {
+    pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> + use<> {
         let me = self.0.store.node_id();
         self.nodes().into_iter().map(|node| NodeId(node.node_id)).filter(move |node| *node != me)
     }

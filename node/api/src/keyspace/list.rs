@@ -6,12 +6,14 @@ use super::router::Router;
 use crate::calls;
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::submit::unknown_consistency;
+use crate::pacing::work::Work;
 use bytes::Bytes;
 use dtkv_contract::keyspace::cursor::{Cursor, Position};
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::{LIST_BYTES_MAX, check_key};
 use dtkv_contract::v1::{self, Code, Consistency, ListResponse, WatchCursor};
 use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
 use dtkv_node_machine::tree::PageToken;
 use futures::{StreamExt, TryFutureExt, stream};
 use std::collections::BTreeMap;
@@ -82,9 +84,16 @@ impl Router<'_> {
     }
 
     pub async fn scan(&self, request: &ScanRequest) -> Result<ScanResponse, Failure> {
-        if let Some(shard) = self.shard_of(&request.key) {
-            return self.ask::<calls::Scan>(shard, request.clone()).await;
-        }
+        let response = match self.shard_of(&request.key) {
+            Some(shard) => self.ask::<calls::Scan>(shard, request.clone()).await?,
+            None => self.scan_all(request).await?,
+        };
+        // A search or a count costs far more than its answer shows.
+        self.service.add_work(GroupId(self.keyspace.group_id(0)), Work::of_scan(response.scanned));
+        Ok(response)
+    }
+
+    async fn scan_all(&self, request: &ScanRequest) -> Result<ScanResponse, Failure> {
         // A count needs the keys too: to know where it ends, and to count each directory once.
         let question = |after, room: Room| ScanRequest {
             after,

@@ -18,6 +18,7 @@ use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_machine::tree::Demand;
 use dtkv_node_raft::group::Group;
 use parking_lot::Mutex;
@@ -48,6 +49,8 @@ struct Usage {
     looked: Option<Instant>,
     /// While the keyspace is full.
     reserve: Option<Reserve>,
+    /// For writes that cannot grow the data, and for the others, which must not crowd them out.
+    new_sessions: [answers::Ration; 2],
 }
 
 /// By the group of the shard. In a question, all sizes are 0.
@@ -128,7 +131,7 @@ impl Service {
 
     fn check_keys(&self, keyspace: &Keyspace, used: u64, group: &Group, ops: &[u8]) -> Result<(), Failure> {
         let Keyspace { name, quota_bytes, .. } = keyspace;
-        if used < *quota_bytes || !admission::grows(ops) {
+        if used < *quota_bytes || !admission::grows(ops) || planted::has(Mistake::QuotaIgnored) {
             return Ok(());
         }
         let until_then = match group.demand_of(ops)? {

@@ -4,6 +4,7 @@ use super::{Address, Routed};
 use crate::access::Pass;
 use crate::admission::Hold;
 use crate::caller::{Caller, Forwarding};
+use crate::pacing::latest_turn;
 use crate::service::Service;
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::check_key_or_root;
@@ -13,6 +14,8 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use futures::future::{BoxFuture, join_all, try_join_all};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// One attempt of a call, with one map of its keyspace.
 pub(crate) struct Router<'a> {
@@ -21,6 +24,8 @@ pub(crate) struct Router<'a> {
     pub keyspace: Arc<Keyspace>,
     pub caller: Caller,
     pub pass: &'a Pass,
+    /// Only one part of the first call of a connection pays for that.
+    is_first: AtomicBool,
 }
 
 impl Service {
@@ -33,10 +38,13 @@ impl Service {
         attempt: impl Fn(Router<'a>) -> F,
     ) -> Result<T, Failure> {
         let deadline = self.deadline_of(caller);
-        let caller = Caller { forwarding: Forwarding::On, deadline: Some(deadline), ..caller };
+        let latest_turn = Some(latest_turn(deadline));
+        let caller = Caller { forwarding: Forwarding::On, deadline: Some(deadline), latest_turn, ..caller };
         let mut keyspace = self.resolve(&address.name, false, deadline).await?;
         loop {
-            let router = Router { service: self, address, keyspace: keyspace.clone(), caller, pass };
+            let is_first = caller.is_first.into();
+            let router =
+                Router { service: self, address, keyspace: keyspace.clone(), caller, pass, is_first };
             let failure = match attempt(router).await {
                 Err(failure) if is_map_in_doubt(&failure) => failure,
                 result => return result,
@@ -108,7 +116,8 @@ impl Router<'_> {
         Box::pin(async move {
             let group = self.keyspace.group_id(shard);
             C::set_group(&mut request, group);
-            let result = self.service.answer_allowed::<C>(self.caller_of(shard), self.pass, &request).await;
+            let caller = Caller { is_first: self.is_first.swap(false, Relaxed), ..self.caller_of(shard) };
+            let result = self.service.answer_allowed::<C>(caller, self.pass, &request).await;
             self.service.0.metrics.traffic.add(group, 1, result.as_ref().err());
             result
         })

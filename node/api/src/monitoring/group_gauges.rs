@@ -1,16 +1,15 @@
 //! Metrics of the node and of each of its replicas. They are collected when Prometheus asks, because groups
 //! come and go and nothing should be maintained between two scrapes.
 
-use crate::admission::Budget;
-use dtkv_contract::v1::{GroupStatus, IdentityResponse, Integrity, Role};
+use dtkv_contract::v1::{GroupStatus, IdentityResponse, Integrity, KeyspaceActivity, Role};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::telemetry::register;
 use dtkv_node_raft::store::catalog::Catalog;
 use parking_lot::Mutex;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 
-/// A metric of a replica: name, help text, and how to read it from the replica's status.
-type Column = (&'static str, &'static str, fn(&GroupStatus) -> u64);
+/// A metric of a replica or a keyspace: name, help text, and how to read it.
+type Column<T = GroupStatus> = (&'static str, &'static str, fn(&T) -> u64);
 
 const COLUMNS: [Column; 13] = [
     ("dtkv_group_is_leader", "1 if this replica leads.", |s| (s.role() == Role::Leader).into()),
@@ -34,11 +33,26 @@ const COLUMNS: [Column; 13] = [
     ),
 ];
 
-/// What keyspaces hold of the budgets of this node.
-const HOLDS: [(&str, &str); 3] = [
-    ("dtkv_keyspace_inflight_bytes", "Bytes of a keyspace's requests and responses in flight on this node."),
-    ("dtkv_keyspace_watches", "Watches that this node's replicas of a keyspace serve."),
-    ("dtkv_keyspace_watch_bytes", "Memory that is reserved for the watches of a keyspace on this node."),
+const ACTIVITY: [Column<KeyspaceActivity>; 5] = [
+    (
+        "dtkv_keyspace_inflight_bytes",
+        "Bytes of a keyspace's requests and responses in flight on this node.",
+        |a| a.inflight_bytes,
+    ),
+    ("dtkv_keyspace_watches", "Watches that this node's replicas of a keyspace serve.", |a| a.watches),
+    (
+        "dtkv_keyspace_watch_bytes",
+        "Memory that is reserved for the watches of a keyspace on this node.",
+        |a| a.watch_bytes,
+    ),
+    ("dtkv_keyspace_load_millicores", "Estimated work of a keyspace's calls that enter at this node.", |a| {
+        a.load_millicores
+    }),
+    (
+        "dtkv_keyspace_is_paced",
+        "1 while a keyspace's calls wait, because they have slowed another one.",
+        |a| a.paced.into(),
+    ),
 ];
 
 /// Entries that the slowest member of the group is missing, as the leader sees it; 0 on other replicas.
@@ -61,7 +75,7 @@ pub struct GroupGauges {
     shard_bytes: IntGaugeVec,
     answers_bytes: IntGaugeVec,
     quota_bytes: IntGaugeVec,
-    holds: [IntGaugeVec; 3],
+    activity: [IntGaugeVec; 5],
     columns: Vec<IntGaugeVec>,
     /// Two concurrent scrapes would see each other's half-filled columns.
     scraping: Mutex<()>,
@@ -114,7 +128,7 @@ impl GroupGauges {
                 "On the leader of a shard: memory of the answers that it remembers for retries.",
                 &["keyspace", "shard"],
             ),
-            holds: HOLDS.map(|(name, help)| vector(name, help, &["keyspace"])),
+            activity: ACTIVITY.map(|(name, help, _)| vector(name, help, &["keyspace"])),
             quota_bytes: vector(
                 "dtkv_keyspace_quota_bytes",
                 "On the leaders of its shards: the quota of a keyspace, if it has one.",
@@ -158,12 +172,13 @@ impl GroupGauges {
         render()
     }
 
-    /// To be called during a scrape, with the budgets in the order of `HOLDS`.
-    pub(super) fn set_holds(&self, catalog: &Catalog, budgets: [&Budget; 3]) {
-        for (vector, budget) in self.holds.iter().zip(budgets) {
-            vector.reset();
-            for keyspace in catalog.all() {
-                vector.with_label_values(&[&keyspace.name]).set(budget.used_by(keyspace.number) as i64);
+    /// To be called during a scrape.
+    pub(super) fn set_activities(&self, catalog: &Catalog, activities: &[KeyspaceActivity]) {
+        self.activity.iter().for_each(IntGaugeVec::reset);
+        for keyspace in catalog.all() {
+            let Some(activity) = activities.iter().find(|it| it.number == keyspace.number) else { continue };
+            for (vector, (_, _, value)) in self.activity.iter().zip(ACTIVITY) {
+                vector.with_label_values(&[&keyspace.name]).set(value(activity) as i64);
             }
         }
     }

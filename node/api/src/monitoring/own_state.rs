@@ -36,6 +36,25 @@ impl Service {
             rules_problem: access.problem().or_else(|| access.entrance.audit.problem()).unwrap_or_default(),
             rules_warning: access.warning().unwrap_or_default(),
             links: self.0.transport.links(),
+            keyspaces: self.activities().into_iter().filter(|activity| !is_idle(activity)).collect(),
         }
     }
+
+    /// What each keyspace uses of this node at the moment.
+    pub fn activities(&self) -> Vec<v1::KeyspaceActivity> {
+        let (loads, watches) = (self.own_loads(), &self.0.watch_budgets);
+        let activity = |number| v1::KeyspaceActivity {
+            number,
+            inflight_bytes: self.0.budget.used_by(number) as u64,
+            watches: watches.count.used_by(number) as u64,
+            watch_bytes: watches.memory.used_by(number) as u64,
+            load_millicores: loads.of(number).rate as u64 / 1_000,
+            paced: loads.of(number).is_paced,
+        };
+        self.0.store.catalog().all().map(|keyspace| activity(keyspace.number)).collect()
+    }
+}
+
+fn is_idle(activity: &v1::KeyspaceActivity) -> bool {
+    *activity == v1::KeyspaceActivity { number: activity.number, ..Default::default() }
 }

@@ -10,10 +10,17 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, H
 use axum::http::{StatusCode, Uri};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use dtkv_node_base::telemetry;
+use dtkv_node_base::{clock, telemetry};
 use dtkv_node_net::accept::Port;
+use dtkv_node_raft::group::Group;
 use prometheus::Registry;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+/// After a start, a replica without a leader may just not have heard of it yet.
+const LEADERS_FOUND_WITHIN: Duration = Duration::from_secs(30);
 
 /// Serves the monitoring port.
 pub struct MonitoringPort {
@@ -21,6 +28,8 @@ pub struct MonitoringPort {
     registry: Registry,
     groups: GroupGauges,
     notices: Vec<String>,
+    started: Instant,
+    was_ready: AtomicBool,
 }
 
 type Shared = State<Arc<MonitoringPort>>;
@@ -33,7 +42,7 @@ impl MonitoringPort {
         groups: GroupGauges,
         notices: Vec<String>,
     ) -> MonitoringPort {
-        MonitoringPort { service, registry, groups, notices }
+        MonitoringPort { service, registry, groups, notices, started: clock::now(), was_ready: false.into() }
     }
 
     /// All routes of the port.
@@ -57,6 +66,15 @@ impl MonitoringPort {
     pub async fn serve(self, port: Port) -> std::io::Result<()> {
         let stop = self.service.0.stop.clone();
         axum::serve(port, self.router()).with_graceful_shutdown(stop.cancelled_owned()).await
+    }
+
+    /// Whether the node serves and counts for the quorums of its groups, so that Kubernetes may count it too.
+    fn only_awaits_others(&self) -> bool {
+        let has_found_leaders =
+            self.was_ready.load(Relaxed) || self.started.elapsed() >= LEADERS_FOUND_WITHIN;
+        has_found_leaders
+            && self.service.is_serving()
+            && !self.service.0.store.groups().iter().any(Group::has_gone_back)
     }
 
     fn view(&self) -> Page {
@@ -91,20 +109,24 @@ async fn metrics(State(port): Shared) -> impl IntoResponse {
     service.metrics.inflight_bytes.set(service.budget.used() as i64);
     service.metrics.connection_bytes.set(service.ledger.held() as i64);
     let (identity, groups) = (service.store.identity(), statuses(&service.store));
-    let (catalog, watches) = (service.store.catalog(), &service.watch_budgets);
+    let catalog = service.store.catalog();
     let text = port.groups.scrape(&identity, &groups, &catalog, || {
-        port.groups.set_holds(&catalog, [&service.budget, &watches.count, &watches.memory]);
+        port.groups.set_activities(&catalog, &port.service.activities());
         telemetry::render(&port.registry)
     });
     (typed("text/plain; version=0.0.4; charset=utf-8"), text)
 }
 
-/// With `?joined`, a node without a cluster is not ready: it may have lost its disk.
+/// With `?joined`, a node without a cluster is not ready: it may have lost its disk. With `?serving`, a group that has
+/// stopped on all nodes does not count.
 async fn ready(State(port): Shared, uri: Uri) -> impl IntoResponse {
-    let must_join = uri.query().is_some_and(|query| query.split('&').any(|part| part == "joined"));
-    let is_outside = must_join && port.service.0.store.cluster_id().is_empty();
+    let has = |option| uri.query().is_some_and(|query| query.split('&').any(|part| part == option));
+    let is_outside = has("joined") && port.service.0.store.cluster_id().is_empty();
     let outside = is_outside.then(|| "it has not joined a cluster".to_owned());
-    if let Some(why) = port.service.obstacle().or(outside) {
+    let obstacle = port.service.obstacle();
+    port.was_ready.fetch_or(obstacle.is_none(), Relaxed);
+    let obstacle = obstacle.filter(|_| !(has("serving") && port.only_awaits_others()));
+    if let Some(why) = obstacle.or(outside) {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"));
     }
     // A node whose disk or memory is nearly full still serves reads and removes, so it stays ready.

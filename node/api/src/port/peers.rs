@@ -7,6 +7,7 @@ use crate::errors;
 use crate::keyspace::{catalog, quota};
 use crate::monitoring::load;
 use crate::monitoring::overview;
+use crate::pacing::loads;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};
 use crate::watch::plain::{Plain, StateWatch};
 use dtkv_contract::v1::WatchEventsRequest;
@@ -94,6 +95,8 @@ impl Service {
             catalog::COPY => self.answer_copy(request),
             catalog::FOLLOW => Ok(self.note_catalog()),
             quota::METHOD => self.answer_usage(request),
+            loads::LOADS => Ok(self.own_loads().encode_to_vec()),
+            loads::CUT => self.answer_cut(request),
             PROBE => Ok(Vec::new()),
             overview::METHOD => Ok(self.report().encode_to_vec()),
             load::METHOD => Ok(self.0.history.samples().encode_to_vec()),

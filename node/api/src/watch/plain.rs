@@ -17,10 +17,12 @@ use crate::admission::Hold;
 use crate::caller::{Caller, Forwarding};
 use crate::calls::forward::{Hop, Route, Target, may_retry};
 use crate::calls::{self, Needs};
+use crate::pacing::work::Work;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, check_key_or_root};
 use dtkv_contract::v1::{self, Code};
+use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use feed::{Changes, Feed};
@@ -29,6 +31,9 @@ use permit::Permit;
 use prost::Message;
 use std::pin::pin;
 use std::time::{Duration, Instant};
+
+/// After a larger response, a watch does not wait for its turn.
+const PACED_BYTES_MAX: usize = 4 << 10;
 
 /// The responses of a watch. The first one is ready at once.
 pub(crate) type Responses<R> = stream::BoxStream<'static, Result<R, Failure>>;
@@ -73,6 +78,8 @@ struct Watcher<W> {
     request: W,
     /// None before the first response.
     source: Option<Supplier>,
+    /// The size of the last response.
+    sent_bytes: usize,
     is_over: bool,
     _hold: Hold,
 }
@@ -88,8 +95,19 @@ impl Service {
         request.prepare()?;
         let mut permit = Permit::new(pass, &request)?;
         let _hold = self.0.watch_budgets.take_stream(request.group(), request.encoded_len())?;
+        let wait_max = self.latest_turn_of(caller).saturating_duration_since(clock::now());
+        self.pace_watch(request.group(), Work::of_watch(request.encoded_len()), wait_max).await;
         let (service, identity) = (self.clone(), String::new());
-        let mut watcher = Watcher { service, caller, identity, request, source: None, is_over: false, _hold };
+        let mut watcher = Watcher {
+            service,
+            caller,
+            identity,
+            request,
+            source: None,
+            sent_bytes: 0,
+            is_over: false,
+            _hold,
+        };
         let first = watcher.next(&mut permit).await?;
         let rest = stream::unfold((watcher, permit), |(mut watcher, mut permit)| async move {
             if watcher.is_over { None } else { Some((watcher.next(&mut permit).await, (watcher, permit))) }
@@ -143,8 +161,17 @@ impl<W: Plain> Watcher<W> {
     async fn find_next(&mut self) -> Result<W::Response, Failure> {
         let interval = self.service.0.options.watch.progress_interval;
         let forwards = self.caller.forwarding == Forwarding::On;
+        let due = clock::now() + interval;
+        if let Some(source) = &self.source {
+            // Small events gather meanwhile, and then share a response. A busy watch would fall behind the history, and
+            // a peer keeps nothing else for it.
+            let may_wait = matches!(source, Supplier::Here(_)) && self.sent_bytes <= PACED_BYTES_MAX;
+            let wait_max = if may_wait { interval } else { Duration::ZERO };
+            self.service.pace_watch(self.request.group(), Work::of_watch(self.sent_bytes), wait_max).await;
+        }
+        let wait = due.saturating_duration_since(clock::now());
         let mut response = match self.source.take() {
-            Some(source) => match self.read(source, interval, self.deadline() + interval).await {
+            Some(source) => match self.read(source, wait, self.deadline() + wait).await {
                 Err(failure) if forwards && may_retry(Needs::AnyReplica, &failure) => {
                     Box::pin(self.connect(self.deadline())).await?
                 }
@@ -158,6 +185,7 @@ impl<W: Plain> Watcher<W> {
             response = Box::pin(self.find_history()).await.unwrap_or(response);
         }
         self.request.advance(&mut response, u32::try_from(interval.as_millis()).unwrap_or(u32::MAX));
+        self.sent_bytes = response.encoded_len();
         Ok(response)
     }
 

@@ -115,9 +115,9 @@ impl Blueprint<'_> {
             // Allows an hour, because the port is served only after recovery.
             startup_probe: Some(probe("/healthz", 2, 1_800)),
             liveness_probe: Some(probe("/healthz", 10, 6)),
-            // The disruption budget must not count a pod that returns with an empty disk. Nodes up to 0.24.0 ignore
-            // the query.
-            readiness_probe: Some(probe("/readyz?joined", 2, 2)),
+            // The disruption budget must not count a pod that returns with an empty disk, and the Service must keep
+            // the pods of a stopped shard. Nodes up to 0.24.0 ignore the query.
+            readiness_probe: Some(probe("/readyz?joined&serving", 2, 2)),
             termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
             ..Container::default()
         }

@@ -102,7 +102,7 @@ fn a_pod_is_ready_only_when_its_node_has_joined() {
     let cluster = minimal();
     let blueprint = Blueprint::new(&cluster, "dtkv/node");
     let pod = blueprint.pod(&blueprint.node(1, None, None));
-    assert_eq!(pod["spec"]["containers"][0]["readinessProbe"]["httpGet"]["path"], "/readyz?joined");
+    assert_eq!(pod["spec"]["containers"][0]["readinessProbe"]["httpGet"]["path"], "/readyz?joined&serving");
 }
 
 /// If this hash changes, an upgrade of the operator restarts the nodes of every cluster.

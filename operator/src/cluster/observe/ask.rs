@@ -119,6 +119,14 @@ async fn ask_node(stores: &Stores, id: NodeId, node: &NodeAdmin) -> Option<NodeA
     let groups = stores.count("ListGroups", with_shards.list_groups());
     let nodes = stores.count("ListNodes", node.list_nodes());
     let (groups, nodes) = futures::future::try_join(groups, nodes).await.ok()?;
+    // The replicas of a node that shuts down look failed, and a recovery would pass over their data. The stop may have
+    // begun after the first question.
+    if groups.groups.iter().any(|status| !status.failure.is_empty()) {
+        let health = stores.count("Identity", node.identity()).await.ok()?.health;
+        if health.is_some_and(|health| health.stopping) {
+            return None;
+        }
+    }
     Some(NodeAnswer { identity, groups: groups.groups, nodes })
 }
 

@@ -106,7 +106,7 @@ class IdentityResponse(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: bool = ..., evicting_leaders: bool = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: bool = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: bool = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: bool = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: bool = ..., unoptimized: bool = ..., restore: _Optional[_Union[RestoreState, _Mapping]] = ..., awaits_restore: bool = ..., known_groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., next_first_index: _Optional[int] = ...) -> None: ...
 
 class NodeHealth(_message.Message):
-    __slots__ = ("stopping", "disk_wait_ms", "disk_stalled", "replicas_gone_back", "overload", "certificate_problem", "rules_problem", "links", "rules_warning")
+    __slots__ = ("stopping", "disk_wait_ms", "disk_stalled", "replicas_gone_back", "overload", "certificate_problem", "rules_problem", "links", "rules_warning", "keyspaces")
     STOPPING_FIELD_NUMBER: _ClassVar[int]
     DISK_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     DISK_STALLED_FIELD_NUMBER: _ClassVar[int]
@@ -116,6 +116,7 @@ class NodeHealth(_message.Message):
     RULES_PROBLEM_FIELD_NUMBER: _ClassVar[int]
     LINKS_FIELD_NUMBER: _ClassVar[int]
     RULES_WARNING_FIELD_NUMBER: _ClassVar[int]
+    KEYSPACES_FIELD_NUMBER: _ClassVar[int]
     stopping: bool
     disk_wait_ms: int
     disk_stalled: bool
@@ -125,7 +126,24 @@ class NodeHealth(_message.Message):
     rules_problem: str
     links: _containers.RepeatedCompositeFieldContainer[PeerLink]
     rules_warning: str
-    def __init__(self, stopping: bool = ..., disk_wait_ms: _Optional[int] = ..., disk_stalled: bool = ..., replicas_gone_back: _Optional[int] = ..., overload: _Optional[str] = ..., certificate_problem: _Optional[str] = ..., rules_problem: _Optional[str] = ..., links: _Optional[_Iterable[_Union[PeerLink, _Mapping]]] = ..., rules_warning: _Optional[str] = ...) -> None: ...
+    keyspaces: _containers.RepeatedCompositeFieldContainer[KeyspaceActivity]
+    def __init__(self, stopping: bool = ..., disk_wait_ms: _Optional[int] = ..., disk_stalled: bool = ..., replicas_gone_back: _Optional[int] = ..., overload: _Optional[str] = ..., certificate_problem: _Optional[str] = ..., rules_problem: _Optional[str] = ..., links: _Optional[_Iterable[_Union[PeerLink, _Mapping]]] = ..., rules_warning: _Optional[str] = ..., keyspaces: _Optional[_Iterable[_Union[KeyspaceActivity, _Mapping]]] = ...) -> None: ...
+
+class KeyspaceActivity(_message.Message):
+    __slots__ = ("number", "inflight_bytes", "watches", "watch_bytes", "load_millicores", "paced")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    INFLIGHT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    WATCHES_FIELD_NUMBER: _ClassVar[int]
+    WATCH_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LOAD_MILLICORES_FIELD_NUMBER: _ClassVar[int]
+    PACED_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    inflight_bytes: int
+    watches: int
+    watch_bytes: int
+    load_millicores: int
+    paced: bool
+    def __init__(self, number: _Optional[int] = ..., inflight_bytes: _Optional[int] = ..., watches: _Optional[int] = ..., watch_bytes: _Optional[int] = ..., load_millicores: _Optional[int] = ..., paced: bool = ...) -> None: ...
 
 class PeerLink(_message.Message):
     __slots__ = ("node_id", "connected", "unanswered_ms", "failure", "last_contact_ms")

@@ -78,6 +78,9 @@
  * @property {number} partition_depth
  * @property {number} used_bytes
  * @property {number} [answers_bytes]
+ * @property {number} [watches]
+ * @property {number} [load_millicores]
+ * @property {boolean} [is_paced]
  * @property {number} [quota_bytes]
  * @property {Group[]} shards
  */

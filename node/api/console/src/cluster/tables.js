@@ -65,11 +65,19 @@ export function keyspaceTable(keyspaces, caller) {
     { title: "Keys", style: "number wide", cell: ({ shards }) => number(sum(shards, (shard) => shard.keys)) },
     { title: "Usage", style: "number", cell: usage },
     { title: "Answers", style: "number wide", cell: (keyspace) => optional(keyspace.answers_bytes, size) },
+    { title: "Watches", style: "number wide", cell: (keyspace) => optional(keyspace.watches, number) },
+    { title: "Load", style: "number wide", cell: keyspaceLoad },
   ];
   const sorted = keyspaces.toSorted((a, b) => URGENCY[b.health] - URGENCY[a.health] || fullness(b) - fullness(a));
   const note = `${KEYSPACES_MAX} of ${number(keyspaces.length)}, problems and the fullest first. ${ZOOM}`;
   const isCut = keyspaces.length > KEYSPACES_MAX;
   return card("Keyspaces", isCut && muted(note), table(columns, isCut ? sorted.slice(0, KEYSPACES_MAX) : keyspaces));
+}
+
+/** @param {Keyspace} keyspace */
+function keyspaceLoad(keyspace) {
+  const note = keyspace.is_paced ? " (paced)" : "";
+  return optional(keyspace.load_millicores, (load) => `${(load / 1000).toFixed(2)} cores${note}`);
 }
 
 /** @param {Keyspace} keyspace */

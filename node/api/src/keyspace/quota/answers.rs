@@ -1,29 +1,56 @@
 //! Bounds the answers that groups remember for retries.
 //!
 //! At its limit, a keyspace refuses the writes that would add much to them. The others still fit, so at a higher limit
-//! large answers are dropped, as they are in a full group. Leaders also drop idle sessions that no write has dropped.
+//! large answers are dropped, as they are in a full group. No session may be dropped early, so beyond twice the limit new ones
+//! are rationed. Leaders also drop idle sessions that no write has dropped.
 
 use super::Usage;
 use crate::admission::{self, scope};
 use crate::service::Service;
+use dtkv_contract::limits::SESSION_IDLE_MS;
 use dtkv_contract::packed::single_ops;
 use dtkv_contract::v1::Keyspace;
+use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::FORMAT_TRIMMED_SESSIONS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_raft::group::Group;
 use futures::{StreamExt, stream};
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Enough for about 20,000 clients or idempotency keys.
 const LIMIT_BYTES_MIN: u64 = 16 << 20;
 const EXCESS_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 const GROUPS_AT_ONCE: usize = 16;
+/// A session with one small answer.
+const SESSION_BYTES: f64 = 800.0;
+/// An unused ration is saved for this time.
+const RATION_SAVED_FOR: Duration = Duration::from_secs(180);
+const RATION_RETRY_AFTER_MS: u32 = 200;
+
+/// Admits new sessions so slowly that they expire before they fill another limit.
+#[derive(Default)]
+pub(super) struct Ration {
+    spent_until: Option<Instant>,
+}
+
+impl Ration {
+    fn take(&mut self, limit: u64, now: Instant) -> bool {
+        let spent_until = self.spent_until.map_or(now, |until| until.max(now));
+        let is_left = spent_until <= now + RATION_SAVED_FOR;
+        if is_left {
+            let interval = Duration::from_millis(SESSION_IDLE_MS).mul_f64(SESSION_BYTES / limit as f64);
+            self.spent_until = Some(spent_until + interval);
+        }
+        is_left
+    }
+}
 
 pub(super) fn limit(keyspace: &Keyspace) -> u64 {
-    keyspace.quota_bytes.max(LIMIT_BYTES_MIN)
+    if planted::has(Mistake::AnswersUnbounded) { u64::MAX } else { keyspace.quota_bytes.max(LIMIT_BYTES_MIN) }
 }
 
 /// The size to which the largest shards must shrink, so that all fit into `room`; None if they fit.
@@ -51,17 +78,34 @@ impl Service {
         let Some(scope) = scope::first(ops).filter(|_| used >= limit) else { return Ok(()) };
         // A client that has a session acknowledges its earlier answers.
         let is_known = group.lowest_sequence(&scope.client_id).is_some();
-        let has_reserve = used / 2 < limit && single_ops(ops).any(|op| op.ttl_ms.is_some());
-        if (is_known || has_reserve || !admission::grows(ops))
-            && group.bytes_read_by(ops)? <= scope::SMALL_ANSWER_BYTES_MAX
-        {
-            return Ok(());
+        let is_vital = !admission::grows(ops) || single_ops(ops).any(|op| op.ttl_ms.is_some());
+        if (is_known || is_vital) && group.bytes_read_by(ops)? <= scope::SMALL_ANSWER_BYTES_MAX {
+            return if is_known || used / 2 < limit {
+                Ok(())
+            } else {
+                self.ration_session(keyspace, group, ops)
+            };
         }
         let message = format!(
             "keyspace {name} remembers {used} bytes of answers for retries, each for an hour, and the limit is {limit}; \
              raise the quota above that, use fewer idempotency keys or short-lived clients, or read less in transactions"
         );
         Err(self.exceeded(keyspace, group, message))
+    }
+
+    fn ration_session(&self, keyspace: &Keyspace, group: &Group, ops: &[u8]) -> Result<(), Failure> {
+        let (name, limit) = (&keyspace.name, limit(keyspace));
+        let kind = usize::from(admission::grows(ops));
+        if self.0.quotas.0.lock().entry(name.clone()).or_default().new_sessions[kind]
+            .take(limit, clock::now())
+        {
+            return Ok(());
+        }
+        let message = format!(
+            "keyspace {name} remembers over twice its limit of {limit} bytes of answers for retries, so it takes new \
+             idempotency keys and clients only slowly; try again, leave out the key, or raise the quota"
+        );
+        Err(group.refuse_write(Failure::overloaded(message, RATION_RETRY_AFTER_MS)))
     }
 
     /// Drops large answers of the keyspaces that are beyond one and a half times their limit.
@@ -116,6 +160,18 @@ impl Service {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rationed_sessions_never_stop_and_fill_about_one_limit_in_their_life() {
+        let (mut ration, began) = (Ration::default(), clock::now());
+        let in_second = |second| {
+            let now = began + Duration::from_secs(second);
+            (0..2_000).take_while(|_| ration.take(LIMIT_BYTES_MIN, now)).count()
+        };
+        let taken = Vec::from_iter((0..SESSION_IDLE_MS / 1_000).map(in_second));
+        assert!(taken[0] > 1_000 && taken.iter().all(|sessions| *sessions >= 5));
+        assert!(taken.iter().sum::<usize>() as f64 * SESSION_BYTES < 1.1 * LIMIT_BYTES_MIN as f64);
+    }
 
     #[test]
     fn the_largest_shards_share_what_the_others_leave() {

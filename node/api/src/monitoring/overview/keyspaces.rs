@@ -19,6 +19,12 @@ pub struct KeyspaceStatus {
     used_bytes: u64,
     /// Memory of the answers that these shards remember for retries.
     answers_bytes: u64,
+    /// A watch across partitions counts once for each shard.
+    watches: u64,
+    /// The estimated work of its calls, in thousandths of a core.
+    load_millicores: u64,
+    /// Whether its calls wait, because they have slowed another keyspace.
+    is_paced: bool,
     /// Absent without a quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     quota_bytes: Option<u64>,
@@ -43,6 +49,9 @@ pub(super) fn all(
             partition_depth,
             used_bytes,
             answers_bytes,
+            watches: view.watches,
+            load_millicores: view.load_millicores,
+            is_paced: view.is_paced,
             quota_bytes,
             shards,
         }

@@ -1,0 +1,45 @@
+//! Each keyspace stays within the bounds that the manual gives for it.
+
+use super::replicas::Replicas;
+use crate::cluster::Machine;
+use crate::plan::Setup;
+use crate::trace::{ProcessId, require};
+use dtkv_client::v1::{Keyspace, KeyspaceActivity};
+
+const ANSWERS_BYTES_MIN: u64 = 16 << 20;
+/// An answer is counted only once it exists.
+const ANSWER_BYTES_MAX: u64 = 1 << 20;
+
+pub(super) fn check(node: ProcessId, machine: &Machine, setup: &Setup, replicas: &Replicas) {
+    machine.inspect(|(service, store, ..)| {
+        for keyspace in store.catalog().all().filter(|keyspace| keyspace.quota_bytes > 0) {
+            check_stored(node, keyspace, replicas);
+        }
+        service.activities().iter().for_each(|activity| check_passing(node, activity, setup));
+    });
+}
+
+/// Twice the limits leave room for the reserves, and for the writes before a node has heard of the other shards.
+fn check_stored(node: ProcessId, keyspace: &Keyspace, replicas: &Replicas) {
+    let Keyspace { name, quota_bytes, .. } = keyspace;
+    let shards = || keyspace.group_ids().filter_map(|id| replicas.get(id, node));
+    let keys: u64 = shards().map(|status| status.used_bytes).sum();
+    require!(keys <= 2 * quota_bytes, "a keyspace keeps to its quota", "{name} has {keys} bytes on n{node}");
+    let answers: u64 = shards().map(|status| status.answers_bytes).sum();
+    require!(
+        answers <= 2 * ANSWERS_BYTES_MIN.max(*quota_bytes),
+        "the answers of a keyspace are bounded",
+        "{name} has {answers} bytes on n{node}"
+    );
+}
+
+fn check_passing(node: ProcessId, activity: &KeyspaceActivity, setup: &Setup) {
+    let (config, share_of) = (setup.config(node), |limit: u64| limit * 3 / 4);
+    require!(
+        activity.watches <= share_of(config.watch.watches_max.into())
+            && activity.inflight_bytes
+                <= share_of(config.limits.inflight_bytes_max.0 as u64) + ANSWER_BYTES_MAX,
+        "a keyspace leaves room for others",
+        "n{node} has {activity:?}"
+    );
+}

@@ -1,0 +1,73 @@
+//! A keyspace whose clients ask for more than it may have, and ignore refusals. `checks::shares` holds it to its bounds,
+//! and the probes show meanwhile that the others are served.
+
+use super::{Program, insist};
+use crate::plan::FAULTS_FREEZE;
+use crate::time::{self, Ms};
+use dtkv_client::admin::NewKeyspace;
+use dtkv_client::metadata::KEYSPACE;
+use dtkv_client::v1::{GetRequest, PutRequest, Session, TxnOp, TxnRequest, WatchKeyspaceRequest, txn_op};
+use futures::future::join_all;
+use tonic::Request;
+use tonic::metadata::MetadataValue;
+
+const NAME: &str = "greedy";
+const SHARDS: u32 = 4;
+const QUOTA_BYTES: u64 = 1 << 20;
+const LARGE_KEY: &str = "large";
+const LARGE_BYTES: usize = 200_000;
+const VALUE_BYTES: usize = 20_000;
+/// Of each kind, in one round.
+const WRITES: usize = 30;
+const WATCHES: usize = 60;
+const CALLS: usize = 500;
+const PAUSE: Ms = 100;
+const ROUND_MAX: Ms = 20_000;
+
+pub(super) async fn run(program: Program) {
+    let new = NewKeyspace::new(NAME).partition_depth(1).shards(SHARDS).quota_bytes(QUOTA_BYTES);
+    insist("the greedy keyspace", async || {
+        program.client.admin().keyspace_create(&new).await?;
+        Ok(program.client.keyspace(NAME).put(LARGE_KEY, vec![b'v'; LARGE_BYTES]).await?)
+    })
+    .await;
+    while time::now() < FAULTS_FREEZE {
+        let _ = tokio::time::timeout(time::ms(ROUND_MAX), round(&program)).await;
+        time::sleep(rand::random_range(5_000..30_000)).await;
+    }
+}
+
+async fn round(program: &Program) {
+    let kv = &program.plain[rand::random_range(0..program.plain.len())];
+    let watch =
+        || request(WatchKeyspaceRequest { keys: vec!["".into()], keys_only: true, ..Default::default() });
+    let _watches = join_all((0..WATCHES).map(async |_| kv.clone().watch_keyspace(watch()).await)).await;
+    for _ in 0..WRITES {
+        let _ = kv.clone().put(put(rand::random())).await;
+        let _ = kv.clone().txn(remembered_read()).await;
+        time::sleep(PAUSE).await;
+    }
+    join_all((0..CALLS).map(async |_| kv.clone().put(put(0)).await)).await;
+}
+
+fn put(number: u32) -> Request<PutRequest> {
+    let (key, value) = (format!("k{number}").into(), vec![b'v'; VALUE_BYTES].into());
+    request(PutRequest { key, value, ..Default::default() })
+}
+
+fn remembered_read() -> Request<TxnRequest> {
+    let get = GetRequest { key: LARGE_KEY.into(), ..Default::default() };
+    let client_id = rand::random::<[u8; 16]>().to_vec().into();
+    let session = Some(Session { client_id, sequence: 1, ..Default::default() });
+    request(TxnRequest {
+        then_ops: vec![TxnOp { op: Some(txn_op::Op::Get(get)) }],
+        session,
+        ..Default::default()
+    })
+}
+
+fn request<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert(KEYSPACE, MetadataValue::from_static(NAME));
+    request
+}

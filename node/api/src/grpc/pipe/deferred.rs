@@ -1,0 +1,106 @@
+//! Frames that cannot go to their group at once: those of a paced keyspace, and those that are forwarded for a client that
+//! cannot reach the leader.
+//!
+//! Each has a task, so that the stream goes on. Tasks can overtake each other, so a frame of writes waits for the previous one
+//! of its group.
+
+use super::Taken;
+use crate::access::Pass;
+use crate::admission::Access;
+use crate::caller::Caller;
+use crate::pacing::latest_turn;
+use crate::service::Service;
+use dtkv_contract::v1::Frame;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use std::collections::HashMap;
+use std::time::Instant;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+/// For each group, its last deferred frame of writes.
+#[derive(Default)]
+pub(super) struct LastWrites(HashMap<u32, Deferred>);
+
+struct Deferred {
+    task: JoinHandle<()>,
+    /// Ends its wait for a turn, because the next frame may begin. That one may renew a lock, or have less time.
+    hurry: CancellationToken,
+}
+
+impl Deferred {
+    async fn finish_by(&mut self, deadline: Instant) -> Result<(), Failure> {
+        self.hurry.cancel();
+        let message = "earlier writes were still on their way at the deadline; try again";
+        let waited = tokio::time::timeout_at(deadline.into(), &mut self.task).await;
+        waited.map(drop).map_err(|_| Failure::new(Reason::GroupNotReady, message))
+    }
+}
+
+impl LastWrites {
+    /// Whether this frame has to wait for an earlier one.
+    pub fn hold_up(&self, frame: &Frame) -> bool {
+        !frame.read && self.0.get(&frame.group_id).is_some_and(|last| !last.task.is_finished())
+    }
+}
+
+impl Service {
+    /// `must_wait`: its turn has not begun.
+    pub(super) fn defer_frame(
+        &self,
+        caller: Caller,
+        mut pass: Pass,
+        mut taken: Taken,
+        must_wait: bool,
+        LastWrites(last_writes): &mut LastWrites,
+    ) {
+        let (service, group, is_read) = (self.clone(), taken.frame.group_id, taken.frame.read);
+        let has_room = taken.replies.account.check_call();
+        // A caller without rights must not use up the share of a keyspace.
+        let payer = GroupId(if pass.may_use(group) { group } else { 0 });
+        let hold = match has_room.and_then(|()| self.hold_waiting(payer, taken.frame.ops.len())) {
+            Ok(hold) => hold,
+            Err(failure) => return self.submit_frame(taken, Err(failure)),
+        };
+        last_writes.retain(|_, last| !last.task.is_finished());
+        let mut previous = if is_read { None } else { last_writes.remove(&group) };
+        let hurry = CancellationToken::new();
+        let hurried = hurry.clone().cancelled_owned();
+        let task = tokio::spawn(async move {
+            if let Some(turn) = taken.turn.as_mut().filter(|_| must_wait) {
+                service.queue_turn(turn, latest_turn(taken.deadline), hurried).await;
+            }
+            let waited = match &mut previous {
+                Some(previous) => previous.finish_by(taken.deadline).await,
+                None => Ok(()),
+            };
+            drop(hold);
+            // The rules may have changed meanwhile.
+            match waited.and_then(|()| pass.renew()) {
+                Ok(_) if caller.forwards_frames => service.forward_taken(caller, &pass, taken).await,
+                renewed => service.submit_frame(taken, renewed.map(|_| &pass)),
+            }
+            // The next frame must not overtake the previous one, even if this one has failed early.
+            if let Some(previous) = previous.filter(|previous| !previous.task.is_finished()) {
+                drop(previous.task.await);
+            }
+        });
+        if !is_read {
+            last_writes.insert(group, Deferred { task, hurry });
+        }
+    }
+
+    async fn forward_taken(&self, caller: Caller, pass: &Pass, taken: Taken) {
+        let Taken { frame, arrived, deadline, turn, place, replies, .. } = taken;
+        let (id, group, count, access) = (frame.id, frame.group_id, frame.count, Access::of(frame.read));
+        let result = self.forward_frame(caller, pass, frame, deadline).await;
+        if let (Some(turn), Ok(reply)) = (turn, &result) {
+            turn.end(reply.results.len());
+        }
+        let result = result
+            .and_then(|reply| replies.account.check_answer(reply.results.len(), access).map(|()| reply));
+        self.0.metrics.frame(group, access, count, arrived, result.as_ref().err());
+        replies.send(result.unwrap_or_else(|failure| self.failed_frame(id, failure)), place);
+    }
+}
