@@ -23,12 +23,15 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedMutexGuard};
 use work::{QUEUES, Queue, Work};
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// The pace may rise while a call waits.
 const SLEEP_MAX: Duration = Duration::from_millis(100);
+/// However low the pace, a queue moves by its length in this part of the time that its calls may wait. Otherwise calls that
+/// came together would run out of time together, and begin in a burst.
+const DRAIN_PART: f64 = 0.7;
 /// What a waiting call holds besides its request.
 const WAITING_BYTES: usize = 2 << 10;
 
@@ -43,8 +46,8 @@ pub(crate) struct Meters {
 struct Meter {
     pace: Mutex<Pace>,
     latency: Mutex<Latency>,
-    /// Each is held by the call at its head. These locks are fair.
-    queues: [tokio::sync::Mutex<()>; QUEUES],
+    /// Each is held by the call at its head. These locks are fair. Every waiting call has a reference.
+    queues: [Arc<tokio::sync::Mutex<()>>; QUEUES],
     slow_call: Arc<Notify>,
 }
 
@@ -77,14 +80,9 @@ impl Service {
 
     /// Also forgets the keyspaces that are gone.
     fn add_meter(&self, group: GroupId) -> Option<Arc<Meter>> {
-        let (catalog, now) = (self.0.store.catalog(), clock::now());
+        let catalog = self.0.store.catalog();
         let number = catalog.of_group(group.0)?.number;
-        let new = Meter {
-            pace: Mutex::new(Pace::new(now)),
-            latency: Mutex::new(Latency::new(now)),
-            queues: Default::default(),
-            slow_call: self.0.meters.slow_call.clone(),
-        };
+        let new = Meter::new(self.0.meters.slow_call.clone());
         let mut all = self.0.meters.all.write();
         *all = catalog.all().filter_map(|keyspace| all.remove_entry(&keyspace.number)).collect();
         Some(all.entry(number).or_insert(Arc::new(new)).clone())
@@ -123,11 +121,11 @@ impl Service {
 
     /// Waits with a turn that could not begin at once. It also begins when `hurry` completes.
     pub(crate) async fn queue_turn(&self, turn: &mut Turn, until: Instant, hurry: impl Future<Output = ()>) {
-        let left = until.saturating_duration_since(turn.began).min(turn.work.wait_max);
-        let patience = turn.meter.pace.lock().patience(left, turn.began);
+        let patience = until.saturating_duration_since(turn.began).min(turn.work.wait_max);
+        turn.meter.pace.lock().note_delay(turn.began);
         let _head = tokio::select! {
             biased;
-            head = turn.meter.reach_head(turn.work.queue) => Some(head),
+            head = turn.meter.reach_head(turn.work.queue, patience) => Some(head),
             () = tokio::time::sleep(patience) => None,
             () = self.0.stopping.cancelled() => None,
             () = hurry => None,
@@ -148,12 +146,28 @@ impl Service {
 }
 
 impl Meter {
-    /// Returns when the work of all earlier calls in the queue is paid for.
-    async fn reach_head(&self, queue: Queue) -> tokio::sync::MutexGuard<'_, ()> {
-        let head = self.queues[queue as usize].lock().await;
+    fn new(slow_call: Arc<Notify>) -> Meter {
+        let now = clock::now();
+        Meter {
+            pace: Mutex::new(Pace::new(now)),
+            latency: Mutex::new(Latency::new(now)),
+            queues: Default::default(),
+            slow_call,
+        }
+    }
+
+    /// Returns when the work of all earlier calls in the queue is paid for, or when the queue has to move.
+    async fn reach_head(&self, queue: Queue, patience: Duration) -> OwnedMutexGuard<()> {
+        let lock = &self.queues[queue as usize];
+        let length = || Arc::strong_count(lock) - 1;
+        let place = length() + 1;
+        let head = lock.clone().lock_owned().await;
+        let reached = clock::now();
         loop {
-            let Some(delay) = self.pace.lock().delay(queue, clock::now()) else { return head };
-            tokio::time::sleep(delay.min(SLEEP_MAX)).await;
+            let now = clock::now();
+            let due = reached + patience.mul_f64(DRAIN_PART / length().max(place) as f64);
+            let Some(delay) = self.pace.lock().delay(queue, now).filter(|_| now < due) else { return head };
+            tokio::time::sleep(delay.min(due - now).min(SLEEP_MAX)).await;
         }
     }
 }
@@ -182,5 +196,27 @@ impl Turn {
         {
             self.meter.slow_call.notify_one();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn calls_that_came_together_begin_one_by_one_at_any_pace() {
+        const PATIENCE: Duration = Duration::from_millis(200);
+        let (meter, began) = (Meter::new(Arc::default()), clock::now());
+        let call = async |_| {
+            let _head = meter.reach_head(Queue::Writes, PATIENCE).await;
+            let (mut pace, now) = (meter.pace.lock(), clock::now());
+            pace.cut(0.0, 1.0, now);
+            pace.add(Work::new(Queue::Writes, 1e6), now);
+            now - began
+        };
+        let waits = futures::future::join_all((0..20).map(call)).await;
+        assert!(waits.is_sorted_by(|one, next| *one + PATIENCE / 40 <= *next), "{waits:?}");
+        // At its pace, each call would have waited this long.
+        assert!(waits[19] < WAIT_MAX, "{waits:?}");
     }
 }

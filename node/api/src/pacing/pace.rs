@@ -16,8 +16,6 @@ const LIFTED_AFTER: Duration = Duration::from_secs(12);
 const SAVED_S: f64 = 0.002;
 /// For how long after a delayed call the keyspace counts as paced.
 const PACED_FOR: Duration = Duration::from_secs(2);
-/// Its multiples are spread evenly between two integers.
-const GOLDEN_RATIO: f64 = 0.618;
 
 pub(super) struct Pace {
     load: f64,
@@ -26,7 +24,6 @@ pub(super) struct Pace {
     /// By queue: the work that the limit has not paid for yet.
     debts: [f64; QUEUES],
     delayed: Option<Instant>,
-    jitter: f64,
 }
 
 #[derive(Clone, Copy)]
@@ -37,7 +34,7 @@ struct Limit {
 
 impl Pace {
     pub fn new(now: Instant) -> Pace {
-        Pace { load: 0.0, updated: now, limit: None, debts: [0.0; QUEUES], delayed: None, jitter: 0.0 }
+        Pace { load: 0.0, updated: now, limit: None, debts: [0.0; QUEUES], delayed: None }
     }
 
     pub fn is_limited(&self) -> bool {
@@ -66,11 +63,8 @@ impl Pace {
         (seconds > 0.0).then(|| Duration::from_secs_f64(seconds))
     }
 
-    /// How much of this time a delayed call waits at most. It varies, or calls that came together would stay together.
-    pub fn patience(&mut self, time: Duration, now: Instant) -> Duration {
+    pub fn note_delay(&mut self, now: Instant) {
         self.delayed = Some(now);
-        self.jitter = (self.jitter + GOLDEN_RATIO).fract();
-        time.mul_f64(1.0 - self.jitter / 2.0)
     }
 
     /// Lowers the limit by a factor, but not below `rate_min`. Returns whether it is still above that.
