@@ -108,7 +108,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         .group("replicas differ, and no majority agrees; choose a state with dtkv group repair"),
         MembershipChanging => warning(
             format!("The voters of {groups} are changing"),
-            "this takes a moment. If it lasts, bring back the old and the new voters, and repeat the change",
+            "this takes a moment. If it lasts, bring back the old and the new voters, and repeat the change or run dtkv group grow",
         )
         .group("membership change in progress"),
         TooFewVoters => warning(

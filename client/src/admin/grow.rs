@@ -60,6 +60,11 @@ fn plan(census: &Census, groups: &[&GroupInfo], voters: Option<usize>) -> Vec<Gr
     groups.iter().map(grow).collect()
 }
 
+fn is_joint(group: &GroupInfo) -> bool {
+    let newest = group.replicas.iter().max_by_key(|status| status.config_index);
+    newest.is_some_and(|status| !status.outgoing_voters.is_empty())
+}
+
 /// Checks that a group gets exactly the number of voters that was asked for.
 fn check_exact(growth: &Growth) -> Result<(), Error> {
     let Growth { name, voters, wanted, .. } = growth;
@@ -101,7 +106,10 @@ impl Admin {
             let Growth { group_id, name, added, .. } = growth.clone();
             async move { self.add_voters(group_id, &added).await.map_err(|error| error.context(name)) }
         };
-        let steps: Vec<_> = planned.iter().filter(|growth| !growth.added.is_empty()).map(grow).collect();
+        let has_work = |growth: &&Growth| {
+            !growth.added.is_empty() || census.group(growth.group_id).is_some_and(is_joint)
+        };
+        let steps: Vec<_> = planned.iter().filter(has_work).map(grow).collect();
         let outcomes: Vec<Result<(), Error>> = stream::iter(steps).buffered(GROUPS_AT_ONCE).collect().await;
         let grown = outcomes.iter().flatten().count();
         match outcomes.iter().find_map(|outcome| outcome.as_ref().err()) {

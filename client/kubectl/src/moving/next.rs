@@ -56,7 +56,7 @@ pub fn next(plan: Move, leader: &GroupStatus) -> Result<Next, CommandError> {
         };
         let voters = nodes(&leader.voters);
         return Err(CommandError::refused(format!(
-            "{what} of group {group}, whose voters are {voters}; nothing was done"
+            "{what} of group {group}, whose voters are {voters}; this move was not begun"
         )));
     }
     let faulty: Vec<u64> =
@@ -201,7 +201,7 @@ mod tests {
         for voters in [&[2, 3, 5][..], &[1, 3, 4]] {
             let error = next(PLAN, &leader(3, voters, &[])).expect_err("refused");
             assert!(
-                error.message.contains("whose voters are") && error.message.contains("nothing was done"),
+                error.message.contains("whose voters are") && error.message.contains("was not begun"),
                 "{error}"
             );
         }

@@ -143,20 +143,19 @@ async fn a_leader_that_is_voted_out_hands_over() -> Result<()> {
     cluster.finish()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_grows_after_an_interrupted_change() -> Result<()> {
-    let options = ClusterOptions::new(3, 1);
-    let mut cluster = Cluster::start("interrupted-change", "the test kills a leader", options).await?;
+/// Leaves g1 in the joint configuration from three voters to two. Returns those two, and the third node.
+async fn interrupt_change(cluster: &mut Cluster) -> Result<(Vec<u64>, u64)> {
+    cluster.same_digest(1, &[1, 2, 3]).await?;
     let (leader, follower) = (cluster.leader(1).await?, cluster.follower(1).await?);
-    let third = 1 + 2 + 3 - leader - follower;
-    let (admin, index) = (cluster.client().admin(), config_index(&cluster, 1).await?);
-    // The joint configuration cannot commit without the follower, so the leader never appends the final one.
+    let (voters, third) = (vec![leader, follower], 1 + 2 + 3 - leader - follower);
+    let (admin, index) = (cluster.client().admin(), config_index(cluster, 1).await?);
+    // It cannot commit without the follower, so the leader never appends the final configuration.
     cluster.node_mut(follower).pause()?;
     let is_joint = wait_until("the joint configuration", Duration::from_secs(20), async || {
         Ok(!cluster.status(third, 1).await?.outgoing_voters.is_empty())
     });
     tokio::select! {
-        changed = admin.change_membership(1, index, vec![leader, follower], vec![]) => bail!("{changed:?}"),
+        changed = admin.change_membership(1, index, voters.clone(), vec![]) => bail!("{changed:?}"),
         is_joint = is_joint => is_joint?,
     }
     cluster.node_mut(leader).kill()?;
@@ -164,9 +163,24 @@ async fn a_group_grows_after_an_interrupted_change() -> Result<()> {
     cluster.node_mut(follower).resume()?;
     cluster.wait_ready().await?;
     ensure!(admin.group_status(1, true).await?.outgoing_voters == [1, 2, 3]);
+    Ok((voters, third))
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_change_is_completed_by_repeating_it_or_by_growing() -> Result<()> {
+    let options = ClusterOptions::new(3, 1);
+    let mut cluster = Cluster::start("interrupted-change", "the test kills leaders", options).await?;
+    let admin = cluster.client().admin().with_timeout(Duration::from_secs(30));
+    let (voters, third) = interrupt_change(&mut cluster).await?;
+    admin.change_membership(1, config_index(&cluster, 1).await?, voters, vec![third]).await?;
+    ensure!(admin.group_status(1, true).await?.learners == [third]);
     admin.grow_groups(&[1], Some(3)).await?;
-    let status = admin.group_status(1, true).await?;
-    ensure!(status.voters == [1, 2, 3] && status.outgoing_voters.is_empty(), "{status:?}");
+
+    for wanted in [3, 2] {
+        interrupt_change(&mut cluster).await?;
+        admin.grow_groups(&[1], Some(wanted)).await?;
+        let status = admin.group_status(1, true).await?;
+        ensure!(status.voters.len() == wanted && status.outgoing_voters.is_empty(), "{status:?}");
+    }
     cluster.finish()
 }

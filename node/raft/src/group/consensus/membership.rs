@@ -154,7 +154,8 @@ impl Group {
             at = self.change(Change::AddNodes(missing), true, at, deadline).await?;
         }
         if current.voters != voters || !current.is_uniform {
-            let demotes = current.voters.iter().any(|node| learners.contains(node));
+            // A joint configuration also has outgoing voters.
+            let demotes = current.members.difference(&current.learners).any(|node| learners.contains(node));
             at = self.begin_joint(&voters, at, deadline).await?;
             at = self.change(Change::ReplaceAllVoters(voters), demotes, at, deadline).await?;
         }
