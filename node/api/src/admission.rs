@@ -7,6 +7,7 @@ pub(crate) mod arriving;
 mod budget;
 pub(crate) mod cost;
 pub mod scope;
+pub(crate) mod slot;
 pub mod txn;
 pub(crate) mod unsent;
 pub mod validate;

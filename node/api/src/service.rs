@@ -3,6 +3,7 @@
 use crate::access::{AccessControl, Realm};
 use crate::admission::Budget;
 use crate::admission::account::Ledger;
+use crate::admission::slot::Slot;
 use crate::caller::audience::Audience;
 use crate::calls::forward::Directory;
 use crate::errors;
@@ -78,7 +79,7 @@ pub(crate) struct Inner {
     pub ledger: Arc<Ledger>,
     pub backups: Semaphore,
     /// Imports and exports over HTTP take turns.
-    pub transfers: Arc<Semaphore>,
+    pub transfers: Slot,
     pub metrics: ServiceMetrics,
     pub memory: MemoryShare,
     /// Cancelled when the node begins to stop. It still answers requests.
@@ -123,7 +124,7 @@ impl Service {
             history: load::LoadHistory::default(),
             overview: overview::Cache::default(),
             backups: Semaphore::new(options.backups_max),
-            transfers: Arc::new(Semaphore::new(1)),
+            transfers: Slot::default(),
             options,
             budget,
             watch_budgets,

@@ -7,6 +7,7 @@ use dtkv_client::admin::NewKeyspace;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::v1::*;
+use futures::{StreamExt, TryStreamExt};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tonic::Request;
@@ -266,6 +267,28 @@ async fn remembered_answers_have_a_limit_that_removes_and_known_clients_pass() -
     assert_eq!((read(0).await?.code(), read(149).await?.code()), (Code::SessionExpired, Code::Success));
     call!(place, remove, RemoveRequest { key: "a.b".into(), session: numbered(200, 1, 0) })?;
     assert_eq!(write(numbered(200, 2, 2)).await?.code(), Code::Success);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn heartbeats_for_empty_shards_need_no_ration_of_sessions() -> Result<(), tonic::Status> {
+    let node = Running::start().await;
+    let (place, admin) = (Place::new(&node, 2).await, node.client().await.admin());
+    admin.keyspace_set_quota("of-2", 1 << 20).await.expect("a quota");
+    call!(place, put, PutRequest { key: "a.b".into(), value: vec![1; 3_900].into() })?;
+    let get = TxnOp { op: Some(txn_op::Op::Get(GetRequest { key: "a.b".into(), ..Default::default() })) };
+    let session = |client: u128| {
+        Some(Session { client_id: client.to_be_bytes().to_vec().into(), sequence: 1, ..Default::default() })
+    };
+    let read = async |client| {
+        call!(place, txn, TxnRequest { then_ops: vec![get.clone()], session: session(client) })
+    };
+    let reads = futures::stream::iter(1..20_000).map(read).buffer_unordered(100);
+    let refusal = reads.try_for_each(async |_| Ok(())).await.expect_err("the ration ends");
+    assert!(refusal.message().contains("only slowly"), "{refusal}");
+    for client in 20_000..20_050 {
+        call!(place, keep_alive, KeepAliveRequest { session: session(client) })?;
+    }
     Ok(())
 }
 

@@ -27,9 +27,9 @@ pub(crate) struct DropPartitionRequest {
 pub(super) struct EmptyHeartbeat(ClientId);
 
 impl EmptyHeartbeat {
-    /// For the well-formed operations of a request with a count of 1.
-    pub fn find(group: &Group, ops: &[u8]) -> Option<EmptyHeartbeat> {
-        group.shard().filter(|defined| defined.shard.level > 0)?;
+    /// For the well-formed operations of a request.
+    pub fn find(group: &Group, ops: &[u8], count: u32) -> Option<EmptyHeartbeat> {
+        group.shard().filter(|defined| count == 1 && defined.shard.level > 0)?;
         let op = packed::ops(ops)
             .flatten()
             .last()

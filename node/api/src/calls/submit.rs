@@ -131,7 +131,10 @@ impl Service {
             Checked::Partly(partly) => &partly.ops,
         };
         self.0.store.check_format(proceeding).map_err(|failure| group.refuse_write(failure))?;
-        self.check_quota(group, proceeding)?;
+        // A heartbeat that becomes a read leaves no answer to remember.
+        if submission.follows_write || EmptyHeartbeat::find(group, proceeding, submission.count).is_none() {
+            self.check_quota(group, proceeding)?;
+        }
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
         if expected.read_bytes > scope::SMALL_ANSWER_BYTES_MAX
             && scope::first(proceeding).is_some_and(|scope| !group.remembers(&scope))
@@ -230,7 +233,7 @@ fn pass_to_group<F>(
 }
 
 fn write(group: &Group, frame: WriteFrame, note: Option<ShardNote>, follows_write: bool) {
-    let heartbeat = (frame.count == 1).then(|| EmptyHeartbeat::find(group, &frame.ops)).flatten();
+    let heartbeat = EmptyHeartbeat::find(group, &frame.ops, frame.count);
     // A frame must not overtake the earlier ones of its stream.
     let Some(heartbeat) = heartbeat.filter(|_| !follows_write || !group.has_open_writes()) else {
         return group.propose_noted(frame, note);

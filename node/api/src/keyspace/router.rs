@@ -4,7 +4,6 @@ use super::{Address, Routed};
 use crate::access::Pass;
 use crate::admission::Hold;
 use crate::caller::{Caller, Forwarding};
-use crate::pacing::latest_turn;
 use crate::service::Service;
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::check_key_or_root;
@@ -38,7 +37,7 @@ impl Service {
         attempt: impl Fn(Router<'a>) -> F,
     ) -> Result<T, Failure> {
         let deadline = self.deadline_of(caller);
-        let latest_turn = Some(latest_turn(deadline));
+        let latest_turn = Some(self.latest_turn_of(caller));
         let caller = Caller { forwarding: Forwarding::On, deadline: Some(deadline), latest_turn, ..caller };
         let mut keyspace = self.resolve(&address.name, false, deadline).await?;
         loop {

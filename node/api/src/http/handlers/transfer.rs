@@ -7,20 +7,25 @@ pub mod export;
 pub mod import;
 
 use crate::access::Need;
+use crate::admission::slot::TakenSlot;
+use crate::caller::Caller;
 use crate::calls;
 use crate::http::exchange::Exchange;
 use crate::http::parameters::{FILE_FORMAT, Parameter};
 use crate::http::problem::{ProblemDetails, accepted};
+use crate::pacing::latest_turn;
+use crate::pacing::work::{Queue, Work};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use dtkv_contract::Node;
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1;
+use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
 use dtkv_text::text::size;
 use dtkv_transfer::Format;
 use std::sync::Arc;
-use tokio::sync::OwnedSemaphorePermit;
 
 /// For the keys of a file.
 const KEYS_MAX: usize = 50_000;
@@ -37,7 +42,7 @@ const RETRY_AFTER_MS: u32 = 1_000;
 /// An export or import that has its turn.
 struct Transfer<'a> {
     exchange: &'a Exchange,
-    turn: Arc<OwnedSemaphorePermit>,
+    turn: Arc<TakenSlot>,
     /// What has been read, in order.
     nodes: Vec<Node>,
     bytes: usize,
@@ -54,9 +59,18 @@ impl<'a> Transfer<'a> {
                 None => pass.require(exchange.group_id, need)?,
             }
         }
-        let (deadline, turn) =
-            (service.deadline_of(exchange.caller()), service.0.transfers.clone().acquire_owned());
-        let Ok(Ok(turn)) = tokio::time::timeout_at(deadline.into(), turn).await else {
+        let deadline = service.deadline_of(exchange.caller());
+        let keyspace = exchange.find_keyspace().await?;
+        if let Some(keyspace) = &keyspace {
+            let queue = if is_write { Queue::Writes } else { Queue::Reads };
+            if let Some(mut turn) =
+                service.turn(GroupId(keyspace.group_id(0)), || Work::of_request(queue, 0, 0))
+            {
+                service.await_turn(&mut turn, 0, latest_turn(deadline)).await?;
+            }
+        }
+        let turn = service.0.transfers.take(keyspace.map(|keyspace| keyspace.number));
+        let Ok(turn) = tokio::time::timeout_at(deadline.into(), turn).await else {
             let message = "this node is busy with another import or export; try again";
             return Err(Failure::overloaded(message, RETRY_AFTER_MS).into());
         };
@@ -86,7 +100,7 @@ impl<'a> Transfer<'a> {
 
     async fn get(&self, key: Bytes) -> Result<Option<v1::Node>, Failure> {
         let request = v1::GetRequest { group_id: self.exchange.group_id, key, ..Default::default() };
-        Ok(self.exchange.call::<calls::Get>(&request).await?.node)
+        Ok(self.exchange.call_as::<calls::Get>(unpaced(self.exchange), &request).await?.node)
     }
 
     /// Reads a node, if it exists, and everything below it.
@@ -97,7 +111,7 @@ impl<'a> Transfer<'a> {
         let mut request =
             v1::ListRequest { group_id: self.exchange.group_id, key, recursive: true, ..Default::default() };
         while has_more {
-            let page = self.exchange.call::<calls::List>(&request).await?;
+            let page = self.exchange.call_as::<calls::List>(unpaced(self.exchange), &request).await?;
             accepted(page.code(), &request.key)?;
             self.keep(page.nodes)?;
             has_more = !page.continuation.is_empty();
@@ -119,6 +133,11 @@ impl<'a> Transfer<'a> {
         }
         Ok(self.check_memory(COPIES * self.bytes + size_of_val(&self.nodes[..]))?)
     }
+}
+
+/// A transfer is paced before it begins. Afterwards, its waiting would hold up those of other keyspaces.
+fn unpaced(exchange: &Exchange) -> Caller {
+    Caller { latest_turn: Some(clock::now()), ..exchange.caller() }
 }
 
 fn too_large(what: &str) -> ProblemDetails {

@@ -1,0 +1,51 @@
+//! For work that a node does one at a time. Keyspaces take turns, however many of their callers wait.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+/// It is fair.
+type Lock = Arc<Mutex<()>>;
+
+#[derive(Default)]
+pub(crate) struct Slot {
+    /// By the number of the keyspace. Only the caller at the head of each waits for the slot itself.
+    queues: parking_lot::Mutex<BTreeMap<Option<u32>, Lock>>,
+    slot: Lock,
+}
+
+pub(crate) struct TakenSlot {
+    _slot: OwnedMutexGuard<()>,
+    _head: OwnedMutexGuard<()>,
+}
+
+impl Slot {
+    /// None stands for all numbered groups.
+    pub async fn take(&self, keyspace: Option<u32>) -> TakenSlot {
+        let head = self.queue(keyspace).lock_owned().await;
+        TakenSlot { _slot: self.slot.clone().lock_owned().await, _head: head }
+    }
+
+    fn queue(&self, keyspace: Option<u32>) -> Lock {
+        let mut queues = self.queues.lock();
+        queues.retain(|_, queue| Arc::strong_count(queue) > 1);
+        queues.entry(keyspace).or_default().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_keyspace_waits_for_one_caller_of_another() {
+        let (slot, order) = (Slot::default(), std::cell::RefCell::new(Vec::new()));
+        let work = async |keyspace| {
+            let _taken = slot.take(Some(keyspace)).await;
+            order.borrow_mut().push(keyspace);
+            tokio::task::yield_now().await;
+        };
+        futures::future::join_all([1, 1, 1, 2, 2].map(work)).await;
+        assert_eq!(*order.borrow(), [1, 2, 1, 2, 1]);
+    }
+}
