@@ -111,7 +111,7 @@ func (l *Lock) extend(ctx context.Context) error {
 	return o.extendNode(ctx, l.announced)
 }
 
-// awaitGrant returns when it is time to ask again: the owner's entry has got a token, or its place needs renewing.
+// awaitGrant returns when it is time to ask again: the owner's entry has got a token or is gone, or its place needs renewing.
 func (l *Lock) awaitGrant(ctx context.Context, queued uint64, renewal time.Time) {
 	ctx, cancel := context.WithDeadline(ctx, renewal)
 	defer cancel()
@@ -119,7 +119,10 @@ func (l *Lock) awaitGrant(ctx context.Context, queued uint64, renewal time.Time)
 	request := &pb.WatchStateRequest{GroupId: s.group, Keys: []*pb.WatchedKey{{Key: fmt.Appendf(nil, "%s.%x", o.key, s.session.id)}}}
 	err := stream(ctx, s.route, o, pb.Kv_WatchState_FullMethodName, request, func(response *pb.WatchStateResponse) bool {
 		return !slices.ContainsFunc(response.States, func(state *pb.WatchedState) bool {
-			return state.Exists && state.Index >= queued && !bytes.HasSuffix(state.Value, make([]byte, 8))
+			if !state.Exists {
+				return state.Index > queued
+			}
+			return state.Index >= queued && !bytes.HasSuffix(state.Value, make([]byte, 8))
 		})
 	})
 	if err != nil {

@@ -45,7 +45,7 @@ pub(super) struct Wait {
     over: Instant,
     /// When to renew the entry in the queue, which expires after `hold`.
     renew_at: Option<Instant>,
-    /// Why the last renewal was refused, if the store had no room for it.
+    /// Why the last renewal was refused, if the store had no room for it or the lock is gone.
     refusal: Option<Error>,
 }
 
@@ -185,8 +185,9 @@ impl Inner {
                 wait.renewed(sent);
                 None
             }
-            Ok(_) => {
-                // The key no longer names a lock.
+            Ok(answer) => {
+                // The key no longer names a lock, or its directory was removed.
+                wait.refusal = Some(Error::refused(answer.code()));
                 wait.over = sent;
                 None
             }
@@ -223,8 +224,7 @@ impl Inner {
                 continue;
             };
             let Some(entry) = node.as_ref().and_then(|node| LockEntry::read(node.value.as_deref()?)) else {
-                // The entry has expired; request another one if there is time.
-                wait.renew_at?;
+                // The entry has expired or was removed; request another one.
                 wait.renew_at = Some(looked);
                 continue;
             };

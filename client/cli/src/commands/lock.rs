@@ -60,15 +60,20 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError
 
 async fn acquire(group: Group, lock: &Lock, args: &LockArgs) -> Result<Option<LockToken>, Error> {
     let began = tokio::time::Instant::now();
-    match (lock.try_lock(args.hold, args.wait).await, args.key.rsplit_once('.')) {
-        (Err(error), Some((parent, _)))
-            if args.create_parents && error.code() == Some(Code::ParentDirNotExists) =>
-        {
-            group.mkdir_with(parent, MkdirOptions { create_parents: true }).await?;
-            lock.try_lock(args.hold, args.wait.saturating_sub(began.elapsed())).await
+    let parent = args.key.rsplit_once('.').filter(|_| args.create_parents);
+    let mut result = lock.try_lock(args.hold, args.wait).await;
+    // Each holder may remove the directory again.
+    while let (Err(error), Some((parent, _))) = (&result, parent)
+        && error.code() == Some(Code::ParentDirNotExists)
+    {
+        group.mkdir_with(parent, MkdirOptions { create_parents: true }).await?;
+        let left = args.wait.saturating_sub(began.elapsed());
+        result = lock.try_lock(args.hold, left).await;
+        if left.is_zero() {
+            break;
         }
-        (result, _) => result,
     }
+    result
 }
 
 /// Waits until all processes of the command have ended, and stops them if the lock cannot be kept.

@@ -208,6 +208,7 @@ class Lock(Hold):
     token = 0
     """The fencing token, which is higher for every grant."""
     _was_entered = False
+    _queued_index = 0
 
     async def __aenter__(self) -> Self:
         # Shared like an `asyncio.Lock`, one grant would let all its users in at once.
@@ -234,6 +235,7 @@ class Lock(Hold):
             )
             check(made.code, f"create {parent!r}", pb.DIR_EXISTS)
             response = await self._target.write("TryLock", request, pb.LockResponse)
+        self._queued_index = response.index
         check(response.code, f"lock {self._key!r}", pb.LOCK_BY_SELF)
         self.token = response.fencing_token
 
@@ -252,11 +254,14 @@ class Lock(Hold):
             async with asyncio.timeout(seconds), aclosing(responses):
                 try:
                     async for response in responses:
-                        # An entry ends with its fencing token, which is 0 while it waits.
-                        if any(any(state.value[-8:]) for state in response.states):
+                        if any(self._has_left_queue(state) for state in response.states):
                             return
                 except FailedAttempt:
                     await asyncio.sleep(RETRY_SECONDS)
+
+    def _has_left_queue(self, entry: pb.WatchedState) -> bool:
+        # An entry ends with its fencing token, which is 0 while it waits. A lagging replica may not have it yet.
+        return any(entry.value[-8:]) if entry.exists else entry.index > self._queued_index
 
 
 class Leadership(Lock):

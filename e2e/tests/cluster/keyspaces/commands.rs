@@ -46,6 +46,9 @@ async fn commands_span_shards_or_explain_partitions() -> Result<()> {
 
     let remove = "dtkv lock -p order.eu.1.lock -- sh -c 'dtkv rm -r order.eu.1 --guard $DTKV_GUARD'";
     prints(&format!("{remove} && dtkv ls order"), "order.eu.1 removed").await?;
+    // Each waiter loses its place with the directory.
+    let in_turn = "dtkv lock -p order.eu.1.lock --wait 60s -- sh -c 'sleep 0.3; dtkv rm -r order.eu.1 --guard $DTKV_GUARD'";
+    prints(&format!("({in_turn} & {in_turn} & {in_turn}; wait) | wc -l"), "3").await?;
 
     let state = shell.json("dtkv watch cart.us --events --with-state -n 1").await?;
     ensure!(state["nodes"][1]["key"] == "cart.us.bob", "{state}");
