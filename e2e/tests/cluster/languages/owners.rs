@@ -3,7 +3,7 @@
 
 use super::scenario::{self, App, PARTS, each, stored, wait_stored};
 use anyhow::{Context, Result, ensure};
-use dtkv_client::{Group, ListOptions, Node};
+use dtkv_client::{Group, ListOptions, Node, RemoveOptions};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::checker::{locks, promise};
 use dtkv_e2e::languages::{Network, Object, PATIENCE};
@@ -89,6 +89,20 @@ impl<'a> Owner<'a> {
         Ok(())
     }
 
+    async fn waiter_outlasts_its_directory(&self, group: &Group) -> Result<()> {
+        let (order, name) = (self.key("order"), self.key("order.lock"));
+        group.mkdir(&order).await?;
+        let lock = group.lock(&name)?;
+        let grant = lock.try_lock(2 * PATIENCE, PATIENCE).await?.context("the lock is free")?;
+        let waiter = self.store.send("lock", json!({ "key": name, "ttl_ms": LONG_MS })).await?;
+        wait_entries(group, &name, 2).await?;
+        group
+            .guarded(&grant)
+            .remove_with(&order, RemoveOptions { recursive: true, expect_index: None })
+            .await?;
+        waiter.success().await.map(drop)
+    }
+
     /// Another client takes over while this one is paused.
     async fn pause(&self, group: &Group) -> Result<()> {
         let (service, name) = (self.key("services.one"), self.key("lock"));
@@ -122,6 +136,7 @@ impl<'a> Owner<'a> {
         self.store
             .check("get", json!({ "key": service }), json!({ "node": { "value": "web:81", "temp": true } }))
             .await?;
+        self.waiter_outlasts_its_directory(group).await?;
 
         self.store.close().await?;
         ensure!(group.get(&name).await?.is_none(), "a closed client holds its lock");
