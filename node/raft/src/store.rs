@@ -110,6 +110,10 @@ struct Inner {
     groups: RwLock<FxHashMap<GroupId, Group>>,
     /// Groups that cannot be opened, with the errors.
     failed: RwLock<FxHashMap<GroupId, String>>,
+    /// See [`Store::between_destructions`].
+    destroying: tokio::sync::RwLock<()>,
+    /// Held while the tombstone of a node is in force, but not durable yet.
+    removing_node: tokio::sync::Mutex<()>,
     /// Held by bootstraps, destructions and other changes of the replicas on this node, so that they run one
     /// at a time.
     changing: tokio::sync::Mutex<()>,
@@ -163,6 +167,8 @@ impl Store {
             saving_identity: tokio::sync::Mutex::new(()),
             groups: RwLock::default(),
             failed: RwLock::default(),
+            removing_node: tokio::sync::Mutex::default(),
+            destroying: tokio::sync::RwLock::default(),
             changing: tokio::sync::Mutex::new(()),
             restoring: Mutex::default(),
             bootstrapped: tokio::sync::Mutex::default(),
@@ -249,6 +255,13 @@ impl Store {
             self.0.failed.read().iter().map(|(id, error)| (*id, error.clone())).collect();
         failed.sort();
         failed
+    }
+
+    /// Looks while no replica is being destroyed. Such a replica is neither a copy nor gone: a crash brings it back until its
+    /// tombstone is durable.
+    pub async fn between_destructions<T>(&self, look: impl FnOnce(&Store) -> T) -> T {
+        let _settled = self.0.destroying.read().await;
+        look(self)
     }
 
     /// The identity and state of this node.

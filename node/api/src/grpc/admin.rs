@@ -51,7 +51,7 @@ impl Admin for Service {
     ) -> CallResult<v1::ListGroupsResponse> {
         let has_shards = request.metadata().get(SHARDS).is_some_and(|value| value == SHARDS_ON);
         self.ask_store("ListGroups", request, |store, _| async move {
-            let mut groups = statuses(&store);
+            let mut groups = store.between_destructions(statuses).await;
             groups.retain(|status| has_shards || !status.of_keyspaces);
             Ok(v1::ListGroupsResponse { groups })
         })
@@ -66,8 +66,11 @@ impl Admin for Service {
     }
 
     async fn list_nodes(&self, request: Request<v1::ListNodesRequest>) -> CallResult<v1::ListNodesResponse> {
-        let mut answer =
-            self.ask_store("ListNodes", request, |store, _| async move { Ok(store.list_nodes()) }).await?;
+        let mut answer = self
+            .ask_store("ListNodes", request, |store, _| async move {
+                Ok(store.list_nodes_between_removals().await)
+            })
+            .await?;
         for node in &mut answer.get_mut().nodes {
             node.address = node.address.take().map(|address| self.as_reached(address));
         }

@@ -635,6 +635,23 @@ impl Store {
         is_gone: bool,
     ) -> Result<(), Failure> {
         let id = GroupId(descriptor.group_id);
+        let destroying = self.0.destroying.write().await;
+        self.stop_for_good(descriptor, removed_at, is_gone).await.inspect_err(|failure| {
+            self.0.failed.write().insert(id, failure.message.clone());
+        })?;
+        drop(destroying);
+        self.0.engine.write_state(vec![lifecycle::delete_state_op(id)]).await.map_err(io_failure)?;
+        self.0.engine.reclaim(id);
+        Ok(())
+    }
+
+    async fn stop_for_good(
+        &self,
+        descriptor: &pb::Descriptor,
+        removed_at: u64,
+        is_gone: bool,
+    ) -> Result<(), Failure> {
+        let id = GroupId(descriptor.group_id);
         let group = self.0.groups.write().remove(&id);
         self.0.peers.note_role();
         self.0.failed.write().remove(&id);
@@ -654,10 +671,7 @@ impl Store {
         }
         let mut ops = lifecycle::delete_ops(id);
         ops.push(records::replica_tombstone_op(&tombstone));
-        self.0.engine.write(ops).await.map_err(io_failure)?;
-        self.0.engine.write_state(vec![lifecycle::delete_state_op(id)]).await.map_err(io_failure)?;
-        self.0.engine.reclaim(id);
-        Ok(())
+        self.0.engine.write(ops).await.map_err(io_failure)
     }
 
     /// The replica tombstone of a group, or an empty one.

@@ -51,10 +51,17 @@ impl Store {
         if let Some(why) = objection() {
             return Err(Failure::precondition(format!("{node} {why}")));
         }
+        let _removing = self.0.removing_node.lock().await;
         self.0.transport.book().tombstone(node);
         self.0.transport.options().entrance.peers.remove([node]);
         self.save_node(node).await.map_err(io_failure)?;
         Ok(v1::TombstoneResponse {})
+    }
+
+    /// Like [`Store::list_nodes`], for callers that do not send a tombstone again once they have seen it.
+    pub async fn list_nodes_between_removals(&self) -> v1::ListNodesResponse {
+        let _settled = self.0.removing_node.lock().await;
+        self.list_nodes()
     }
 
     /// To be called at the start.

@@ -3,6 +3,7 @@
 use super::harness::{Cluster, Options};
 use dtkv_checker::wait::eventually;
 use dtkv_contract::v1::{self, KnownGroup};
+use futures::FutureExt;
 
 async fn record(cluster: &Cluster, node: u64, groups: &[KnownGroup]) {
     let request = v1::RecordGroupsRequest { epoch: 0, groups: groups.to_vec() };
@@ -43,5 +44,26 @@ async fn groups_are_recorded_although_their_client_sends_no_record() {
         cluster.store(1).identity().known_groups == all
     })
     .await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_does_not_look_gone_before_its_tombstone_is_durable() {
+    let cluster = Cluster::start(1, Options::default()).await;
+    cluster.bootstrap(1, &[1]).await;
+    let store = cluster.store(cluster.leader(1).await);
+    store.record_destroyed(1).await.unwrap();
+    store.0.engine.hold_syncs(true);
+    let count = || store.between_destructions(|store| store.groups().len());
+    let look = async {
+        eventually("the replica stops", || async { store.groups().is_empty() }).await;
+        let reported = count().now_or_never();
+        store.0.engine.hold_syncs(false);
+        reported
+    };
+    let destroy = v1::DestroyGroupRequest { epoch: 0, group_id: 1, cluster_id: "c".into() };
+    let (answer, reported) = tokio::join!(store.destroy_group(destroy), look);
+    assert!(answer.unwrap().destroyed);
+    assert_eq!((reported, count().await), (None, 0));
     cluster.stop().await;
 }

@@ -7,6 +7,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::{self as pb, message::Body};
 use dtkv_node_base::planted::Mistake;
+use futures::FutureExt;
 
 /// Whether n2 does what n3 asks.
 async fn helps(cluster: &Cluster, generation: u64, body: Body) -> bool {
@@ -164,5 +165,22 @@ async fn a_replica_that_never_became_a_learner_is_destroyed_under_the_first_conf
     assert!(cluster.store(2).destroy_replica(request).await.is_err(), "n2 is a voter");
     assert!(cluster.store(3).destroy_replica(request).await.unwrap().destroyed);
     create_replica(&cluster, 1, 3).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tombstone_is_not_listed_before_it_is_durable() {
+    let cluster = Cluster::start(2, Options::default()).await;
+    let store = cluster.store(1);
+    store.0.engine.hold_syncs(true);
+    let look = async {
+        eventually("it is in force", || async { store.list_nodes().nodes[1].tombstone }).await;
+        let listed = store.list_nodes_between_removals().now_or_never();
+        store.0.engine.hold_syncs(false);
+        listed
+    };
+    let (answer, listed) = tokio::join!(store.tombstone(v1::TombstoneRequest { epoch: 0, node_id: 2 }), look);
+    assert!(answer.is_ok() && listed.is_none(), "{answer:?} {listed:?}");
+    assert!(store.list_nodes_between_removals().await.nodes[1].tombstone);
     cluster.stop().await;
 }
