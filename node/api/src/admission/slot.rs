@@ -20,9 +20,10 @@ pub(crate) struct TakenSlot {
 }
 
 impl Slot {
-    /// None stands for all numbered groups.
-    pub async fn take(&self, keyspace: Option<u32>) -> TakenSlot {
+    /// None stands for all numbered groups. `pace` is awaited while it holds up only its own keyspace.
+    pub async fn take(&self, keyspace: Option<u32>, pace: impl Future<Output = ()>) -> TakenSlot {
         let head = self.queue(keyspace).lock_owned().await;
+        pace.await;
         TakenSlot { _slot: self.slot.clone().lock_owned().await, _head: head }
     }
 
@@ -41,7 +42,7 @@ mod tests {
     async fn a_keyspace_waits_for_one_caller_of_another() {
         let (slot, order) = (Slot::default(), std::cell::RefCell::new(Vec::new()));
         let work = async |keyspace| {
-            let _taken = slot.take(Some(keyspace)).await;
+            let _taken = slot.take(Some(keyspace), async {}).await;
             order.borrow_mut().push(keyspace);
             tokio::task::yield_now().await;
         };

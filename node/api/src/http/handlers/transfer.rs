@@ -61,15 +61,15 @@ impl<'a> Transfer<'a> {
         }
         let deadline = service.deadline_of(exchange.caller());
         let keyspace = exchange.find_keyspace().await?;
-        if let Some(keyspace) = &keyspace {
-            let queue = if is_write { Queue::Writes } else { Queue::Reads };
-            if let Some(mut turn) =
-                service.turn(GroupId(keyspace.group_id(0)), || Work::of_request(queue, 0, 0))
-            {
-                service.await_turn(&mut turn, 0, latest_turn(deadline)).await?;
+        let pace = async {
+            let work = || Work::of_request(if is_write { Queue::Writes } else { Queue::Reads }, 0, 0);
+            let turn =
+                keyspace.as_ref().and_then(|keyspace| service.turn(GroupId(keyspace.group_id(0)), work));
+            if let Some(mut turn) = turn.filter(|turn| !turn.try_begin()) {
+                service.queue_turn(&mut turn, latest_turn(deadline), std::future::pending()).await;
             }
-        }
-        let turn = service.0.transfers.take(keyspace.map(|keyspace| keyspace.number));
+        };
+        let turn = service.0.transfers.take(keyspace.as_ref().map(|keyspace| keyspace.number), pace);
         let Ok(turn) = tokio::time::timeout_at(deadline.into(), turn).await else {
             let message = "this node is busy with another import or export; try again";
             return Err(Failure::overloaded(message, RETRY_AFTER_MS).into());
