@@ -188,6 +188,7 @@ impl Inner {
             Ok(answer) => {
                 // The key no longer names a lock, or its directory was removed.
                 wait.refusal = Some(Error::refused(answer.code()));
+                wait.renew_at = None;
                 wait.over = sent;
                 None
             }

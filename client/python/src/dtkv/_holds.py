@@ -228,7 +228,7 @@ class Lock(Hold):
             key=encode(self._key), hold_ms=hold_ms, wait_ms=hold_ms if self._wait else 0
         )
         response = await self._target.write("TryLock", request, pb.LockResponse)
-        if response.code == pb.PARENT_DIR_NOT_EXISTS:
+        while response.code == pb.PARENT_DIR_NOT_EXISTS:
             parent = self._key.rpartition(".")[0]
             made = await self._target.write(
                 "Mkdir", txn.mkdir(parent, create_parents=True).mkdir, pb.WriteResponse
