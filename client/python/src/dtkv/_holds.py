@@ -260,7 +260,7 @@ class Lock(Hold):
                     await asyncio.sleep(RETRY_SECONDS)
 
     def _has_left_queue(self, entry: pb.WatchedState) -> bool:
-        # An entry ends with its fencing token, which is 0 while it waits. A lagging replica may not have it yet.
+        # An entry ends with its fencing token, which is 0 while it waits. A replica may lag.
         return any(entry.value[-8:]) if entry.exists else entry.index > self._queued_index
 
 
