@@ -21,6 +21,7 @@ annotations: {}
 #   nodes: 5
 #   groups: {count: 1, replicas: 3}      # numbered groups can grow, never shrink; replicas also applies to keyspaces
 #   storage: {size: 100Gi}               # can grow, never shrink
+#   autoscale: {maxNodes: 9}             # adds nodes before memory or disk is full
 #   leaders:                             # priorities from 0 to 100; the default is 1
 #     zonePriorities: {zone-a: 2}        # leaders in this zone
 #     nodePriorities: {"3": 0}           # none on node 3, unless no other node can lead

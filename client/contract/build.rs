@@ -17,6 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // prost leaves these out for a message that contains a list of messages, but earlier releases had them.
         .message_attribute(".dtkv.v1.IdentityResponse", "#[derive(Eq, Hash)]")
         .message_attribute(".dtkv.v1.NodeHealth", "#[derive(Eq, Hash)]")
+        .message_attribute(".dtkv.v1.NodeLoad", "#[derive(Eq, Hash)]")
         .compile_fds(descriptors)?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())

@@ -18,8 +18,11 @@ mod keyspaces;
 mod known;
 mod losses;
 mod node;
+#[doc(hidden)]
+pub mod rebalance;
 pub mod revival;
 mod round;
+mod situation;
 mod survey;
 
 pub use backup::BackupStream;

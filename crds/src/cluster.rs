@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod external;
+mod growth;
 mod leaders;
 mod parts;
 mod schema;
@@ -10,6 +11,7 @@ mod status;
 
 pub use bootstrap::{BackupSource, Bootstrap};
 pub use external::{External, ExternalStatus, ExternalType, TrafficPolicy};
+pub use growth::{Autoscale, Splits};
 pub use leaders::Leaders;
 pub use parts::{
     Enforcement, Groups, Metadata, OnEvictionTimeout, Placement, PodTemplate, PullPolicy, Rebalance,
@@ -151,6 +153,15 @@ pub struct DtKvClusterSpec {
     #[serde(default = "nodes")]
     pub nodes: u32,
 
+    /// Lets the operator add a node before memory or disk is full. spec.nodes is then the least number, and is never
+    /// written. The operator removes no node by itself; without this field, the cluster returns to spec.nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Autoscale>,
+
+    /// When the shards of a keyspace with maxShards split.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub splits: Option<Splits>,
+
     /// The numbered Raft groups, and the number of replicas, which also applies to keyspaces.
     #[x_kube(validation = rules::replicas_odd())]
     #[serde(default)]
@@ -240,6 +251,11 @@ pub struct DtKvClusterSpec {
 }
 
 impl DtKvClusterSpec {
+    /// The number of nodes that the cluster should have, if it has so many now.
+    pub fn wanted_nodes(&self, present: usize) -> u32 {
+        self.autoscale.as_ref().map_or(0, |autoscale| autoscale.max_nodes.min(present as u32)).max(self.nodes)
+    }
+
     /// A specification of this version with all defaults.
     pub fn new(version: impl Into<String>) -> DtKvClusterSpec {
         DtKvClusterSpec {
@@ -254,6 +270,8 @@ impl DtKvClusterSpec {
             placement: Placement::default(),
             rebalance: Rebalance::default(),
             leaders: None,
+            autoscale: None,
+            splits: None,
             upgrade: Upgrade::default(),
             recovery: Recovery::default(),
             settings: BTreeMap::new(),

@@ -17,6 +17,8 @@ pub const BALANCED: &str = "Balanced";
 pub const PLACEMENT_SATISFIED: &str = "PlacementSatisfied";
 /// The specification has fewer nodes than the groups need.
 pub const SCALE_IN_BLOCKED: &str = "ScaleInBlocked";
+/// Memory or disk is getting full, and another node would help.
+pub const NODE_NEEDED: &str = "NodeNeeded";
 /// The first groups were created. Never becomes false again.
 pub const BOOTSTRAPPED: &str = "Bootstrapped";
 /// No replica is damaged or disputed, and no node keeps a state set aside.

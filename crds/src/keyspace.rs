@@ -68,7 +68,7 @@ use serde::{Deserialize, Serialize};
     validation = name_fits(),
     validation = destroy_repeats_the_name()
 )]
-#[x_kube(validation = shards_have_a_depth(), validation = quota_is_a_size())]
+#[x_kube(validation = shards_have_a_depth(), validation = maximum_fits(), validation = quota_is_a_size())]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct DtKvKeyspaceSpec {
@@ -81,12 +81,18 @@ pub struct DtKvKeyspaceSpec {
     #[x_kube(validation = fixed("spec.partitionDepth cannot be changed"))]
     #[serde(default)]
     pub partition_depth: u32,
-    /// Number of Raft groups that share the partitions: 1, 2, 4, 8, 16, 32 or 64. More than one requires
-    /// partitionDepth. It cannot be changed for now.
-    #[schemars(with = "i32")]
-    #[x_kube(validation = power_of_two(), validation = fixed("spec.shards is fixed for now"))]
+    /// Least number of Raft groups that share the partitions. More than one requires partitionDepth. If it is raised,
+    /// shards split while they serve. They never merge.
+    #[schemars(with = "i32", range(min = 1, max = 64))]
     #[serde(default = "one")]
     pub shards: u32,
+
+    /// Lets the operator split shards that are too large or too busy, until there are this many. Only the shards that
+    /// exist count against the allowance. Requires partitionDepth.
+    #[schemars(with = "Option<i32>", range(min = 1, max = 64))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_shards: Option<u32>,
+
     /// Size of the data at which the keyspace refuses growth, like 8Gi. Required if the namespace's allowance has a quota.
     #[schemars(extend("maxLength" = 32))]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -185,6 +191,9 @@ pub struct DtKvKeyspaceStatus {
     #[schemars(with = "Option<i32>")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shards: Option<u32>,
+    /// Why the keyspace is splitting or has last split, or why it does not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub growth: Option<String>,
     /// Shards with a leader.
     #[schemars(with = "Option<i32>")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -248,12 +257,14 @@ fn fixed(what: &str) -> Rule {
         .message(format!("{what}; create another keyspace and copy the keys").as_str())
 }
 
-fn power_of_two() -> Rule {
-    Rule::new("self in [1, 2, 4, 8, 16, 32, 64]").message("spec.shards must be 1, 2, 4, 8, 16, 32 or 64")
+fn maximum_fits() -> Rule {
+    Rule::new("!has(self.maxShards) || self.maxShards >= self.shards")
+        .message("spec.maxShards must be at least spec.shards")
+        .field_path(".maxShards")
 }
 
 fn shards_have_a_depth() -> Rule {
-    Rule::new("self.shards <= 1 || self.partitionDepth > 0")
+    Rule::new("(self.shards <= 1 && (!has(self.maxShards) || self.maxShards <= 1)) || self.partitionDepth > 0")
         .message("more than one shard requires spec.partitionDepth: the number of leading segments that keep keys together, like 2 for cart.alice.book and cart.alice.pen")
         .field_path(".partitionDepth")
 }

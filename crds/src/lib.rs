@@ -27,7 +27,7 @@ pub use access::{
 };
 pub use backup::{BackupLocation, BackupPhase, DtKvBackup, DtKvBackupSpec, DtKvBackupStatus, Keep};
 pub use cluster::{Access, AccessMode, IssuerRef, KeyType, Tls, TlsMode, TlsStage};
-pub use cluster::{BackupSource, Bootstrap};
+pub use cluster::{Autoscale, BackupSource, Bootstrap, Splits};
 pub use cluster::{
     DtKvCluster, DtKvClusterSpec, Enforcement, Groups, Leaders, Metadata, OnEvictionTimeout, Placement,
     PodTemplate, PullPolicy, Rebalance, RebalanceMode, Recovery, ReplaceLostNodes, Retention, Storage,

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let descriptors = protox::compile(["dtkv/peer/v1/peer.proto"], ["proto"])?;
+    let descriptors = protox::compile(["dtkv/peer/v1/peer.proto", "dtkv/peer/v1/split.proto"], ["proto"])?;
     tonic_prost_build::configure()
         .bytes(".")
         .codec_path("crate::peer_codec::PeerCodec")

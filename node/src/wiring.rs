@@ -346,6 +346,7 @@ fn service_options(config: &Config, watch_metrics: WatchMetrics) -> ServiceOptio
         backups_max: limits.backups_max as usize,
         paces_keyspaces: limits.pace_keyspaces,
         awaits_restore: config.node.awaits_restore,
+        zone: config.node.zone.clone().unwrap_or_default(),
         inflight_bytes_max: limits.inflight_bytes_max.0,
         queue_bytes_max: config.engine.queue_bytes_max.0,
         frames_per_stream_max: limits.frames_per_stream_max,

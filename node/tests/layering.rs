@@ -8,8 +8,18 @@ const CRATES: [(&str, Layers<'static>); 5] = [
     (
         "base",
         Layers(&[
-            &["ids", "clock", "planted", "peer_v1", "storage_v1"],
-            &["failure", "config", "memory", "reload", "telemetry", "peer_codec", "tally", "work"],
+            &["ids", "clock", "cgroup", "planted", "peer_v1", "storage_v1"],
+            &[
+                "failure",
+                "config",
+                "memory",
+                "processor",
+                "reload",
+                "telemetry",
+                "peer_codec",
+                "tally",
+                "work",
+            ],
             &["disk_format"],
             &["lib"],
         ]),

@@ -114,6 +114,9 @@ pub struct Keyspace {
     pub partition_depth: u32,
     /// 0: no limit.
     pub quota_bytes: u64,
+    /// 0: its shards do not split by themselves.
+    #[serde(default)]
+    pub max_shards: u32,
     /// In order.
     pub shards: Vec<Group>,
 }
@@ -213,9 +216,18 @@ impl Manifest {
 impl Keyspace {
     /// Its entry in the catalog, as one that is being created.
     pub(crate) fn entry(&self) -> v1::Keyspace {
-        let Keyspace { number, kind, partition_depth, quota_bytes, .. } = *self;
+        let Keyspace { number, kind, partition_depth, quota_bytes, max_shards, .. } = *self;
         let (name, shards) = (self.name.clone(), self.shards.len() as u32);
-        v1::Keyspace { name, number, kind, partition_depth, quota_bytes, shards, ..Default::default() }
+        v1::Keyspace {
+            name,
+            number,
+            kind,
+            partition_depth,
+            quota_bytes,
+            max_shards,
+            shards,
+            ..Default::default()
+        }
     }
 
     /// Whether the shards, by their own levels, have every partition exactly once.

@@ -118,6 +118,20 @@ struct Task<'a> {
     /// Number of voters that it should have.
     wanted: usize,
     rename: Option<Rename>,
+    /// The shard that it becomes, if that may have split since the backup.
+    heir: Option<v1::Shard>,
+}
+
+impl Task<'_> {
+    /// About how much of its source it keeps.
+    fn share_of(&self, bytes: u64) -> u64 {
+        bytes
+            >> self
+                .heir
+                .as_ref()
+                .zip(self.source.shard.as_ref())
+                .map_or(0, |(heir, source)| heir.level - source.level)
+    }
 }
 
 fn name(manifest: &Manifest) -> String {
@@ -187,7 +201,9 @@ pub async fn restore(
     let planned = plan(backup, options, &keyspaces, &nodes, &existing)?;
     let sources: Vec<&Group> = planned.iter().filter(|task| !task.exists).map(|task| task.source).collect();
     backup.verify(&sources, progress).await?;
-    let replacing = planned.iter().filter(|task| options.replaces(task.source.id, task.id));
+    let replacing = planned.iter().filter(|task| {
+        options.replaces(task.source.id, task.id) || task.heir.is_some() && !options.is_whole()
+    });
     let replaced: Vec<u32> = replacing.map(|task| task.id).collect();
     check_losses(admin, &options.lost, &replaced, &options.given_up).await?;
     if nodes.iter().any(|node| node.cluster_id.is_empty()) {
@@ -352,7 +368,16 @@ fn plan<'a>(
             .skip(turn.saturating_sub(1) as usize % takers.len())
             .take(takers.len());
         let nodes = in_turn.filter(|node| !voters.contains(&node.node_id)).take(lacking).collect();
-        tasks.push(Task { source, id, nodes, exists: found.is_some(), voters: voters.len(), wanted, rename });
+        tasks.push(Task {
+            source,
+            id,
+            nodes,
+            exists: found.is_some(),
+            voters: voters.len(),
+            wanted,
+            rename,
+            heir: keyspaces.heirs.get(&id).cloned(),
+        });
     }
     takers.iter().try_for_each(|node| check_room(node, &tasks))?;
     Ok(tasks)
@@ -375,13 +400,13 @@ fn check_room(node: &IdentityResponse, tasks: &[Task<'_>]) -> Result<()> {
     let needs: [(&str, u64, u64, u64); 2] = [
         (
             "memory",
-            own().map(|task| task.source.memory_bytes).sum(),
+            own().map(|task| task.share_of(task.source.memory_bytes)).sum(),
             node.memory_limit_bytes,
             node.memory_bytes,
         ),
         (
             "disk space",
-            own().map(|task| task.source.bytes).sum(),
+            own().map(|task| task.share_of(task.source.bytes)).sum(),
             node.disk_free_bytes,
             node.disk_reserve_bytes,
         ),
@@ -451,8 +476,8 @@ async fn send(admin: &Admin, backup: &Backup, task: &Task<'_>, progress: &Progre
         state: Some(v1::BackupHeader {
             index,
             data_format: *data_format,
-            memory_bytes: *memory_bytes,
-            shard,
+            memory_bytes: task.share_of(*memory_bytes),
+            shard: task.heir.clone().or(shard),
             ..Default::default()
         }),
         sum: Some(sum),

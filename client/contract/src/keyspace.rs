@@ -5,6 +5,7 @@ pub mod catalog;
 #[doc(hidden)]
 pub mod cursor;
 pub mod partition;
+mod split;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +28,8 @@ pub const NUMBER_MAX: u32 = 1_000_000;
 pub const CATALOG_GROUP: u32 = 1_000_000_000;
 /// All nodes must know this data format before the first keyspace is created.
 pub const DATA_FORMAT: u32 = 7;
+/// Likewise before a shard splits.
+pub const SPLIT_DATA_FORMAT: u32 = 9;
 /// Stands for the backup in the origin of an empty shard that has replaced a lost one.
 pub const GIVEN_UP: &str = "given-up";
 
@@ -55,8 +58,8 @@ pub fn check_name(name: &str) -> Result<(), String> {
 /// # Errors
 /// The rule that it breaks.
 pub fn check_shape(partition_depth: u32, shards: u32) -> Result<(), String> {
-    if !shards.is_power_of_two() || shards > SHARDS_MAX {
-        return Err(format!("a keyspace has 1, 2, 4, 8, 16, 32 or {SHARDS_MAX} shards, not {shards}"));
+    if !(1..=SHARDS_MAX).contains(&shards) {
+        return Err(format!("a keyspace has 1 to {SHARDS_MAX} shards, not {shards}"));
     }
     if partition_depth > PARTITION_DEPTH_MAX {
         return Err(format!("the partition depth is at most {PARTITION_DEPTH_MAX}, not {partition_depth}"));

@@ -55,10 +55,18 @@ impl KnownGroups {
         numbered.filter(|id| self.exists(*id) && !reported.contains(id)).collect()
     }
 
+    /// The number that was asked for. A shard that a split has created has that of the first shard.
+    pub fn asked_voters(&self, group: &GroupInfo) -> Option<usize> {
+        let first_shard = group.shard().map(|shard| group.group_id - shard.number);
+        let records =
+            std::iter::once(group.group_id).chain(first_shard).filter_map(|id| self.records.get(&id));
+        records.map(|record| record.voters as usize).find(|voters| *voters > 0)
+    }
+
     /// As many as were asked for. Otherwise the default, or more if the group had more before a restore or a revival.
     pub fn wanted_voters(&self, group: &GroupInfo) -> usize {
-        if let Some(record) = self.records.get(&group.group_id).filter(|record| record.voters > 0) {
-            return record.voters as usize;
+        if let Some(voters) = self.asked_voters(group) {
+            return voters;
         }
         let before = group.replicas.iter().filter_map(|it| Some(it.origin.as_ref()?.voters as usize)).max();
         let possible = self.takers.len() + group.voters.iter().filter(|id| !self.takers.contains(id)).count();

@@ -48,7 +48,7 @@ pub fn unlisted<'a>(
     groups: &'a [GroupInfo],
 ) -> impl Iterator<Item = &'a GroupInfo> {
     let ids: BTreeSet<u32> =
-        listed.keyspaces.iter().flat_map(Keyspace::group_ids).chain([CATALOG_GROUP]).collect();
+        listed.keyspaces.iter().flat_map(Keyspace::reserved_group_ids).chain([CATALOG_GROUP]).collect();
     groups
         .iter()
         .filter(move |group| listed.hidden == 0 && !group.is_numbered() && !ids.contains(&group.group_id))

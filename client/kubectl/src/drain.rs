@@ -54,7 +54,7 @@ pub async fn undrain(kubernetes: &Kubernetes, global: &Global, node: &NodeArg) -
     let _: DtKvNode = kubernetes.patch(&name, &annotation(None)).await?;
     let text = format!("{name} accepts groups again");
     output::print(&Confirmation::new(text, json!({ "node": name, "drain": false })), global.output)?;
-    if objects.nodes.len() > objects.cluster.spec.nodes as usize {
+    if objects.nodes.len() > objects.cluster.spec.wanted_nodes(objects.nodes.len()) as usize {
         eprintln!(
             "kubectl dtkv: note: there are more nodes than spec.nodes ({}), so the operator may still drain it",
             objects.cluster.spec.nodes

@@ -71,7 +71,7 @@ fn check(cluster: &DtKvCluster, name: &str, wait: bool) -> Result<(), CommandErr
 
 /// All nodes, or as many as `spec.upgrade.maxNodes` allows.
 fn nodes_to_restart(cluster: &DtKvCluster) -> usize {
-    let nodes = cluster.spec.nodes;
+    let nodes = wanted_nodes(cluster);
     cluster.spec.upgrade.max_nodes.map_or(nodes, |most| most.min(nodes)) as usize
 }
 
@@ -116,6 +116,10 @@ fn restarted(cluster: &DtKvCluster, generation: Option<i64>) -> Option<usize> {
     let is_seen = status.observed_generation >= generation;
     let (updated, ready) = (status.updated_nodes.unwrap_or(0), status.ready_nodes.unwrap_or(0));
     // The last pod counts as updated before it serves.
-    let done = if ready < cluster.spec.nodes { updated.saturating_sub(1) } else { updated };
+    let done = if ready < wanted_nodes(cluster) { updated.saturating_sub(1) } else { updated };
     is_seen.then_some(done as usize)
+}
+
+fn wanted_nodes(cluster: &DtKvCluster) -> u32 {
+    cluster.spec.wanted_nodes(cluster.status.as_ref().and_then(|status| status.nodes).unwrap_or(0) as usize)
 }

@@ -99,7 +99,7 @@ impl ClusterView {
             version: status.version,
             wanted_version: spec.version.clone(),
             paused: spec.paused,
-            nodes_wanted: spec.nodes,
+            nodes_wanted: spec.wanted_nodes(objects.nodes.len()),
             nodes_ready: nodes.iter().filter(|node| node.ready).count(),
             operation: status.operation.map(|operation| OperationView::of(operation, now)),
             conditions: status.conditions.iter().map(|condition| ConditionView::of(condition, now)).collect(),

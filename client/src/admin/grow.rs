@@ -5,6 +5,7 @@ use super::{Admin, GroupInfo, POLL_INTERVAL};
 use crate::error::Error;
 use crate::keyspace::CATALOG_GROUP;
 use crate::text;
+use crate::v1::Integrity;
 use crate::v1::failure::Reason;
 use crate::v1::{GroupStatus, IdentityResponse, Keyspace, KnownGroup, NodeAddress};
 use futures::{StreamExt, stream};
@@ -35,7 +36,7 @@ pub struct Growth {
     pub wanted: usize,
 }
 
-fn refused(message: String) -> Error {
+pub(super) fn refused(message: String) -> Error {
     Error::did_not_happen(Reason::Precondition, message)
 }
 
@@ -60,7 +61,7 @@ fn plan(census: &Census, groups: &[&GroupInfo], voters: Option<usize>) -> Vec<Gr
     groups.iter().map(grow).collect()
 }
 
-fn is_joint(group: &GroupInfo) -> bool {
+pub(super) fn is_joint(group: &GroupInfo) -> bool {
     let newest = group.replicas.iter().max_by_key(|status| status.config_index);
     newest.is_some_and(|status| !status.outgoing_voters.is_empty())
 }
@@ -119,7 +120,7 @@ impl Admin {
         }
     }
 
-    async fn ask_for_voters(
+    pub(super) async fn ask_for_voters(
         &self,
         census: &Census,
         groups: &[&GroupInfo],
@@ -130,7 +131,9 @@ impl Admin {
             let revision = last.saturating_add(1);
             KnownGroup { group_id: group.group_id, voters: voters as u32, revision, destroyed: false }
         };
-        let changed = groups.iter().filter(|group| census.known.wanted_voters(group) != voters);
+        let changed = groups
+            .iter()
+            .filter(|group| census.known.wanted_voters(group) != voters || group.voters.len() > voters);
         let records: Vec<KnownGroup> = changed.map(record).collect();
         if records.is_empty() {
             return Ok(());
@@ -159,12 +162,37 @@ impl Admin {
         Ok(())
     }
 
+    /// A few entries can hold all the data, and a learner that does not fit into memory still stores the log.
+    async fn all_serve(&self, leader: &GroupStatus, learners: &[&NodeAddress]) -> bool {
+        for learner in learners {
+            let status = self.node(learner.node_id).group_status(leader.group_id, false).await;
+            if !status.is_ok_and(|it| {
+                it.failure.is_empty()
+                    && it.integrity() != Integrity::Damaged
+                    && it.applied_index >= leader.config_index
+            }) {
+                return false;
+            }
+        }
+        true
+    }
+
     /// Adds these nodes to the voters of a group, once they have its data. It takes as long as the group is large. It
     /// first completes a change of voters that was interrupted.
     ///
     /// # Errors
     /// `Timeout` if a node makes no progress for a minute, `Precondition` if it refuses the replica.
     pub async fn add_voters(&self, group_id: u32, nodes: &[NodeAddress]) -> Result<(), Error> {
+        self.add_voters_for(group_id, nodes, None).await
+    }
+
+    /// The same, in the place of the voter `old`. A group's only voter stays, because no other could take over from it.
+    pub(super) async fn add_voters_for(
+        &self,
+        group_id: u32,
+        nodes: &[NodeAddress],
+        old: Option<u64>,
+    ) -> Result<(), Error> {
         let (mut least_lag, mut progressed) = (u64::MAX, Instant::now());
         loop {
             let status = self.group_status(group_id, true).await?;
@@ -192,7 +220,15 @@ impl Admin {
                     least_lag = u64::MAX;
                     continue;
                 }
-                if lag < LAG_MAX && peers().filter(|peer| peer.match_index > 0).count() == new.len() {
+                let has_log =
+                    lag < LAG_MAX && peers().filter(|peer| peer.match_index > 0).count() == new.len();
+                if has_log && (old.is_none() || self.all_serve(&status, &new).await) {
+                    if let Some(old) = old.filter(|old| !voters.contains(old)) {
+                        return Err(refused(format!("another change has removed n{old} from g{group_id}")));
+                    }
+                    let voters = Vec::from_iter(
+                        voters.iter().copied().filter(|id| Some(*id) != old || voters.len() == 1),
+                    );
                     let (promoted, learners): (Vec<u64>, _) = learners.iter().partition(|id| is_new(**id));
                     self.change_membership(
                         group_id,

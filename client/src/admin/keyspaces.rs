@@ -7,12 +7,14 @@ mod create;
 mod found;
 mod give_up;
 mod repair;
+mod split;
 
 pub use catalog::Catalog;
 pub use create::NewKeyspace;
 
 use super::{Admin, GiveUp, NodeInfo};
 use crate::error::Error;
+use crate::keyspace::SHARDS_MAX;
 use crate::keyspace::{CATALOG_GROUP, check_name, numbers_of};
 use crate::retry::{self, Next};
 use crate::v1::failure::Reason;
@@ -62,18 +64,22 @@ impl Admin {
     /// # Errors
     /// `KeyspaceNotFound`, or `Precondition` if an operator manages the cluster.
     pub async fn keyspace_set_quota(&self, name: &str, quota_bytes: u64) -> Result<Keyspace, Error> {
+        self.change_keyspace(name, "quota", |_, before| Ok(Keyspace { quota_bytes, ..before.clone() })).await
+    }
+
+    async fn change_keyspace(
+        &self,
+        name: &str,
+        setting: &str,
+        change: impl Fn(&Catalog, &Keyspace) -> Result<Keyspace, Error>,
+    ) -> Result<Keyspace, Error> {
         check_name(name).map_err(Error::invalid)?;
-        let mut run = Run::new(self, format!("the quota of {name} may have changed"));
+        let mut run = Run::new(self, format!("the {setting} of {name} may have changed"));
         loop {
             let attempt = async {
                 let catalog = Catalog::open(self).await?;
-                let Some(before) = run.entry(&catalog, name).filter(|it| it.state() != State::Destroying)
-                else {
-                    let message =
-                        format!("keyspace {name} does not exist; dtkv keyspace ls lists all keyspaces");
-                    return Err(Error::did_not_happen(Reason::KeyspaceNotFound, message));
-                };
-                let after = Keyspace { quota_bytes, ..before.clone() };
+                let before = run.living_entry(&catalog, name)?;
+                let after = change(&catalog, before)?;
                 run.swap(&catalog, Some(before), Some(&after)).await?;
                 catalog.publish().await;
                 Ok(after)
@@ -108,10 +114,12 @@ impl Admin {
         let marked = Keyspace { state: State::Destroying.into(), ..before.clone() };
         run.swap(&catalog, Some(before), Some(&marked)).await?;
         catalog.publish().await;
-        catalog.destroy(shards_of(&marked, &catalog.groups)).await?;
+        // A split may have created a shard that the entry does not count yet.
+        let all = marked.grown_to(SHARDS_MAX);
+        catalog.destroy(shards_of(&all, &catalog.groups)).await?;
         // A move or a slow create may have added a replica.
         let catalog = Catalog::open(self).await?;
-        if !shards_of(&marked, &catalog.groups).is_empty() {
+        if !shards_of(&all, &catalog.groups).is_empty() {
             return Err(not_yet("some of its replicas are left"));
         }
         // A replica that comes back would serve old keys under the rights of the name's next owner.
@@ -239,6 +247,13 @@ impl Run {
         catalog.entry(name).filter(|entry| *self.number.get_or_insert(entry.number) == entry.number)
     }
 
+    fn living_entry<'a>(&mut self, catalog: &'a Catalog, name: &str) -> Result<&'a Keyspace, Error> {
+        self.entry(catalog, name).filter(|it| it.state() != State::Destroying).ok_or_else(|| {
+            let message = format!("keyspace {name} does not exist; dtkv keyspace ls lists all keyspaces");
+            Error::did_not_happen(Reason::KeyspaceNotFound, message)
+        })
+    }
+
     async fn swap(
         &mut self,
         catalog: &Catalog,
@@ -287,5 +302,7 @@ const _: fn(&Admin, &NewKeyspace) = |admin, new| {
     is_send(admin.keyspace_set_quota("", 0));
     is_send(admin.keyspace_destroy(""));
     is_send(admin.catalog_repair());
+    is_send(admin.keyspace_set_shards("", 2, |_| ()));
+    is_send(admin.keyspace_set_max_shards("", 2));
     is_send(admin.keyspace_give_up_shards("", &[]));
 };

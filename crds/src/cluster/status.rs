@@ -111,8 +111,8 @@ pub struct DtKvClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
     /// Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped,
-    /// Intact, Valid, TlsReady, AccessReady.
-    #[schemars(length(max = 16))]
+    /// NodeNeeded, Intact, Valid, TlsReady, AccessReady.
+    #[schemars(length(max = 20))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,

@@ -18,5 +18,8 @@ cases:
 - {name: destroy another, old: {}, new: {spec: {destroy: bank.carts}}, refused: the name of this object}
 - {name: a quota, old: {}, new: {spec: {quota: 8Gi}}}
 - {name: a depth, old: {}, new: {spec: {partitionDepth: 1}}, refused: partitionDepth cannot be changed}
-- {name: more shards, old: {spec: {partitionDepth: 1}}, new: {spec: {shards: 2}}, refused: fixed for now}
+- {name: more shards, old: {spec: {partitionDepth: 1}}, new: {spec: {shards: 3}}}
+- {name: a maximum, new: {spec: {partitionDepth: 1, maxShards: 64}}}
+- {name: a maximum without a depth, new: {spec: {maxShards: 2}}, refused: requires spec.partitionDepth}
+- {name: a maximum below the shards, new: {spec: {partitionDepth: 1, shards: 4, maxShards: 2}}, refused: at least spec.shards}
 - {name: another cluster, old: {}, new: {spec: {clusterRef: {namespace: other}}}, refused: clusterRef cannot be changed}

@@ -13,6 +13,7 @@ mod relief;
 mod router;
 mod routes;
 mod shard_watch;
+pub(crate) mod split;
 mod watch;
 
 pub(crate) use routes::Routed;
@@ -64,12 +65,21 @@ impl Address {
 }
 
 impl Service {
-    /// Keeps the copy of the catalog and the usage of keyspaces up to date, trims remembered answers, and paces keyspaces.
+    /// Keeps the copy of the catalog and the usage of keyspaces up to date, trims remembered answers, paces keyspaces, and
+    /// carries out splits.
     pub async fn follow_keyspaces(&self) -> Infallible {
         let catalog =
             futures::future::join3(self.follow_catalog(), self.compare_copies(), self.announce_catalog());
         let answers = futures::future::join(self.trim_excess_answers(), self.drop_idle_sessions());
-        futures::future::join4(catalog, answers, self.follow_usage(), self.relieve_slowed_keyspaces()).await.2
+        futures::future::join5(
+            catalog,
+            answers,
+            self.follow_usage(),
+            self.relieve_slowed_keyspaces(),
+            self.follow_splits(),
+        )
+        .await
+        .2
     }
 
     /// Answers a client's call for a keyspace or, without one, for the group in its request.

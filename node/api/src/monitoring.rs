@@ -6,6 +6,7 @@ pub(crate) mod overview;
 mod own_state;
 pub mod page;
 pub mod port;
+pub(crate) mod processor;
 mod readiness;
 
 use dtkv_contract::v1;

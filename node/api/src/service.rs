@@ -10,6 +10,7 @@ use crate::errors;
 use crate::keyspace::catalog::Follower;
 use crate::keyspace::quota::Quotas;
 use crate::metrics::ServiceMetrics;
+use crate::monitoring::processor::ProcessorWatch;
 use crate::monitoring::{load, overview};
 use crate::pacing::Meters;
 use crate::watch::budgets::WatchBudgets;
@@ -40,6 +41,8 @@ pub struct ServiceOptions {
     pub paces_keyspaces: bool,
     /// Whether clients of other clusters are asked to retry until a backup has been restored.
     pub awaits_restore: bool,
+    /// Only reported.
+    pub zone: String,
     /// Maximum bytes of writes that wait for the disk.
     pub queue_bytes_max: usize,
     /// Maximum frames in flight on one stream.
@@ -72,6 +75,7 @@ pub(crate) struct Inner {
     pub quotas: Quotas,
     pub meters: Meters,
     pub history: load::LoadHistory,
+    pub processor: ProcessorWatch,
     pub overview: overview::Cache,
     pub options: ServiceOptions,
     pub budget: Arc<Budget>,
@@ -122,6 +126,7 @@ impl Service {
             quotas: Quotas::default(),
             meters: Meters::default(),
             history: load::LoadHistory::default(),
+            processor: ProcessorWatch::default(),
             overview: overview::Cache::default(),
             backups: Semaphore::new(options.backups_max),
             transfers: Slot::default(),

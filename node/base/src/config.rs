@@ -114,6 +114,9 @@ settings! {
         /// that can lead it. A node with a lower priority still leads when no other can. Ignored in a cluster with an
         /// operator, which has spec.leaders.
         leader_priority: u32 = dtkv_contract::leaders::PRIORITY_DEFAULT,
+        /// The rack or data centre of this node. `dtkv cluster rebalance` keeps the majority of a group out of any one
+        /// zone. The operator uses the labels of machines instead.
+        zone: Option<String> = None,
         /// Worker threads for requests and Raft. 0: one per processor.
         worker_threads: u32 = 0,
     }

@@ -54,6 +54,9 @@ pub const FORMAT_TRIMMED_SESSIONS: u32 = 9;
 /// Earlier releases would refuse both. They would also refuse the retry of a numbered batch that spans partitions.
 pub const FORMAT_PARTITION_RULES: u32 = 9;
 
+/// Since this format, a shard can split. Earlier releases would skip the steps.
+pub const FORMAT_SPLITS: u32 = dtkv_contract::keyspace::SPLIT_DATA_FORMAT;
+
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.
 #[inline]

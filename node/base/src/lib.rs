@@ -1,5 +1,6 @@
 //! What all layers of a store node share: ids, settings, failures, the clock, and the formats on disk and between nodes.
 
+mod cgroup;
 pub mod clock;
 pub mod config;
 pub mod disk_format;
@@ -8,6 +9,7 @@ pub mod ids;
 pub mod memory;
 pub mod peer_codec;
 pub mod planted;
+pub mod processor;
 pub mod reload;
 pub mod tally;
 pub mod telemetry;

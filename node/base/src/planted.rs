@@ -285,6 +285,16 @@ mistakes! {
     SlowReaderClosed,
     /// A keyspace grows beyond its quota.
     QuotaIgnored,
+    /// A refusal for the level of a shard is remembered as the answer.
+    WrongShardRemembered,
+    /// The child of a split serves before its parent has switched.
+    ChildOpensEarly,
+    /// A split leaves the sessions behind.
+    SessionsNotCopied,
+    /// A split misses the removals during its copy.
+    RemovalsNotCopied,
+    /// A read checks the level of its shard only before its round.
+    LevelCheckedEarly,
     /// The answers that a keyspace remembers have no limit.
     AnswersUnbounded,
     /// A keyspace may take a whole limit of a node.

@@ -9,11 +9,12 @@ mod digest;
 mod displaced;
 mod inheritance;
 mod record;
+mod split;
 #[cfg(test)]
 mod tests;
 
 pub use digest::{SortedRecords, Walked, walk_records};
-pub use inheritance::Inheritance;
+pub use inheritance::{Inheritance, is_foreign_record};
 pub use record::BadState;
 
 use crate::session::{Bounds, Changed, ClientId, Moment, Sessions, Verdict};
@@ -25,7 +26,7 @@ use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Malformed, Op, Ops, pack_refusal};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::disk_format::{self, StateKey};
-use dtkv_node_base::peer_v1::ShardNote;
+use dtkv_node_base::peer_v1::{CopiedHistory, ShardNote, SplitState};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::Tally;
 use record::MachineRecord;
@@ -110,6 +111,11 @@ pub struct Machine {
     displaced: DisplacedOwners,
     /// The machine's own record when the changes were frozen, or as it was loaded.
     frozen: Vec<u8>,
+    split: SplitState,
+    /// The level that the current entry assumes, if the shard has another one.
+    wrong_level: Option<u32>,
+    /// The events of the last piece, until the hub takes them.
+    inherited: Option<CopiedHistory>,
 }
 
 impl Default for Machine {
@@ -126,6 +132,9 @@ impl Machine {
             sessions: Sessions::new(bounds),
             displaced: DisplacedOwners::default(),
             frozen: Vec::new(),
+            split: SplitState::default(),
+            wrong_level: None,
+            inherited: None,
         }
     }
 
@@ -168,7 +177,9 @@ impl Machine {
     pub fn note_shard(&mut self, note: Option<&ShardNote>) {
         let definition = note.map(|note| &note.definition[..]).filter(|bytes| !bytes.is_empty());
         definition.and_then(record::read_shard).into_iter().for_each(|shard| self.tree.define(shard));
-        self.tree.assume_level(note.map(|note| note.level));
+        let own = self.tree.shard().map(|shard| shard.level);
+        self.wrong_level = note.map(|note| note.level).filter(|level| Some(*level) != own);
+        self.tree.set_level_wrong(self.wrong_level.is_some());
     }
 
     fn apply_scope(
@@ -182,7 +193,14 @@ impl Machine {
         let scope = Scope::read(op).ok_or(Malformed { offset: ops.offset(), what: "a scope" })?;
         let moment = Moment { index: at.index, clock_ms: at.clock_ms };
         let offset = outcome.results.len();
-        match self.sessions.begin(moment, &scope) {
+        let switched_at =
+            self.wrong_level.and_then(|level| self.switch_from(level)).map(|switch| switch.index);
+        let verdict = match self.sessions.begin(moment, &scope) {
+            // A later answer covers only one half of what this frame asks for.
+            Verdict::Repeated(index, _) if switched_at.is_some_and(|switch| index > switch) => Verdict::Fresh,
+            verdict => verdict,
+        };
+        match verdict {
             Verdict::Fresh => {
                 let session = Some((scope.client_id, scope.sequence));
                 for _ in 0..scope.operations {
@@ -193,7 +211,13 @@ impl Machine {
                     // The session must get all results, or see that they are too large to keep.
                     outcome.cut_to(offset + SESSION_BYTES_MAX + 1);
                 }
-                for (id, session) in self.sessions.record(moment, &scope, &outcome.results[offset..]) {
+                // After a refusal for the level, the same number comes again at the right one.
+                let displaced =
+                    match self.wrong_level.is_some() && !planted::has(Mistake::WrongShardRemembered) {
+                        true => self.sessions.make_room(),
+                        false => self.sessions.record(moment, &scope, &outcome.results[offset..]),
+                    };
+                for (id, session) in displaced {
                     self.displaced.add(id, session, &self.tree);
                 }
             }
@@ -300,6 +324,10 @@ impl Machine {
                 self.tree.restore_counters(record.counters);
                 record.shard.into_iter().for_each(|shard| self.tree.define(shard));
                 self.sessions.set_suspect_until_ms(record.suspect_until_ms);
+                if record.split.shedding.is_some() {
+                    self.tree.hide_foreign();
+                }
+                self.split = record.split;
                 Ok(())
             }
         }
@@ -310,6 +338,7 @@ impl Machine {
             counters: self.tree.counters(),
             suspect_until_ms: self.sessions.suspect_until_ms(),
             shard: self.tree.shard().cloned(),
+            split: self.split.clone(),
         }
     }
 }

@@ -24,6 +24,7 @@
 
 mod changes;
 mod client;
+mod copy;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -161,6 +162,8 @@ pub struct Sessions {
     /// Until the group clock reaches this value, an unknown client may be one whose session was dropped to make room.
     suspect_until_ms: u64,
     changes: SessionChanges,
+    /// The sessions that a leader has yet to copy to a child.
+    outgoing: Option<BTreeSet<ClientId>>,
 }
 
 impl Sessions {
@@ -175,6 +178,7 @@ impl Sessions {
             format: FORMAT_VERSION,
             suspect_until_ms: 0,
             changes: SessionChanges::default(),
+            outgoing: None,
         }
     }
 
@@ -186,6 +190,7 @@ impl Sessions {
     /// Decides what happens to the operations of a scope.
     pub fn begin(&mut self, at: Moment, scope: &Scope) -> Verdict<'_> {
         self.forget_idle(at.clock_ms, FORGOTTEN_AT_ONCE);
+        self.mark_outgoing(&scope.client_id);
         let generation = self.changes.generation();
         let (needs_pin, pinned_max) = (self.needs_pin(scope), self.bounds.pinned());
         let lacks_pin = |uses: &Uses| needs_pin && uses.pinned() >= pinned_max;
@@ -291,7 +296,8 @@ impl Sessions {
         }
     }
 
-    fn make_room(&mut self) -> Vec<(ClientId, Displaced)> {
+    /// Drops the sessions that exceed the limits, and returns them.
+    pub(crate) fn make_room(&mut self) -> Vec<(ClientId, Displaced)> {
         let mut displaced = Vec::new();
         while self.clients.len() - self.uses.pinned() > self.bounds.clients || self.bytes > self.bounds.bytes
         {
@@ -391,6 +397,15 @@ impl Sessions {
         clients.into_iter().map(|(id, client)| (*id, record::encode(client)))
     }
 
+    fn add(&mut self, id: ClientId, client: Client) {
+        self.bytes += client.bytes();
+        self.uses.add(id, &client);
+        if client.bytes() > self.bounds.share() {
+            self.large.insert((client.used.index, id));
+        }
+        self.clients.insert(id, client);
+    }
+
     /// Restores one session.
     ///
     /// # Errors
@@ -400,12 +415,7 @@ impl Sessions {
         if self.clients.contains_key(&id) {
             return Err(BadSession { client: id, what: "the client already has a session" });
         }
-        self.bytes += client.bytes();
-        self.uses.add(id, &client);
-        if client.bytes() > self.bounds.share() {
-            self.large.insert((client.used.index, id));
-        }
-        self.clients.insert(id, client);
+        self.add(id, client);
         self.changes.note_stored(id, Some(record));
         Ok(())
     }

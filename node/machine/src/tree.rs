@@ -13,11 +13,13 @@
 mod ahead;
 mod allowance;
 mod apply;
+mod copy;
 mod detached;
 mod digest;
 mod dirty;
 mod event;
 mod forecast;
+mod foreign;
 mod list;
 mod node;
 mod record;
@@ -42,6 +44,7 @@ pub use list::{ListPage, ListQuery, NODE_OVERHEAD_BYTES, PageToken};
 pub use node::{ListedNode, Meta, NodeView};
 pub use record::{BadRecord, NodeRecord};
 pub use scan::{ScanPage, ScanQuery};
+pub(crate) use shard::dominant_partition;
 pub use spare::Spares;
 pub use ttl::annotation::Annotation;
 pub(crate) use ttl::inherited::{INHERITED, NOT_STARTED_MS};
@@ -106,6 +109,10 @@ pub struct Tree {
     shard: Option<Box<Shard>>,
     /// Whether the current entry assumes another level than the shard has.
     is_level_wrong: bool,
+    /// Whether it may store nodes that a split has handed to another shard.
+    has_foreign: bool,
+    /// What a leader has yet to copy to a child.
+    outgoing: Option<Box<copy::Outgoing>>,
     nodes: u64,
     bytes: u64,
 }
@@ -148,6 +155,8 @@ impl Tree {
             allowance: Allowance::default(),
             shard: None,
             is_level_wrong: false,
+            has_foreign: false,
+            outgoing: None,
             nodes: 1,
             bytes,
         }
@@ -159,7 +168,7 @@ impl Tree {
     /// `INVALID_KEY`, `KEY_TOO_LONG`, `NOT_FOUND`.
     #[inline]
     pub fn get(&self, key: &[u8]) -> Result<NodeView<'_>, Code> {
-        if let Some(slot) = self.find(key) {
+        if let Some(slot) = self.find_own(key) {
             return Ok(NodeView(&self.slab[slot]));
         }
         check_key_or_root(key)?;
@@ -292,8 +301,18 @@ impl Tree {
             update_index: at.index,
             update_time_ms: at.time_ms,
         };
-        let (hash, value) = (self.index.hash(key), new.value);
-        let slot = match self.index.find(&self.slab, hash, key) {
+        let value = new.value;
+        let slot = self.place(parent, key, meta, new);
+        self.events.written(&self.slab[slot], value, 0);
+        self.touch(at, parent);
+        slot
+    }
+
+    /// The same without an event, and without a change of the directories above.
+    #[inline]
+    fn place(&mut self, parent: Slot, key: &[u8], meta: Meta, new: NewNode<'_>) -> Slot {
+        let hash = self.index.hash(key);
+        match self.index.find(&self.slab, hash, key) {
             Some(slot) => self.revive(slot, parent, meta, new),
             None => {
                 let key = Arc::from(key);
@@ -313,10 +332,7 @@ impl Tree {
                 self.change(slot);
                 slot
             }
-        };
-        self.events.written(&self.slab[slot], value, 0);
-        self.touch(at, parent);
-        slot
+        }
     }
 
     /// Stores a new node, and adds it to the key index and to its directory.

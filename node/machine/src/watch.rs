@@ -12,6 +12,7 @@
 
 mod ahead;
 mod by_key;
+mod copy;
 mod history;
 mod hub;
 mod metrics;

@@ -9,6 +9,7 @@ pub mod metrics;
 pub mod parking;
 pub mod requests;
 pub mod shard;
+pub mod split;
 pub mod status;
 pub mod storage;
 pub mod ttl;
@@ -158,8 +159,8 @@ struct Inner {
     origin: Option<Box<v1::GroupOrigin>>,
     is_of_keyspaces: bool,
     admits_owners: Box<dyn Fn() -> bool + Send + Sync>,
-    /// A copy from the machine, so that requests need not lock the state.
-    shard: OnceLock<Box<shard::Defined>>,
+    birth: Option<split::Birth>,
+    least_level: u32,
     /// Whether the replica was stopped to be revived.
     is_reviving: AtomicBool,
     options: GroupOptions,
@@ -249,6 +250,23 @@ impl Group {
         }
         // It may have been parked in between.
         self.wake();
+    }
+
+    /// The same for a write of the node itself, which waits for its answer.
+    ///
+    /// # Errors
+    /// Those of any write.
+    pub async fn write_entry(
+        &self,
+        ops: bytes::Bytes,
+        count: u32,
+        shard: Option<ShardNote>,
+        deadline: Instant,
+    ) -> Result<FrameResult, Failure> {
+        let (send, receive) = tokio::sync::oneshot::channel();
+        let reply = Box::new(move |answer| drop(send.send(answer)));
+        self.propose_noted(WriteFrame { ops, count, deadline, reply }, shard);
+        receive.await.map_err(|_| Failure::stopping(self.id()).unknown())?
     }
 
     /// The answer to a write that the disk of this node cannot take. Callers come back to an overloaded node, so one that

@@ -3,6 +3,7 @@
 pub mod admin;
 mod balance;
 pub mod catalog;
+mod children;
 mod destroyed;
 mod disks;
 mod external;
@@ -26,6 +27,7 @@ use crate::group::integrity::set_aside::SetAside;
 use crate::group::leader::peer_liveness::PeerLiveness;
 use crate::group::lifecycle::GroupParts;
 use crate::group::metrics::ReplicaMetrics;
+use crate::group::split::Birth;
 use crate::group::{Group, GroupOptions};
 use crate::store::identity::NodeIdentity;
 use crate::store::recovery::{backup, origin};
@@ -127,6 +129,8 @@ struct Inner {
     destroyed_index: AtomicU64,
     external: external::ExternalAddresses,
     catalog: RwLock<Arc<catalog::Catalog>>,
+    /// The shards that the leaders of splits have announced, by the number of the keyspace.
+    announced_shards: RwLock<FxHashMap<u32, u32>>,
     set_aside: Arc<SetAside>,
     digests: tokio::sync::Semaphore,
     /// Tasks that run as long as the store.
@@ -177,6 +181,7 @@ impl Store {
             destroyed_index: AtomicU64::new(0),
             external: external::ExternalAddresses::default(),
             catalog: RwLock::default(),
+            announced_shards: RwLock::default(),
             tasks: Mutex::default(),
         }));
         // Boxed, so that crates that await it do not compile the whole function and openraft again.
@@ -418,6 +423,8 @@ impl Store {
             origin: origin::of(&descriptor.layout_hash),
             is_of_keyspaces: shards::is_of_keyspaces(id.0, &descriptor.layout_hash),
             admits_owners: self.admits_owners(descriptor),
+            birth: Birth::of(&descriptor.layout_hash),
+            least_level: self.least_level(descriptor),
             first_epoch: descriptor.first_epoch,
             options: self.0.options.group.clone(),
             engine: self.0.engine.clone(),

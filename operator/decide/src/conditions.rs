@@ -24,6 +24,7 @@ pub fn all(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts) -
         balanced(draft, operation),
         placement(draft, counts),
         scale_in_blocked(draft),
+        node_needed(draft),
         bootstrapped(draft, operation),
         intact::intact(draft),
     ]
@@ -196,6 +197,18 @@ fn placement(draft: &Draft, counts: &GroupCounts) -> Condition {
         0 => says(Truth::True, "AsConfigured", String::new()),
         some => says(Truth::False, "Misplaced", format!("{some} groups have too many replicas in one zone")),
     }
+}
+
+fn node_needed(draft: &Draft) -> Condition {
+    let Some(why) = &draft.lacks_node else { return condition("NodeNeeded", Truth::False, "NotNeeded", "") };
+    let (reason, advice) = match draft.cluster().policy.max_nodes {
+        None => ("RoomIsShort", "raise spec.nodes, or set spec.autoscale"),
+        Some(most) if draft.facts.staying().count() >= most as usize => {
+            ("MaxNodesReached", "raise spec.autoscale.maxNodes")
+        }
+        Some(_) => ("AddingNode", "the operator adds one once all nodes serve"),
+    };
+    condition("NodeNeeded", Truth::True, reason, format!("{why}; {advice}"))
 }
 
 fn scale_in_blocked(draft: &Draft) -> Condition {

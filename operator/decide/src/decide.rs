@@ -34,6 +34,7 @@ const OPERATIONS: &[Operation] = &[
     (drain_on_request::run,              &[Bootstrap, Normal],             InTurn),
     (resume_removals::run,               &[Bootstrap, Normal],             InTurn),
     (remove_stranded_nodes::run,         &[Bootstrap, Normal],             InTurn),
+    (check_room::run,                    &[Leaderless, Normal],            Always),
     (scale_out::run,                     &[Bootstrap, Normal],             InTurn),
     (scale_in::run,                      &[Bootstrap, Normal],             InTurn),
 
@@ -56,6 +57,7 @@ const OPERATIONS: &[Operation] = &[
     (create_catalog::run,                ALL,                              Always),
     (destroy_keyspaces::run,             &[Leaderless, Normal],            Always),
     (set_quotas::run,                    &[Leaderless, Normal],            Always),
+    (split_shards::run,                  &[Normal],                        Always),
     (add_keyspaces::run,                 &[Leaderless, Normal],            Always),
     (create_shards::run,                 &[Leaderless, Normal],            Always),
 

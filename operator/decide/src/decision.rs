@@ -163,7 +163,7 @@ impl ProblemKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
     /// `Ready`, `Available`, `Progressing`, `Degraded`, `Balanced`, `PlacementSatisfied`, `ScaleInBlocked`,
-    /// `Bootstrapped` or `Intact`.
+    /// `NodeNeeded`, `Bootstrapped` or `Intact`.
     pub kind: &'static str,
     /// `Unknown` when the store could not be asked.
     pub status: Truth,

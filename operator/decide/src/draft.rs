@@ -28,6 +28,8 @@ pub struct Draft<'a> {
     pub problems: BTreeMap<ProblemKind, String>,
     /// Moves that would balance the replicas, if that was computed.
     pub unbalanced: Option<u32>,
+    /// Why the cluster needs another node.
+    pub lacks_node: Option<String>,
     /// New status of the rebalance objects.
     pub rebalances: BTreeMap<String, RebalanceStatus>,
     /// The new status of the recoveries that have not completed before.
@@ -55,6 +57,7 @@ impl<'a> Draft<'a> {
             events: Vec::new(),
             problems: BTreeMap::new(),
             unbalanced: None,
+            lacks_node: None,
             rebalances: BTreeMap::new(),
             recoveries: BTreeMap::new(),
             keyspaces: BTreeMap::new(),

@@ -82,11 +82,16 @@ impl<'a> Facts<'a> {
     fn draw(&self) -> Picture {
         let policy = &self.cluster.policy;
         let sites = self.nodes.iter().map(|(&id, facts)| (id, self.site(id, facts))).collect();
+        // Another leader would begin the copy again.
+        let parent = |entry: &dtkv_client::v1::Keyspace| {
+            Some(entry.group_id(entry.parent_of(entry.split()?.shard)?.number))
+        };
+        let splitting: BTreeSet<GroupId> = self.cluster.catalog.entries().filter_map(parent).collect();
         let placed = |(&id, group): (&GroupId, &GroupFacts<'a>)| {
             let voters = group.believed().map(|config| config.voters.clone()).unwrap_or_default();
             let leader = group.leader.map(|leader| leader.node);
             let bytes = group.leader.map_or(0, |leader| rounded(leader.bytes));
-            let movable = group.health == Health::Healthy && group.is_at_rest();
+            let movable = group.health == Health::Healthy && group.is_at_rest() && !splitting.contains(&id);
             let memory = group.leader.map_or(0, |leader| leader.tree_bytes);
             (
                 id,
@@ -149,6 +154,23 @@ impl<'a> Facts<'a> {
     /// Nodes that are not to be removed.
     pub fn staying(&self) -> impl Iterator<Item = NodeId> + use<'_, 'a> {
         self.nodes.iter().filter(|(_, node)| !node.departing).map(|(id, _)| *id)
+    }
+
+    /// The number of nodes that the cluster should have. Those that the operator has added stay, and are replaced if they
+    /// are lost. Nothing records that number, so nothing can lose it or fight over it.
+    pub fn wanted_nodes(&self) -> usize {
+        let replaced: BTreeSet<NodeId> =
+            self.cluster.nodes.values().filter_map(|node| node.object.as_ref()?.replaces).collect();
+        let counts = |(id, node): &(&NodeId, &NodeFacts)| {
+            !node.departing || !node.serving && self.is_named(**id) && !replaced.contains(id)
+        };
+        let policy = &self.cluster.policy;
+        self.nodes
+            .iter()
+            .filter(counts)
+            .count()
+            .min(policy.max_nodes.unwrap_or(0) as usize)
+            .max(policy.nodes as usize)
     }
 
     /// Nodes that should serve and do not, except lost ones that are already being removed.

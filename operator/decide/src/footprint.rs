@@ -2,12 +2,8 @@
 
 use crate::observed::{Cluster, NodeId};
 use crate::quantity;
+use dtkv_planner::room::{PROCESS_BYTES, RESERVE_BYTES, memory_room};
 use std::collections::BTreeMap;
-
-/// A process without data needs this much. Advice is a multiple of it, so that it does not change with every write.
-const PROCESS_BYTES: u64 = 64 << 20;
-/// The reserve of a node with 171 to 512 MiB.
-const RESERVE_BYTES: u64 = 64 << 20;
 
 /// The memory of a node, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,14 +22,9 @@ impl Footprint {
         self.limit.map(|limit| limit.saturating_sub(self.used))
     }
 
-    /// How much more data it can load and still accept writes; `None` without a limit. Caches shrink as the data grows,
-    /// and the pages of removed keys are used again, so what it uses besides its data counts only up to a point.
+    /// How much more data it can load and still accept writes; `None` without a limit.
     pub fn room(&self) -> Option<u64> {
-        let limit = self.limit?;
-        let loaded = self.used.min(self.data + self.data / 4 + PROCESS_BYTES.max(limit / 4));
-        let reserve = (limit / 8).max(RESERVE_BYTES).min(limit / 8 * 3);
-        // A node that was full accepts writes again when it has an eighth more than its reserve.
-        Some(limit.saturating_sub(loaded + reserve + reserve / 8) / 5 * 4)
+        Some(memory_room(self.limit?, self.used, self.data))
     }
 
     /// The lowest limit under which it still accepts writes. Buffers and caches shrink with the limit, so the data

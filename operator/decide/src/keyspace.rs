@@ -68,8 +68,12 @@ impl Catalog {
 pub struct Wanted {
     /// Counts only for a new keyspace.
     pub partition_depth: u32,
-    /// Counts only for a new keyspace.
+    /// The least number.
     pub shards: u32,
+    /// Shards split by themselves up to this number; 0 = never.
+    pub max_shards: u32,
+    /// Its namespace may have no shards beyond the least numbers.
+    pub is_allowance_spent: bool,
     /// 0 = no limit.
     pub quota_bytes: u64,
     /// `spec.destroy` names it.
@@ -101,10 +105,14 @@ impl Change {
 
     /// The name of its step.
     pub(crate) fn verb(&self) -> &'static str {
+        let quota = |entry: &Option<Keyspace>| entry.as_ref().map(|entry| entry.quota_bytes);
         match (self.before.as_ref().map(Keyspace::state), self.after.as_ref().map(Keyspace::state)) {
             (_, None) => "FreeKeyspace",
             (_, Some(State::Creating)) => "AddKeyspace",
             (_, Some(State::Destroying)) => "CloseKeyspace",
+            (Some(State::Ready), Some(State::Ready)) if quota(&self.before) == quota(&self.after) => {
+                "SetGrowth"
+            }
             (Some(State::Ready), Some(State::Ready)) => "SetQuota",
             (_, Some(State::Ready)) => "OpenKeyspace",
         }
@@ -140,9 +148,9 @@ impl Cluster {
         high.filter(|(id, _)| !self.is_numbered(*id))
     }
 
-    /// Those of one entry.
+    /// Those of one entry, also one that a split is creating.
     pub(crate) fn shards_of(&self, entry: &Keyspace) -> impl Iterator<Item = (GroupId, &Group)> + use<'_> {
-        self.groups.range(entry.group_ids()).map(|(id, group)| (*id, group))
+        self.groups.range(entry.reserved_group_ids()).map(|(id, group)| (*id, group))
     }
 
     /// Those that belong to no entry that was read.
@@ -164,6 +172,9 @@ impl Cluster {
         }
         ids.insert(CATALOG_GROUP);
         ids.extend(self.catalog.in_state(State::Ready).flat_map(Keyspace::group_ids));
+        // The child of a split serves before the catalog counts it.
+        let ready = self.catalog.in_state(State::Ready).flat_map(|entry| self.shards_of(entry));
+        ids.extend(ready.filter(|(_, group)| group.keyspace().is_some()).map(|(id, _)| id));
         let others = self.catalog.in_state(State::Creating).flat_map(|entry| self.shards_of(entry));
         let is_kept = |group: &Group| group.keyspace().is_some_and(|name| !self.is_condemned(name));
         // The remains of a destroyed keyspace on a node that was away never get a leader again.

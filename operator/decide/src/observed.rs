@@ -15,6 +15,7 @@ use crate::policy::{Policy, ZoneRule};
 use crate::rebalance::Rebalance;
 use crate::recovery::Recovery;
 use dtkv_client::admin::health;
+use dtkv_planner::growth::{NodeUsage, ShardUsage};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A store node's id; ids begin at 1 and are never reused.
@@ -328,6 +329,8 @@ pub struct Store {
     pub disk_low: bool,
     /// Its memory.
     pub footprint: Footprint,
+    /// What splits depend on.
+    pub usage: NodeUsage,
     /// Its memory is nearly full, so it refuses writes that need more.
     pub memory_low: bool,
     /// States of replicas that it has replaced, and keeps until the user removes them.
@@ -444,6 +447,8 @@ pub struct Leader {
     pub bytes: u64,
     /// Bytes of the tree, which every replica keeps in memory.
     pub tree_bytes: u64,
+    /// What its split depends on, if it is a shard.
+    pub usage: ShardUsage,
     /// Keys and directories.
     pub keys: u64,
 }

@@ -1,13 +1,20 @@
 //! The part of a `DtKvCluster`'s specification on which decisions depend, as plain data.
 
 use crate::observed::{NodeId, Seconds};
+use dtkv_planner::growth::SplitRule;
 use std::collections::BTreeMap;
+
+pub use dtkv_planner::ZoneRule;
 
 /// The specified state and the ways to reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     /// Specified nodes.
     pub nodes: u32,
+    /// The operator adds nodes up to this number if they are needed, and keeps them.
+    pub max_nodes: Option<u32>,
+    /// When a shard splits by itself.
+    pub splits: SplitRule,
     /// Specified groups; their ids are `1..=groups`.
     pub groups: u32,
     /// Voters of each group.
@@ -41,16 +48,6 @@ impl Policy {
     pub fn grace(&self, usual: Seconds) -> Seconds {
         self.grace_limit.map_or(usual, |limit| limit.min(usual))
     }
-}
-
-/// How voters of a group are spread over zones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum ZoneRule {
-    /// No zone has a majority of a group, where that is possible.
-    #[default]
-    Preferred,
-    /// Every voter of a group is in a zone of its own.
-    Required,
 }
 
 /// When replicas move without an approved rebalance object.

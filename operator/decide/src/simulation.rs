@@ -5,6 +5,7 @@ mod disasters;
 mod evictions;
 mod execute;
 mod faults;
+mod growth;
 mod integrity;
 mod keyspaces;
 mod lived;

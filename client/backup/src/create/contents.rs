@@ -4,13 +4,14 @@ use super::Run;
 use super::select::Selection;
 use crate::manifest::{FORMAT, FORMAT_GROUPS, Group, Keyspace, Manifest, Missing, generation_text};
 use crate::{Error, GROUPS_AT_ONCE, Result};
-use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::keyspace::{CATALOG_GROUP, SHARDS_MAX};
 use dtkv_client::v1;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::keyspace::State;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::mem::take;
 
 /// The first error of each keyspace, by its number.
 type Failures = BTreeMap<u32, dtkv_client::Error>;
@@ -69,9 +70,26 @@ impl Run<'_> {
             Some(number) => self.copy_shard(id, number, &failures).await,
             None => self.copy_numbered(id, selection.groups[&id]).await,
         };
-        let copies: Vec<_> =
-            stream::iter(tasks).map(copy).buffer_unordered(GROUPS_AT_ONCE).try_collect().await?;
-        Ok((copies.into_iter().flatten().map(|group| (group.id, group)).collect(), failures.into_inner()))
+        let mut groups = BTreeMap::new();
+        // Each further round is for a split.
+        for _ in 0..SHARDS_MAX {
+            let copies: Vec<_> = stream::iter(take(&mut tasks))
+                .map(&copy)
+                .buffer_unordered(GROUPS_AT_ONCE)
+                .try_collect()
+                .await?;
+            groups.extend(copies.into_iter().flatten().map(|group| (group.id, group)));
+            for entry in
+                selection.listed.keyspaces.iter().filter(|entry| !failures.lock().contains_key(&entry.number))
+            {
+                tasks.extend(outdated_shards(entry, &groups).into_iter().map(|id| (id, Some(entry.number))));
+            }
+            if tasks.is_empty() {
+                break;
+            }
+            self.progress.begin("copying shards that have split", tasks.len());
+        }
+        Ok((groups, failures.into_inner()))
     }
 
     /// None if this generation has been destroyed meanwhile.
@@ -101,11 +119,30 @@ impl Run<'_> {
     }
 }
 
+/// The entry with the shards that its copies imply. They may be from after a split that it lacks.
+fn as_copied(entry: &v1::Keyspace, groups: &BTreeMap<u32, Group>) -> v1::Keyspace {
+    let shards = groups
+        .range(entry.reserved_group_ids())
+        .filter_map(|(_, group)| group.shard.clone().map(v1::Shard::from));
+    entry.grown_to(shards.map(|shard| shard.implied_shards()).max().unwrap_or(0))
+}
+
+/// The shards that have no copy, or one from before a split that another copy follows.
+fn outdated_shards(entry: &v1::Keyspace, groups: &BTreeMap<u32, Group>) -> Vec<u32> {
+    let map = as_copied(entry, groups);
+    let level = |shard| Some(groups.get(&map.group_id(shard))?.shard.as_ref()?.level);
+    (0..map.shards)
+        .filter(|shard| level(*shard) < Some(map.level(*shard)))
+        .map(|shard| map.group_id(shard))
+        .collect()
+}
+
 /// Takes the shards of an entry out of `groups`.
 fn keyspace(entry: &v1::Keyspace, groups: &mut BTreeMap<u32, Group>) -> Result<Keyspace> {
-    let shards = entry.group_ids().filter_map(|id| groups.remove(&id)).collect();
-    let v1::Keyspace { number, kind, partition_depth, quota_bytes, .. } = *entry;
-    let keyspace = Keyspace { name: entry.name.clone(), number, kind, partition_depth, quota_bytes, shards };
+    let shards = as_copied(entry, groups).group_ids().filter_map(|id| groups.remove(&id)).collect();
+    let v1::Keyspace { number, kind, partition_depth, quota_bytes, max_shards, .. } = *entry;
+    let keyspace =
+        Keyspace { name: entry.name.clone(), number, kind, partition_depth, quota_bytes, max_shards, shards };
     match keyspace.is_whole() {
         true => Ok(keyspace),
         false => {

@@ -184,7 +184,7 @@ fn unlisted<'a>(
     listed: &ListKeyspacesResponse,
 ) -> impl Iterator<Item = &'a GroupInfo> + use<'a> {
     let entries = listed.keyspaces.iter().filter(|it| it.state() != State::Creating || is_being_restored(it));
-    let known: BTreeSet<u32> = entries.flat_map(Keyspace::group_ids).collect();
+    let known: BTreeSet<u32> = entries.flat_map(Keyspace::reserved_group_ids).collect();
     groups.iter().filter(move |group| group.shard().is_some() && !known.contains(&group.group_id))
 }
 

@@ -6,13 +6,16 @@ use crate::manifest::{self, Group, Manifest};
 use crate::{Backup, Error, Progress, Result};
 use dtkv_client::admin::{Admin, Catalog, GroupInfo};
 use dtkv_client::v1::keyspace::State;
-use dtkv_client::v1::{IdentityResponse, Keyspace};
+use dtkv_client::v1::{IdentityResponse, Keyspace, Shard};
+use std::collections::BTreeMap;
 
 /// What becomes of the keyspaces.
 #[derive(Default)]
 pub(super) struct Plan<'a> {
     /// The shards to restore, each with the id that it gets.
     pub shards: Vec<(&'a Group, u32)>,
+    /// What lost shards are by now, by their ids. Their records may be those of an ancestor.
+    pub heirs: BTreeMap<u32, Shard>,
     /// The entries to add, by number.
     new: Vec<Keyspace>,
     /// Those and the ones that an earlier run has added.
@@ -69,6 +72,8 @@ impl<'a> Plan<'a> {
                 }
                 Some(other) => {
                     plan.shards.extend(lost_shards(other, source, manifest, is_same_cluster, existing)?);
+                    plan.heirs
+                        .extend((0..other.shards).map(|shard| (other.group_id(shard), other.shard(shard))));
                     continue;
                 }
             };
@@ -125,14 +130,19 @@ fn lost_shards<'a>(
             found(*id).into_iter().flat_map(|group| &group.replicas).flat_map(|replica| &replica.origin);
         origins.any(|its| its.backup == origin(manifest, shard.id))
     };
-    let shards: Vec<_> = source
-        .shards
-        .iter()
-        .zip(entry.group_ids())
+    // By the name of the entry, because an earlier run may have restored it under another one.
+    let earlier = Keyspace { name: entry.name.clone(), ..source.entry() };
+    let with_source = |shard| {
+        let ancestor =
+            (0..earlier.shards).find(|ancestor| earlier.shard(*ancestor).covers(&entry.shard(shard)))?;
+        Some((&source.shards[ancestor as usize], entry.group_id(shard)))
+    };
+    let shards: Vec<_> = (0..entry.shards)
+        .filter_map(with_source)
         .filter(|it| found(it.1).is_none() || is_restored(it))
         .collect();
     let is_same = is_same_cluster && entry.number == source.number || shards.iter().any(is_restored);
-    if entry.state() == State::Ready && is_same && has_same_map(entry, source) && !shards.is_empty() {
+    if entry.state() == State::Ready && is_same && earlier.shards <= entry.shards && !shards.is_empty() {
         return Ok(shards);
     }
     Err(Error::Refused(format!(

@@ -162,11 +162,27 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
+    /// Move all replicas away from nodes, and remove the nodes for good
+    #[command(after_help = "\
+The nodes may be running or lost. The command shows a plan and asks; if it is interrupted, run it
+again. It changes nothing if a group would lose a voter without a replacement: add a node first, or
+ask for fewer voters. A node that was removed can only join again with a new id and an empty disk.
+
+Examples:
+  dtkv node remove 3
+  dtkv node remove 4 5 --yes
+  dtkv node remove 2 3 --replicas 1")]
+    Remove {
+        /// Ids of the nodes
+        #[arg(required = true, value_delimiter = ',', value_name = "ID")]
+        ids: Vec<u64>,
+        #[command(flatten)]
+        plan: super::PlanArgs,
+    },
     /// Stop placing new replicas on a node
     #[command(after_help = "\
-Replicas that are already there stay, and the command lists them, also shards and the catalog. First
-run dtkv group grow, so that no group has only this copy. Then move each group: add another node
-with dtkv group add-learner, and name the voters without this node in dtkv group change.
+Replicas that are already there stay, and the command lists them, also shards and the catalog.
+dtkv cluster rebalance moves them away. dtkv node remove does both, and removes the node for good.
 
 Examples:
   dtkv node drain 3")]
@@ -295,4 +311,18 @@ Examples:
         #[arg(long, conflicts_with = "addresses")]
         clear: bool,
     },
+    /// Spread the replicas over the nodes, and give every group its voters
+    #[command(after_help = "\
+The plan empties draining nodes, gives each group, shard and the catalog its number of voters, and
+spreads replicas by number, memory, disk and node.zone. The command shows it and asks; if it is
+interrupted, run it again. Replicas of a node that is down stay there until dtkv node remove.
+
+With --follow it keeps doing that without asking, and also splits the shards of keyspaces that have
+--max-shards. Run one such command for a cluster, as a service. Under an operator, use DtKvRebalance.
+
+Examples:
+  dtkv cluster rebalance
+  dtkv cluster rebalance --replicas 5 --yes
+  dtkv cluster rebalance --follow")]
+    Rebalance(super::RebalanceArgs),
 }

@@ -10,24 +10,28 @@ pub enum KeyspaceCommand {
     #[command(after_help = "\
 By default, a keyspace is one tree on one shard. With --partition-depth N, the first N segments of a
 key are its partition. Partitions are spread over the shards, and a transaction or a lock stays
-within one. Neither the depth nor the number of shards can be changed later.
+within one. The depth cannot be changed later. Few shards are faster than many, so begin with one:
+with --max-shards, dtkv cluster rebalance --follow splits those that get too large or too busy.
 
 A cluster has at most 1,024 keyspaces with 4,096 shards together. You can repeat the command safely.
-It fails if the keyspace exists with another depth, quota or number of shards. With --replicas, one
-that exists grows to that number of voters; the command fails if it has more.
+It fails if the keyspace exists with another depth, quota or maximum, or with fewer shards. With
+--replicas, one that exists grows to that number of voters; the command fails if it has more.
 
 Examples:
   dtkv keyspace create config
-  dtkv keyspace create carts --shards 16 --partition-depth 2 --quota 8GiB")]
+  dtkv keyspace create carts --partition-depth 2 --max-shards 64 --quota 8GiB")]
     Create {
         /// Up to 128 lower-case letters, digits, - and ., with a letter or digit at both ends
         name: String,
         /// Number of leading segments that keep keys together, up to 8; 0: all keys
         #[arg(long, default_value_t = 0, value_name = "N")]
         partition_depth: u32,
-        /// Number of shards: 1, 2, 4, 8, 16, 32 or 64
+        /// Number of shards to begin with, up to 64
         #[arg(long, default_value_t = 1, value_name = "N")]
         shards: u32,
+        /// Let shards split by themselves until there are this many
+        #[arg(long, default_value = "none", value_parser = parse_maximum, value_name = "N")]
+        max_shards: u32,
         /// Limit for the size of all shards together, like 8GiB
         #[arg(long, default_value = "none", value_parser = parse_quota, value_name = "SIZE")]
         quota: u64,
@@ -44,23 +48,33 @@ Examples:
         /// Name of the keyspace; default: that of -K
         name: Option<String>,
     },
-    /// Change the quota of a keyspace
+    /// Change the quota of a keyspace, or give it more shards
     #[command(after_help = "\
-At its quota, a keyspace refuses writes that grow; nothing is deleted. Its partition depth and its
-number of shards are fixed.
+At its quota, a keyspace refuses writes that grow; nothing is deleted.
+
+Shards split one at a time, while they serve, and never merge. If the command is interrupted, the
+nodes finish the current split; run it again for the rest. The partition depth is fixed.
 
 Examples:
   dtkv keyspace set carts --quota 16GiB
-  dtkv keyspace set carts --quota none")]
+  dtkv keyspace set carts --quota none
+  dtkv keyspace set carts --shards 8
+  dtkv keyspace set carts --max-shards 64")]
     Set {
         /// Name of the keyspace
         name: String,
         /// Limit for the size of all shards together, like 8GiB, or none
-        #[arg(long, value_parser = parse_quota, value_name = "SIZE", required_unless_present = "shards")]
+        #[arg(long, value_parser = parse_quota, value_name = "SIZE", required_unless_present_any = ["shards", "max_shards", "partition_depth"])]
         quota: Option<u64>,
-        /// Only explains that it cannot be changed
-        #[arg(long, alias = "partition-depth", hide = true)]
+        /// Split shards until there are this many, up to 64
+        #[arg(long, value_name = "N")]
         shards: Option<u32>,
+        /// Let shards split by themselves until there are this many, or none
+        #[arg(long, value_parser = parse_maximum, value_name = "N")]
+        max_shards: Option<u32>,
+        /// Only explains that it cannot be changed
+        #[arg(long, hide = true)]
+        partition_depth: Option<u32>,
     },
     /// Destroy a keyspace with all its data, on every node
     #[command(after_help = "\
@@ -111,6 +125,14 @@ Examples:
         #[arg(long, value_delimiter = ',', value_name = "N", requires = "accept_loss")]
         shard: Vec<u32>,
     },
+}
+
+fn parse_maximum(text: &str) -> Result<u32, &'static str> {
+    match text.parse() {
+        _ if text == "none" => Ok(0),
+        Ok(shards @ 1..=dtkv_client::keyspace::SHARDS_MAX) => Ok(shards),
+        _ => Err("expected a number from 1 to 64, or none"),
+    }
 }
 
 fn parse_quota(text: &str) -> Result<u64, &'static str> {

@@ -8,6 +8,7 @@ mod grow;
 mod keyspace;
 mod loss;
 mod node;
+mod rebalance;
 mod repair;
 mod report;
 mod revive;

@@ -22,6 +22,10 @@ pub struct KeyspaceView {
     pub partition_depth: u32,
     /// Number of shards.
     pub shards: u32,
+    /// Its shards split by themselves until there are this many.
+    pub max_shards: Option<u32>,
+    /// Why it is splitting or has last split, or why it does not.
+    pub growth: Option<String>,
     /// The limit for `used_bytes`.
     pub quota_bytes: Option<u64>,
     /// Size of all shards in memory, without sessions.
@@ -89,6 +93,8 @@ impl KeyspaceView {
             },
             partition_depth: entry.partition_depth,
             shards: entry.shards,
+            max_shards: Some(entry.max_shards).filter(|shards| *shards > 0),
+            growth: entry.growth_note(),
             quota_bytes: Some(entry.quota_bytes).filter(|bytes| *bytes > 0),
             used_bytes: groups.iter().map(|shard| shard.used_bytes).sum(),
             answers_bytes: shards.iter().filter_map(newest).map(|replica| replica.answers_bytes).sum(),
@@ -115,6 +121,12 @@ impl KeyspaceView {
     pub fn usage(&self) -> String {
         let bound = if self.is_partial { "at least " } else { "" };
         format!("{bound}{}", usage(self.used_bytes, self.quota_bytes.unwrap_or(0)))
+    }
+
+    fn shards_with_growth(&self) -> String {
+        let maximum = self.max_shards.map(|most| format!(" of at most {most}")).unwrap_or_default();
+        let growth = self.growth.as_ref().map(|note| format!("; {note}")).unwrap_or_default();
+        format!("{}{maximum}{growth}", self.shards)
     }
 
     fn load(&self) -> String {
@@ -149,7 +161,7 @@ impl KeyspaceView {
             ("keyspace", self.name.clone()),
             ("state", state(&self.warnings)),
             ("partition depth", self.partition_depth.to_string()),
-            ("shards", self.shards.to_string()),
+            ("shards", self.shards_with_growth()),
             ("used", self.usage() + if self.quota_bytes.is_none() { ", no quota" } else { "" }),
             ("answers", format!("{}, remembered for retries", size(self.answers_bytes))),
             ("watches", format!("{}, with {}", self.watches, size(self.watch_bytes))),

@@ -159,7 +159,7 @@ pub(super) fn check_epoch(node: &IdentityResponse, epoch: u64) -> Result<(), Err
 pub(super) fn check_limits(listed: &ListKeyspacesResponse, new: &[Keyspace]) -> Result<(), Error> {
     let kept = listed.keyspaces.iter().filter(|old| new.iter().all(|new| new.name != old.name));
     let (keyspaces, shards) =
-        kept.chain(new).fold((0, 0), |sum, it| (sum.0 + 1, it.shards.saturating_add(sum.1)));
+        kept.chain(new).fold((0, 0), |sum, it| (sum.0 + 1, it.shards_with_split().saturating_add(sum.1)));
     if keyspaces > KEYSPACES_MAX {
         return Err(refused(format!(
             "a cluster has at most {KEYSPACES_MAX} keyspaces, and this one would have {keyspaces}; destroy one first"

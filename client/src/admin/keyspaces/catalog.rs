@@ -110,6 +110,7 @@ impl Catalog {
     /// `Precondition` if they exceed a limit, the nodes cannot have keyspaces, or the catalog has lost one of these names.
     pub fn check_new(&self, new: &[Keyspace]) -> Result<(), Error> {
         self.check_nodes()?;
+        new.iter().try_for_each(|entry| self.check_max_shards(entry))?;
         if !new.is_empty() && self.is_revived() {
             self.check_all_answer("may have keys that the revived catalog does not know of")?;
         }

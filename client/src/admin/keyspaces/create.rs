@@ -34,7 +34,13 @@ impl NewKeyspace {
         self
     }
 
-    /// Sets the number of shards: a power of two up to 64. It cannot be changed later, and more than one need a depth.
+    /// Lets shards split by themselves until there are so many; see [`Admin::keyspace_set_max_shards`].
+    pub fn max_shards(mut self, max_shards: u32) -> NewKeyspace {
+        self.entry.max_shards = max_shards;
+        self
+    }
+
+    /// Sets the number of shards to begin with, up to 64. More than one need a depth. A keyspace that exists may have more.
     pub fn shards(mut self, shards: u32) -> NewKeyspace {
         self.entry.shards = shards;
         self
@@ -55,16 +61,24 @@ impl NewKeyspace {
 
     /// Checks that an entry with this name is the wanted keyspace.
     fn check_same(&self, found: &Keyspace) -> Result<(), Error> {
-        let settings = |it: &Keyspace| (it.kind, it.partition_depth, it.shards, it.quota_bytes);
+        let settings = |it: &Keyspace| (it.kind, it.partition_depth, it.quota_bytes);
+        let has_shards =
+            found.shards >= self.entry.shards && [0, found.max_shards].contains(&self.entry.max_shards);
         let why = match found.state() {
             State::Destroying => "is being destroyed; finish that with dtkv keyspace destroy".to_owned(),
             _ if !found.backup.is_empty() => {
                 format!("is being restored from {}; repeat that restore, or destroy it", found.backup)
             }
-            _ if settings(found) == settings(&self.entry) => return Ok(()),
+            _ if settings(found) == settings(&self.entry) && has_shards => return Ok(()),
             _ => format!(
-                "exists already, with {}, partition depth {} and {} quota; use these settings, or another name",
+                "exists already, with {}{}, partition depth {} and {} quota; use these settings or another name, or see \
+                 dtkv keyspace set --help",
                 text::count(found.shards as usize, "shard"),
+                if found.max_shards == 0 {
+                    String::new()
+                } else {
+                    format!(" of at most {}", found.max_shards)
+                },
                 found.partition_depth,
                 if found.quota_bytes == 0 { "no".to_owned() } else { text::size(found.quota_bytes) }
             ),
@@ -83,8 +97,14 @@ impl Admin {
     ///   every node must also answer and run 0.22.0 or later. A keyspace that is not ready yet needs a majority of the nodes,
     ///   as in [`Admin::group_create`].
     pub async fn keyspace_create(&self, new: &NewKeyspace) -> Result<(Keyspace, bool), Error> {
-        let Keyspace { name, partition_depth, shards, .. } = &new.entry;
+        let Keyspace { name, partition_depth, shards, max_shards, .. } = &new.entry;
         check_name(name).and(check_shape(*partition_depth, *shards)).map_err(Error::invalid)?;
+        if (1..*shards).contains(max_shards) {
+            return Err(Error::invalid(format!(
+                "the maximum of {max_shards} is below the {shards} shards to begin with"
+            )));
+        }
+        check_shape(*partition_depth, *max_shards.max(shards)).map_err(Error::invalid)?;
         let (mut run, mut is_new) = (Run::new(self, format!("keyspace {name} is not ready")), false);
         loop {
             match Box::pin(self.try_create(new, &mut run, &mut is_new)).await {

@@ -131,12 +131,15 @@ impl Catalog {
                 name: shard.keyspace.clone(),
                 number,
                 partition_depth: shard.partition_depth,
-                shards: 1 << shard.level,
+                shards: shard.implied_shards(),
                 state: State::Ready.into(),
                 ..Keyspace::default()
             };
             Some((number, entry))
         });
-        implied.collect()
+        // The last split shows in the levels of two shards only.
+        let mut implied = Vec::from_iter(implied);
+        implied.sort_by_key(|(_, entry)| entry.shards);
+        implied.into_iter().collect()
     }
 }

@@ -133,11 +133,15 @@ impl Service {
         by: Author<'_>,
     ) -> Result<C::Response, Failure> {
         let (group, needs) = C::destination(request);
-        if group.0 > CATALOG_GROUP {
-            self.0.store.group(group)?.check_stamp(by.stamp, needs == Needs::Write)?;
+        let shard = (group.0 > CATALOG_GROUP).then(|| self.0.store.group(group)).transpose()?;
+        if let Some(shard) = &shard {
+            shard.check_stamp(by.stamp, needs == Needs::Write)?;
         }
         // Groups check deadlines only at their ticks, and reads wait for the latest deadline of their round.
         let answer = tokio::time::timeout_at(deadline.into(), C::run(self, request, deadline, by)).await;
+        if let Some(shard) = shard.filter(|_| needs != Needs::Write) {
+            shard.check_after_read(by.stamp)?;
+        }
         answer.unwrap_or_else(|_| Err(late((group, needs))))
     }
 }

@@ -58,7 +58,8 @@ pub(crate) struct FrameHead {
 
 impl Service {
     pub(crate) fn head_of(&self, frame: &Frame) -> FrameHead {
-        let generation = self.0.store.group(GroupId(frame.group_id)).map_or(0, |group| group.generation());
+        let generation =
+            self.0.store.group(GroupId(frame.group_id)).map_or(0, |group| group.client_generation());
         let scope = scope::take(&frame.ops, frame.count).ok().and_then(|(scope, _)| scope);
         FrameHead { id: frame.id, group_id: frame.group_id, generation, scope }
     }

@@ -85,7 +85,7 @@ impl Service {
         let group = self.0.store.group(GroupId(request.group_id))?;
         let room = LIST_BYTES_MAX.saturating_sub(request.bytes_before as usize);
         let (_hold, generation) =
-            (self.0.budget.take(group.id(), room + REQUEST_OVERHEAD_BYTES)?, group.generation());
+            (self.0.budget.take(group.id(), room + REQUEST_OVERHEAD_BYTES)?, group.client_generation());
         let step = |tree: &Tree, clock_ms| {
             Ok::<_, Code>((
                 tree.get(&request.key)?.to_listed(request.keys_only),

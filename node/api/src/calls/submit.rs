@@ -116,12 +116,18 @@ impl Service {
         } else if access == Access::Write {
             check_without_annotations(&submission.ops)?;
         }
-        let hold = self.reserve(submission, &checked, &group)?;
+        let hold = self.reserve(submission, &checked, &group, group.is_past(note.as_ref()))?;
         Ok(Admitted { checked, group, note, hold, forbidden })
     }
 
     /// Reserves memory for a request, and for what its writes will probably create and read.
-    fn reserve(&self, submission: &Submission, checked: &Checked, group: &Group) -> Result<Hold, Failure> {
+    fn reserve(
+        &self,
+        submission: &Submission,
+        checked: &Checked,
+        group: &Group,
+        is_outdated: bool,
+    ) -> Result<Hold, Failure> {
         let bytes = submission.ops.len() + REQUEST_OVERHEAD_BYTES;
         if submission.access == Access::Read {
             return self.0.budget.take(group.id(), bytes);
@@ -131,8 +137,10 @@ impl Service {
             Checked::Partly(partly) => &partly.ops,
         };
         self.0.store.check_format(proceeding).map_err(|failure| group.refuse_write(failure))?;
-        // A heartbeat that becomes a read leaves no answer to remember.
-        if submission.follows_write || EmptyHeartbeat::find(group, proceeding, submission.count).is_none() {
+        // Neither a heartbeat that becomes a read nor a frame from before a split leaves an answer to remember.
+        let becomes_read =
+            !submission.follows_write && EmptyHeartbeat::find(group, proceeding, submission.count).is_some();
+        if !becomes_read && !is_outdated {
             self.check_quota(group, proceeding)?;
         }
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
@@ -193,7 +201,8 @@ pub(crate) fn unknown_consistency(number: i32) -> Failure {
 /// Whether the sequence belongs to a destroyed group, or its client is done with it. The outcome is then unknown.
 fn has_invalid_sequence(submission: &Submission, group: &Group) -> bool {
     let Some(scope) = scope::first(&submission.ops) else { return false };
-    (submission.generation != 0 && submission.generation != group.generation()) || group.is_given_up(&scope)
+    (submission.generation != 0 && submission.generation != group.client_generation())
+        || group.is_given_up(&scope)
 }
 
 fn pass_to_group<F>(
@@ -206,10 +215,12 @@ fn pass_to_group<F>(
 ) where
     F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
 {
-    let Submission { ops, count, access, consistency, deadline, follows_write, .. } = submission;
+    let Submission { ops, count, access, consistency, deadline, follows_write, stamp, .. } = submission;
+    let read_shard = (access == Access::Read && stamp != 0).then(|| group.clone());
     let give = move |answer: Result<FrameResult, Failure>| {
         let mut hold = hold;
         let answer = answer.and_then(|answer| {
+            read_shard.map_or(Ok(()), |shard| shard.check_after_read(stamp))?;
             hold.check_room(answer.results.len(), access)?;
             hold.grow(answer.results.len());
             Ok(answer)
@@ -241,8 +252,9 @@ fn write(group: &Group, frame: WriteFrame, note: Option<ShardNote>, follows_writ
     let group = group.clone();
     tokio::spawn(async move {
         match heartbeat.answer(&group, frame.deadline).await.transpose() {
-            Some(answer) => (frame.reply)(answer),
-            None => group.propose_noted(frame, note),
+            // After a split, the child may have what the owner seems to lack.
+            Some(answer) if !group.is_past(note.as_ref()) => (frame.reply)(answer),
+            _ => group.propose_noted(frame, note),
         }
     });
 }

@@ -146,7 +146,7 @@ impl Service {
             }
         };
         let lowest_sequence = self.lowest_sequence(group_id, batch.scope, &answer.results);
-        Ok(v1::BatchWriteResponse { lowest_sequence, ..batch_response(&answer, &refused)? })
+        Ok(v1::BatchWriteResponse { lowest_sequence, ..batch_response(&answer, &refused, batch.stamp != 0)? })
     }
 
     pub(crate) async fn write(
@@ -321,7 +321,14 @@ pub(crate) fn put_item<'a>(item: &'a v1::KeyValue, batch: &v1::BatchPutRequest) 
 }
 
 /// The codes of all items: those refused here, and the results of the others.
-fn batch_response(answer: &FrameResult, refused: &[Option<Code>]) -> Result<v1::BatchWriteResponse, Failure> {
+///
+/// A shard may remember the answer to a larger part of the batch, from before a split. For a caller that `is_routing`,
+/// all of those results follow the codes; see `keyspace::batch`.
+fn batch_response(
+    answer: &FrameResult,
+    refused: &[Option<Code>],
+    is_routing: bool,
+) -> Result<v1::BatchWriteResponse, Failure> {
     let index = answer.index;
     let (code, results) = match packed::results(&answer.results).next(Kind::Batch) {
         _ if answer.results.is_empty() => (Code::Success, &[][..]),
@@ -331,15 +338,15 @@ fn batch_response(answer: &FrameResult, refused: &[Option<Code>]) -> Result<v1::
     if code != Code::Success {
         return Ok(v1::BatchWriteResponse { code: code.into(), index, ..Default::default() });
     }
-    let mut results = results.iter().map(|code| i32::from(*code));
+    let all = results.iter().map(|code| i32::from(*code));
+    let mut results = all.clone();
     let next = |refused: &Option<Code>| refused.map_or_else(|| results.next(), |code| Some(code.into()));
     let codes: Option<Vec<i32>> = refused.iter().map(next).collect();
-    Ok(v1::BatchWriteResponse {
-        code: code.into(),
-        index,
-        codes: codes.ok_or_else(|| not_a_result().unknown())?,
-        ..Default::default()
-    })
+    let mut codes = codes.ok_or_else(|| not_a_result().unknown())?;
+    if is_routing && results.len() > 0 {
+        codes.extend(all);
+    }
+    Ok(v1::BatchWriteResponse { code: code.into(), index, codes, ..Default::default() })
 }
 
 /// Checks the limits for a batch of gets, and returns the size of its keys.
@@ -394,11 +401,11 @@ mod tests {
         packed::pack_batch_result(Code::Success, &[0, 2], &mut results);
         let answer = FrameResult { index: 9, results: results.into(), lag_ms: None };
         let refused = [None, Some(Code::InvalidKey), None];
-        let response = batch_response(&answer, &refused).expect("a response");
+        let response = batch_response(&answer, &refused, false).expect("a response");
         assert_eq!((response.index, response.codes), (9, vec![0, 6, 2]));
-        let response = batch_response(&FrameResult::default(), &refused[1..2]).expect("a response");
+        let response = batch_response(&FrameResult::default(), &refused[1..2], false).expect("a response");
         assert_eq!((response.index, response.codes), (0, vec![6]));
-        assert!(batch_response(&answer, &[None; 3]).is_err(), "too few codes");
+        assert!(batch_response(&answer, &[None; 3], false).is_err(), "too few codes");
     }
 
     #[test]

@@ -59,8 +59,17 @@ impl Admin for Service {
     }
 
     async fn group_status(&self, request: Request<v1::GroupStatusRequest>) -> CallResult<v1::GroupStatus> {
+        let may_operate = Pass::of(&request).may_operate();
         self.ask_store("GroupStatus", request, |store, request| async move {
-            store.group(GroupId(request.group_id))?.status(request.confirm).await
+            let group = store.group(GroupId(request.group_id))?;
+            let mut status = group.status(request.confirm).await?;
+            if may_operate
+                && status.confirmed
+                && store.catalog().of_group(request.group_id).is_some_and(|entry| entry.max_shards > 0)
+            {
+                (status.largest_partition, status.busiest_partition) = group.dominant_partitions();
+            }
+            Ok(status)
         })
         .await
     }
@@ -379,7 +388,9 @@ impl Admin for Service {
     async fn get_keyspace(&self, request: Request<v1::GetKeyspaceRequest>) -> CallResult<v1::Keyspace> {
         let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
         self.ask_store("GetKeyspace", request, |_, request| async move {
-            service.show_keyspace(caller, &pass, &request.name, request.fresh).await.map(Arc::unwrap_or_clone)
+            let map = service.show_keyspace(caller, &pass, &request.name, request.fresh).await?;
+            // Clients keep every map that differs from the one before.
+            Ok(v1::Keyspace { growth: None, ..Arc::unwrap_or_clone(map) })
         })
         .await
     }

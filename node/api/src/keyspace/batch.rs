@@ -8,10 +8,15 @@ use super::list::{implicit, worst_lag};
 use super::router::Router;
 use super::routes::lock_of;
 use crate::calls;
+use crate::calls::unary::put_item;
 use crate::calls::unary::{check_keys, not_a_result};
 use bytes::Bytes;
 use dtkv_contract::check::check_batch_size;
+use dtkv_contract::check::check_rules;
+use dtkv_contract::keyspace::partition;
+use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, GET_PAGE_BYTES_MAX};
+use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, BatchGetItem, BatchGetRequest, BatchGetResponse, BatchWriteResponse, Code};
 use dtkv_node_base::disk_format::FORMAT_PARTITION_RULES;
 use dtkv_node_base::failure::Failure;
@@ -56,7 +61,8 @@ impl Router<'_> {
         let keys: Vec<Bytes> = request.items.iter().map(|item| item.key.clone()).collect();
         let empty = v1::BatchPutRequest { items: Vec::new(), ..request.clone() };
         let part = |at: &[usize]| v1::BatchPutRequest { items: pick(&request.items, at), ..empty.clone() };
-        self.write_batch::<calls::BatchPut>(&keys, &request.session, &request.guard, part).await
+        let is_valid = |at: usize| check_rules(&put_item(&request.items[at], request)).is_ok();
+        self.write_batch::<calls::BatchPut>(&keys, &request.session, &request.guard, part, is_valid).await
     }
 
     pub async fn batch_remove(
@@ -66,7 +72,15 @@ impl Router<'_> {
         check_keys(&request.keys)?;
         let empty = v1::BatchRemoveRequest { keys: Vec::new(), ..request.clone() };
         let part = |at: &[usize]| v1::BatchRemoveRequest { keys: pick(&request.keys, at), ..empty.clone() };
-        self.write_batch::<calls::BatchRemove>(&request.keys, &request.session, &request.guard, part).await
+        let is_valid = |at: usize| check_rules(&Op::new(Kind::Remove, &request.keys[at], b"")).is_ok();
+        self.write_batch::<calls::BatchRemove>(
+            &request.keys,
+            &request.session,
+            &request.guard,
+            part,
+            is_valid,
+        )
+        .await
     }
 
     async fn write_batch<C: Routed<Response = BatchWriteResponse>>(
@@ -75,6 +89,7 @@ impl Router<'_> {
         session: &Option<v1::Session>,
         guard: &Option<v1::Guard>,
         part: impl Fn(&[usize]) -> C::Request,
+        is_valid: impl Fn(usize) -> bool,
     ) -> Result<BatchWriteResponse, Failure> {
         let is_numbered =
             self.caller.once.is_some() || session.as_ref().is_some_and(|session| session.sequence > 0);
@@ -86,12 +101,28 @@ impl Router<'_> {
         let only = self.only_shard(what, keys.iter().map(|key| &key[..]).chain(lock_of(guard)));
         let awaits_upgrade = is_numbered && self.service.0.engine.format() < FORMAT_PARTITION_RULES;
         if only.is_ok() || awaits_upgrade || guard.is_some() {
-            return self.ask::<C>(only?, part(&Vec::from_iter(0..keys.len()))).await;
+            let mut answer = self.ask::<C>(only?, part(&Vec::from_iter(0..keys.len()))).await?;
+            answer.codes.truncate(keys.len());
+            return Ok(answer);
         }
-        let parts = self.split(keys).of_shards;
-        let requests = parts.iter().map(|(shard, positions)| (*shard, part(positions))).collect();
-        let answers = self.write_each::<C>(requests).await?;
-        join_writes(answers, parts.into_iter().map(|(_, positions)| positions), keys.len())
+        let request = |shard: &v1::Shard| {
+            Some(positions_in(shard, keys)).filter(|at| !at.is_empty()).map(|at| part(&at))
+        };
+        let (mut answers, mut positions) = (Vec::new(), Vec::new());
+        for (shard, mut answer) in self.write_each::<C>(request).await? {
+            let own = positions_in(&shard, keys);
+            if answer.codes.len() > own.len() {
+                let valid_at = |level| {
+                    Vec::from_iter(
+                        positions_in(&shard.ancestor(level), keys).into_iter().filter(|at| is_valid(*at)),
+                    )
+                };
+                pick_remembered(&mut answer.codes, &own, (0..shard.level).map(valid_at));
+            }
+            answers.push(answer);
+            positions.push(own);
+        }
+        join_writes(answers, positions.into_iter(), keys.len())
     }
 
     pub async fn get(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, Failure> {
@@ -150,6 +181,25 @@ impl Router<'_> {
             items,
             lag_ms: worst_lag(lags),
         })
+    }
+}
+
+/// The items of a shard. Like `Router::shard_of`, it gives the first one the invalid keys that have no partition.
+fn positions_in(shard: &v1::Shard, keys: &[Bytes]) -> Vec<usize> {
+    let has = |key: &[u8]| match partition::of(key, shard.partition_depth) {
+        Some(partition) => shard.has(partition),
+        None => shard.number == 0 && check_key_or_root(key).is_err(),
+    };
+    (0..keys.len()).filter(|at| has(&keys[*at])).collect()
+}
+
+/// The codes for the `own` items are followed by those that an ancestor has given to its part. The parts of the ancestors
+/// contain each other, so the number of codes shows which items they are for.
+fn pick_remembered(codes: &mut Vec<i32>, own: &[usize], mut parts: impl Iterator<Item = Vec<usize>>) {
+    let remembered = codes.split_off(own.len());
+    let Some(part) = parts.find(|part| part.len() == remembered.len()) else { return };
+    for (code, at) in codes.iter_mut().zip(own) {
+        *code = part.binary_search(at).map_or(*code, |found| remembered[found]);
     }
 }
 

@@ -35,6 +35,7 @@ pub(crate) const COPY: &str = "CatalogCopy";
 const CATALOG: GroupId = GroupId(CATALOG_GROUP);
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(4);
+const AHEAD_INTERVAL: Duration = Duration::from_millis(50);
 /// Enough for an election.
 const READ_TIME_MAX: Duration = Duration::from_secs(4);
 
@@ -73,7 +74,8 @@ impl Service {
         is_fresh: bool,
         deadline: Instant,
     ) -> Result<Arc<Keyspace>, Failure> {
-        let look = || usable(name, self.0.store.catalog().named(name));
+        let look =
+            || usable(name, self.0.store.catalog().named(name)).map(|entry| self.0.store.current_map(&entry));
         if !is_fresh && let Ok(keyspace) = look() {
             return Ok(keyspace);
         }
@@ -83,7 +85,23 @@ impl Service {
                 "this node has not joined a cluster yet; ask another node, or see dtkv cluster init --help";
             return Err(Failure::new(Reason::GroupNotReady, message));
         }
-        Box::pin(self.refresh_catalog(deadline)).await.and_then(|()| look())
+        let refresh = async {
+            tokio::select! {
+                biased;
+                () = self.ahead_of_catalog(name) => Ok(()),
+                refreshed = self.refresh_catalog(deadline) => refreshed,
+            }
+        };
+        Box::pin(refresh).await.and_then(|()| look())
+    }
+
+    /// Waits until this node knows of a split that its copy lacks. The catalog may have no quorum, and has no newer map.
+    async fn ahead_of_catalog(&self, name: &str) {
+        let store = &self.0.store;
+        while store.catalog().named(name).is_none_or(|entry| store.current_map(entry).shards == entry.shards)
+        {
+            sleep(AHEAD_INTERVAL).await;
+        }
     }
 
     /// The same for a caller.
@@ -106,7 +124,10 @@ impl Service {
         let catalog = self.0.store.catalog();
         let (seen, hidden): (Vec<_>, Vec<_>) =
             catalog.all().partition(|keyspace| pass.may_see(&keyspace.name));
-        let keyspaces = seen.into_iter().map(|keyspace| Keyspace::clone(keyspace)).collect();
+        let shown = |entry: &Arc<Keyspace>| {
+            if pass.may_operate() { Keyspace::clone(entry) } else { entry.without_keys() }
+        };
+        let keyspaces = seen.into_iter().map(shown).collect();
         v1::ListKeyspacesResponse { keyspaces, hidden: hidden.len() as u32, last_number: catalog.last_number }
     }
 

@@ -60,17 +60,28 @@ struct Sizes {
     keys: BTreeMap<u32, u64>,
     #[prost(btree_map = "uint32, uint64", tag = "2")]
     answers: BTreeMap<u32, u64>,
+    #[prost(btree_map = "uint32, uint32", tag = "3")]
+    levels: BTreeMap<u32, u32>,
 }
 
 impl Sizes {
-    fn set(&mut self, id: u32, Used { keys, answers }: Used) {
+    fn set(&mut self, id: u32, Used { keys, answers, level }: Used) {
+        self.levels.extend(level.map(|level| (id, level)));
         self.keys.insert(id, keys);
         self.answers.insert(id, answers);
     }
 
     fn iter(&self) -> impl Iterator<Item = (u32, Used)> {
         let answers = |id| self.answers.get(id).copied().unwrap_or(0);
-        self.keys.iter().map(move |(id, keys)| (*id, Used { keys: *keys, answers: answers(id) }))
+        self.keys.iter().map(move |(id, keys)| {
+            (*id, Used { keys: *keys, answers: answers(id), level: self.levels.get(id).copied() })
+        })
+    }
+
+    /// Whether the size of an ancestor is from before the split, and so has the keys of this shard too.
+    fn is_in_ancestor(&self, first_id: u32, shard: u32) -> bool {
+        let has_it = |level: u32| self.levels.get(&(first_id + shard % (1 << level))) == Some(&level);
+        shard.checked_ilog2().is_some_and(|highest| (0..=highest).any(has_it))
     }
 }
 
@@ -79,11 +90,15 @@ impl Sizes {
 struct Used {
     keys: u64,
     answers: u64,
+    /// Of a shard. Nodes up to 0.24.0 report none.
+    level: Option<u32>,
 }
 
 impl Used {
     fn by(group: &Group) -> Used {
-        Used { keys: group.used_bytes(), answers: group.answers_bytes() }
+        // First, because a size from before a split must not get the level after it.
+        let level = group.shard().map(|defined| defined.shard.level);
+        Used { keys: group.used_bytes(), answers: group.answers_bytes(), level }
     }
 
     fn is_within_limits(self, keyspace: &Keyspace) -> bool {
@@ -93,9 +108,13 @@ impl Used {
 
 impl Usage {
     fn of(&self, keyspace: &Keyspace) -> Used {
-        let sum =
-            |sizes: &BTreeMap<u32, u64>| sizes.range(keyspace.group_ids()).map(|(_, bytes)| bytes).sum();
-        Used { keys: sum(&self.sizes.keys), answers: sum(&self.sizes.answers) }
+        let first_id = keyspace.group_id(0);
+        let counts =
+            |id: u32| keyspace.growth.is_none() || !self.sizes.is_in_ancestor(first_id, id - first_id);
+        let sum = |sizes: &BTreeMap<u32, u64>| {
+            sizes.range(keyspace.group_ids()).filter(|(id, _)| counts(**id)).map(|(_, bytes)| bytes).sum()
+        };
+        Used { keys: sum(&self.sizes.keys), answers: sum(&self.sizes.answers), level: None }
     }
 
     fn drop_outdated_reserve(&mut self, keyspace: &Keyspace) {
@@ -116,6 +135,7 @@ impl Service {
         else {
             return Ok(());
         };
+        let keyspace = &*self.0.store.current_map(keyspace);
         let used = self.usage(keyspace, group);
         // Other nodes only refer to the leader.
         if used.is_within_limits(keyspace) || !group.is_leader() {
@@ -214,6 +234,8 @@ impl Service {
                 let _ = self.0.metrics.quota_refusals.remove_label_values(&[name]);
                 return false;
             };
+            let keyspace = &*self.0.store.current_map(keyspace);
+            usage.sizes.levels.retain(|id, _| keyspace.group_ids().contains(id));
             usage.sizes.keys.retain(|id, _| keyspace.group_ids().contains(id));
             usage.sizes.answers.retain(|id, _| keyspace.group_ids().contains(id));
             usage.drop_outdated_reserve(keyspace);

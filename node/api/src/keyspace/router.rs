@@ -1,5 +1,6 @@
 //! Finds the shards for one call, and sends it to them.
 
+use super::routes::Answer;
 use super::{Address, Routed};
 use crate::access::Pass;
 use crate::admission::Hold;
@@ -7,14 +8,20 @@ use crate::caller::{Caller, Forwarding};
 use crate::service::Service;
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::check_key_or_root;
-use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{Keyspace, Shard};
+use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use futures::FutureExt;
 use futures::future::{BoxFuture, join_all, try_join_all};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+/// How often a call asks for the map that has a new shard.
+const MAP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One attempt of a call, with one map of its keyspace.
 pub(crate) struct Router<'a> {
@@ -48,15 +55,39 @@ impl Service {
                 Err(failure) if is_map_in_doubt(&failure) => failure,
                 result => return result,
             };
-            let tried = std::mem::replace(&mut keyspace, self.resolve(&address.name, true, deadline).await?);
-            if tried == keyspace {
-                // NOT_FOUND would look like an answer about the key.
-                let message =
-                    format!("a shard of {} is missing, see dtkv status: {}", tried.name, failure.message);
-                return Err(Failure::new(Reason::GroupNotReady, message));
+            keyspace = Box::pin(self.next_map(&keyspace, &failure, deadline)).await?;
+        }
+    }
+
+    /// The map for another attempt. A shard splits before the nodes hear of it.
+    async fn next_map(
+        &self,
+        tried: &Keyspace,
+        failure: &Failure,
+        deadline: Instant,
+    ) -> Result<Arc<Keyspace>, Failure> {
+        let mut is_fresh = false;
+        loop {
+            let map = self.resolve(&tried.name, is_fresh, deadline).await?;
+            if (map.number, map.shards) != (tried.number, tried.shards) {
+                return Ok(map);
+            }
+            if std::mem::replace(&mut is_fresh, true) {
+                if failure.reason != Reason::WrongShard || clock::now() + 2 * MAP_INTERVAL >= deadline {
+                    // NOT_FOUND would look like an answer about the key.
+                    let message =
+                        format!("a shard of {} is missing, see dtkv status: {}", tried.name, failure.message);
+                    return Err(Failure::new(Reason::GroupNotReady, message));
+                }
+                tokio::time::sleep(MAP_INTERVAL).await;
             }
         }
     }
+}
+
+/// Whether a request that a shard has refused should go to its halves.
+pub(super) fn has_split(shard: &Shard, failure: &Failure) -> bool {
+    failure.reason == Reason::WrongShard && shard.halves()[1].is_valid()
 }
 
 fn is_map_in_doubt(failure: &Failure) -> bool {
@@ -103,22 +134,32 @@ impl Router<'_> {
         self.service.0.budget.take(GroupId(self.keyspace.group_id(0)), bytes)
     }
 
-    pub fn caller_of(&self, shard: u32) -> Caller {
-        Caller { stamp: self.keyspace.stamp(shard), ..self.caller }
-    }
-
     pub fn ask<C: Routed>(
         &self,
         shard: u32,
+        request: C::Request,
+    ) -> BoxFuture<'_, Result<C::Response, Failure>> {
+        self.ask_stamped::<C>(shard, self.keyspace.stamp(shard), request)
+    }
+
+    fn ask_stamped<C: Routed>(
+        &self,
+        shard: u32,
+        stamp: u64,
         mut request: C::Request,
     ) -> BoxFuture<'_, Result<C::Response, Failure>> {
         Box::pin(async move {
             let group = self.keyspace.group_id(shard);
             C::set_group(&mut request, group);
-            let caller = Caller { is_first: self.is_first.swap(false, Relaxed), ..self.caller_of(shard) };
+            let caller = Caller { is_first: self.is_first.swap(false, Relaxed), stamp, ..self.caller };
             let result = self.service.answer_allowed::<C>(caller, self.pass, &request).await;
             self.service.0.metrics.traffic.add(group, 1, result.as_ref().err());
-            result
+            match result {
+                Ok(answer) if answer.is_misdirected() => {
+                    Err(Failure::new(Reason::WrongShard, format!("shard {shard} has split")))
+                }
+                result => result,
+            }
         })
     }
 
@@ -127,12 +168,29 @@ impl Router<'_> {
         try_join_all((0..self.keyspace.shards).map(|shard| self.ask::<C>(shard, request.clone()))).await
     }
 
-    /// Sends writes to their shards, and waits for all. A failure is definite only if that of every shard is.
+    /// Sends each shard its part of a write, and waits for all. The part of a shard that has split goes to its halves. A
+    /// failure is definite only if that of every shard is.
     pub async fn write_each<C: Routed>(
         &self,
-        parts: Vec<(u32, C::Request)>,
-    ) -> Result<Vec<C::Response>, Failure> {
-        let results = join_all(parts.into_iter().map(|(shard, request)| self.ask::<C>(shard, request))).await;
+        part: impl Fn(&Shard) -> Option<C::Request>,
+    ) -> Result<Vec<(Shard, C::Response)>, Failure> {
+        let mut open = Vec::from_iter((0..self.keyspace.shards).map(|number| self.keyspace.shard(number)));
+        let mut results = Vec::new();
+        while !open.is_empty() {
+            let ask = |shard: Shard| {
+                Some(
+                    self.ask_stamped::<C>(shard.number, shard.stamp(), part(&shard)?)
+                        .map(|result| (shard, result)),
+                )
+            };
+            let asked = Vec::from_iter(open.drain(..).filter_map(ask));
+            for (shard, result) in join_all(asked).await {
+                match result {
+                    Err(failure) if has_split(&shard, &failure) => open.extend(shard.halves()),
+                    result => results.push(result.map(|answer| (shard, answer))),
+                }
+            }
+        }
         let failures = || results.iter().filter_map(|result| result.as_ref().err());
         let (failed, all) = (failures().count(), results.len());
         match failures().max_by_key(|failure| failure.outcome_unknown).cloned() {

@@ -18,7 +18,7 @@ use std::time::Duration;
 const HEARTBEAT_WAIT: Duration = Duration::from_secs(1);
 
 /// A unary call that can name a keyspace.
-pub(crate) trait Routed: Call<Request: Clone> + 'static {
+pub(crate) trait Routed: Call<Request: Clone, Response: Answer> + 'static {
     fn set_group(request: &mut Self::Request, id: u32);
 
     fn route<'a>(
@@ -26,6 +26,30 @@ pub(crate) trait Routed: Call<Request: Clone> + 'static {
         request: &'a Self::Request,
     ) -> BoxFuture<'a, Result<Self::Response, Failure>>;
 }
+
+/// The response of a shard.
+pub(crate) trait Answer {
+    /// Whether the shard had split when the write reached its machine. A read fails instead.
+    fn is_misdirected(&self) -> bool {
+        false
+    }
+}
+
+macro_rules! write_answers {
+    ($($response:ident),*) => {$(
+        impl Answer for v1::$response {
+            fn is_misdirected(&self) -> bool {
+                self.code() == Code::WrongShard
+            }
+        }
+    )*};
+}
+
+write_answers!(WriteResponse, BatchWriteResponse, LockResponse, OwnedResponse, TxnResponse);
+impl Answer for v1::GetResponse {}
+impl Answer for v1::BatchGetResponse {}
+impl Answer for v1::ListResponse {}
+impl Answer for calls::scan::ScanResponse {}
 
 macro_rules! routes {
     (|$router:ident, $request:ident| $($($call:ident)|+ => $route:expr;)*) => {$($(
@@ -130,8 +154,8 @@ impl Router<'_> {
         if let Some(shard) = self.shard_of_owner()? {
             return self.ask::<C>(shard, request.clone()).await;
         }
-        let parts = (0..self.keyspace.shards).map(|shard| (shard, request.clone())).collect();
-        let done = self.write_each::<C>(parts).await?;
+        let done = self.write_each::<C>(|_| Some(request.clone())).await?;
+        let done = Vec::from_iter(done.into_iter().map(|(_, answer)| answer));
         // A shard whose outcome is unknown must not hide behind another one.
         let codes = done.iter().map(v1::OwnedResponse::code);
         let code = codes.max_by_key(|code| (*code == Code::SessionExpired, *code != Code::Success));

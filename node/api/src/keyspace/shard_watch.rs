@@ -5,7 +5,7 @@
 //!
 //! If the client allows it, a shard that fails is *missing*, and is read again in the same way until it answers.
 
-use super::router::Router;
+use super::router::{Router, has_split};
 use crate::access::Pass;
 use crate::caller::Caller;
 use crate::calls::Needs;
@@ -14,7 +14,7 @@ use crate::service::Service;
 use crate::watch::plain::Responses;
 use dtkv_contract::keyspace::cursor::Position;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_contract::v1::{WatchCursor, WatchEnd, WatchEventsRequest, WatchEventsResponse};
+use dtkv_contract::v1::{Shard, WatchCursor, WatchEnd, WatchEventsRequest, WatchEventsResponse};
 use dtkv_node_base::failure::Failure;
 use futures::{StreamExt, stream};
 use prost::Message;
@@ -32,12 +32,23 @@ const SLOW_AFTER: Duration = Duration::from_secs(1);
 const OPENING_TIME_MAX: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A response with the number of its shard.
-pub(super) type Arrival = (u32, Result<WatchEventsResponse, Failure>);
+/// News from one shard.
+pub(super) enum Arrival {
+    /// With the number of the shard.
+    Response(u32, Result<WatchEventsResponse, Failure>),
+    /// The shard has split, and all its events up to then have been sent. These halves have keys of the watch.
+    Split(u32, Vec<ShardWatch>),
+}
 
 /// Whether the other shards go on after one has failed in this way.
 pub(super) fn is_tolerated(caller: Caller, failure: &Failure) -> bool {
     caller.allows_missing && (failure.reason == Reason::Timeout || may_retry(Needs::AnyReplica, failure))
+}
+
+/// The request with only the keys that a shard can have; None if there are none.
+pub(super) fn part_for(shard: &Shard, request: &WatchEventsRequest) -> Option<WatchEventsRequest> {
+    let keys = Vec::from_iter(request.keys.iter().filter(|key| !shard.excludes(key)).cloned());
+    (!keys.is_empty()).then(|| WatchEventsRequest { keys, kinds: request.kinds.clone(), ..*request })
 }
 
 /// How a watch on one shard has begun.
@@ -49,8 +60,7 @@ pub(super) enum Opening {
 
 /// A watch on one shard.
 pub(super) struct ShardWatch {
-    pub shard: u32,
-    level: u32,
+    pub shard: Shard,
     service: Service,
     caller: Caller,
     pass: Pass,
@@ -65,14 +75,13 @@ pub(super) struct ShardWatch {
 impl ShardWatch {
     pub async fn open(
         router: &Router<'_>,
-        shard: u32,
+        shard: Shard,
         request: WatchEventsRequest,
     ) -> Result<(Self, Opening), Failure> {
         let mut watch = ShardWatch {
+            caller: Caller { stamp: shard.stamp(), ..router.caller },
             shard,
-            level: router.keyspace.level(shard),
             service: router.service.clone(),
-            caller: router.caller_of(shard),
             pass: router.pass.clone(),
             request,
             responses: None,
@@ -92,6 +101,10 @@ impl ShardWatch {
             Some(Err(failure)) if may_be_missing && is_tolerated(watch.caller, &failure) => {
                 Opening::Failed(failure)
             }
+            // `deliver` finds that again.
+            Some(Err(failure)) if watch.request.cursor.is_some() && has_split(&watch.shard, &failure) => {
+                Opening::Answered(None)
+            }
             Some(Err(failure)) => return Err(failure),
             None => Opening::Late,
         };
@@ -110,7 +123,22 @@ impl ShardWatch {
     }
 
     pub fn position(&self) -> Position {
-        Position::new(self.shard, self.level, self.request.cursor.unwrap_or_default())
+        Position::new(self.shard.number, self.shard.level, self.request.cursor.unwrap_or_default())
+    }
+
+    /// The same watch from here on, on one half; None if that has none of its keys.
+    fn on_half(&self, shard: Shard) -> Option<ShardWatch> {
+        let group_id = self.request.group_id - self.shard.number + shard.number;
+        Some(ShardWatch {
+            request: WatchEventsRequest { group_id, ..part_for(&shard, &self.request)? },
+            caller: Caller { stamp: shard.stamp(), ..self.caller },
+            shard,
+            service: self.service.clone(),
+            pass: self.pass.clone(),
+            responses: None,
+            is_missing: true,
+            waiting_bytes_max: self.waiting_bytes_max / 2,
+        })
     }
 
     /// Sends the responses until they end or the client is gone.
@@ -139,9 +167,14 @@ impl ShardWatch {
                 Some(response) => response,
                 None => Box::pin(self.connect()).await,
             };
+            if response.as_ref().is_err_and(|failure| has_split(&self.shard, failure)) {
+                let halves = self.shard.halves().into_iter().filter_map(|half| self.on_half(half));
+                turn.send(Arrival::Split(self.shard.number, halves.collect()));
+                return None;
+            }
             let next = response.as_ref().ok().map(|response| response.cursor);
             self.is_missing = response.as_ref().is_err_and(|failure| is_tolerated(self.caller, failure));
-            turn.send((self.shard, response));
+            turn.send(Arrival::Response(self.shard.number, response));
             if self.is_missing {
                 self.responses = None;
                 sleep(RETRY_INTERVAL).await;
@@ -153,7 +186,7 @@ impl ShardWatch {
 
     async fn connect(&mut self) -> Result<WatchEventsResponse, Failure> {
         let responses =
-            self.service.plain_watch(self.caller, self.pass.clone(), self.request.clone()).await?;
+            self.service.plain_watch(self.caller, self.pass.clone(), self.request.clone(), None).await?;
         self.responses.insert(responses).next().await.ok_or_else(|| Failure::stopping("the watch"))?
     }
 }

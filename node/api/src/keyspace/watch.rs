@@ -2,7 +2,7 @@
 
 use super::Address;
 use super::router::Router;
-use super::shard_watch::{Arrival, Opening, ShardWatch, is_tolerated};
+use super::shard_watch::{Arrival, Opening, ShardWatch, is_tolerated, part_for};
 use crate::access::{Need, Pass};
 use crate::caller::Caller;
 use crate::service::Service;
@@ -30,6 +30,8 @@ struct Merged {
     /// The missing shards, and whether each has failed or is only late.
     missing: BTreeMap<u32, bool>,
     arrivals: mpsc::Receiver<Arrival>,
+    /// For the halves of shards that split.
+    sender: mpsc::Sender<Arrival>,
     sent: Instant,
     /// A watch that a slow client leaves unpolled could hold a lookup that other calls share, so each has a task.
     tasks: JoinSet<Option<Infallible>>,
@@ -49,7 +51,7 @@ impl Service {
         pass: Pass,
         mut request: W,
     ) -> Result<Responses<W::Response>, Failure> {
-        let Some(address) = address else { return self.plain_watch(caller, pass, request).await };
+        let Some(address) = address else { return self.plain_watch(caller, pass, request, None).await };
         check(address, &pass, &mut request)?;
         self.route(address, caller, &pass, |router| router.watch_partition(&request)).await
     }
@@ -74,7 +76,8 @@ impl Service {
 impl Router<'_> {
     async fn watch<W: Plain>(&self, shard: u32, mut request: W) -> Result<Responses<W::Response>, Failure> {
         request.set_group(self.keyspace.group_id(shard));
-        self.service.plain_watch(self.caller_of(shard), self.pass.clone(), request).await
+        let caller = Caller { stamp: self.keyspace.stamp(shard), ..self.caller };
+        self.service.plain_watch(caller, self.pass.clone(), request, Some(self.keyspace.shard(shard))).await
     }
 
     async fn watch_partition<W: Plain>(self, request: &W) -> Result<Responses<W::Response>, Failure> {
@@ -89,37 +92,57 @@ impl Router<'_> {
         self.watch(shard, request.clone()).await
     }
 
+    /// The shards at the levels that a cursor has for them, which may be older than the map. The error is a shard for which
+    /// it has no position: it is for other keys, or for an earlier keyspace of this name.
+    async fn shards_in(
+        &self,
+        cursor: &Cursor,
+        request: &WatchEventsRequest,
+    ) -> Result<Result<Vec<(v1::Shard, Option<v1::WatchCursor>)>, u32>, Failure> {
+        let mut map = self.keyspace.clone();
+        if cursor.positions.iter().any(|at| at.shard >= map.shards || at.level > map.level(at.shard)) {
+            map = self.service.resolve(&map.name, true, self.service.deadline_of(self.caller)).await?;
+        }
+        let (mut open, mut found) = (vec![map.shard(0).ancestor(0)], Vec::new());
+        while let Some(shard) = open.pop() {
+            match cursor.positions.iter().find(|at| (at.shard, at.level) == (shard.number, shard.level)) {
+                _ if part_for(&shard, request).is_none() => {}
+                Some(at) => found.push((shard, Some(at.in_shard()))),
+                None if shard.halves()[1].number < map.shards_with_split() => open.extend(shard.halves()),
+                None => return Ok(Err(shard.number)),
+            }
+        }
+        found.sort_by_key(|(shard, _)| shard.number);
+        Ok(Ok(found))
+    }
+
     async fn watch_shards(
         self,
         request: &WatchEventsRequest,
-        mut from: Option<Cursor>,
+        from: Option<Cursor>,
     ) -> Result<Responses<WatchKeyspaceResponse>, Failure> {
-        let (homes, mut opening) =
-            (Vec::from_iter(request.keys.iter().map(|key| self.shard_of(key))), Vec::new());
-        for shard in 0..self.keyspace.shards {
-            let keys =
-                request.keys.iter().zip(&homes).filter(|(_, home)| home.is_none_or(|home| home == shard));
-            let keys: Vec<_> = keys.map(|(key, _)| key.clone()).collect();
-            let cursor = match from.as_mut().map(|from| from.position(shard)) {
-                _ if keys.is_empty() => continue,
-                None => None,
-                Some(Some(at)) if at.level == self.keyspace.level(shard) => Some(at.in_shard()),
-                // The cursor is for other keys, or for an earlier keyspace of this name.
-                Some(_) => {
+        let shards = match &from {
+            None => (0..self.keyspace.shards).map(|number| (self.keyspace.shard(number), None)).collect(),
+            Some(cursor) => match self.shards_in(cursor, request).await? {
+                Ok(shards) => shards,
+                Err(shard) => {
                     return Ok(ended(
                         shard,
                         v1::WatchEnd { code: Code::Compacted.into(), ..Default::default() },
                     ));
                 }
-            };
-            let (group_id, kinds) = (self.keyspace.group_id(shard), request.kinds.clone());
-            let request = WatchEventsRequest { group_id, keys, cursor, kinds, ..*request };
-            opening.push(ShardWatch::open(&self, shard, request));
+            },
+        };
+        let mut opening = Vec::new();
+        for (shard, cursor) in shards {
+            let Some(part) = part_for(&shard, request) else { continue };
+            let part = WatchEventsRequest { group_id: self.keyspace.group_id(shard.number), cursor, ..part };
+            opening.push(ShardWatch::open(&self, shard, part));
         }
         let opened = try_join_all(opening).await?;
         for (watch, opening) in &opened {
             if let Opening::Answered(Some(end)) = opening {
-                return Ok(ended(watch.shard, *end));
+                return Ok(ended(watch.shard.number, *end));
             }
         }
         Merged::new(&self, opened).map(Merged::into_responses)
@@ -133,12 +156,13 @@ fn ended(shard: u32, end: v1::WatchEnd) -> Responses<WatchKeyspaceResponse> {
 impl Merged {
     fn new(router: &Router<'_>, opened: Vec<(ShardWatch, Opening)>) -> Result<Merged, Failure> {
         let (watches, openings): (Vec<_>, Vec<_>) = opened.into_iter().unzip();
-        let shards = Vec::from_iter(watches.iter().map(|watch| watch.shard));
+        let shards = Vec::from_iter(watches.iter().map(|watch| watch.shard.number));
         let cursor = Cursor { positions: watches.iter().map(ShardWatch::position).collect() };
         let (sender, arrivals) = mpsc::channel(1);
         let tasks = watches.into_iter().map(|watch| watch.deliver(sender.clone())).collect();
         let (service, caller, missing) = (router.service.clone(), router.caller, BTreeMap::new());
-        let mut merged = Merged { service, caller, cursor, missing, arrivals, sent: clock::now(), tasks };
+        let mut merged =
+            Merged { service, caller, cursor, missing, arrivals, sender, sent: clock::now(), tasks };
         for (shard, opening) in shards.into_iter().zip(openings) {
             match opening {
                 Opening::Answered(_) => {}
@@ -164,7 +188,14 @@ impl Merged {
     async fn next(&mut self) -> Result<WatchKeyspaceResponse, Failure> {
         loop {
             let (shard, response) =
-                self.arrivals.recv().await.ok_or_else(|| Failure::stopping("the watch"))?;
+                match self.arrivals.recv().await.ok_or_else(|| Failure::stopping("the watch"))? {
+                    Arrival::Response(shard, response) => (shard, response),
+                    Arrival::Split(shard, halves) => {
+                        self.replace(shard, halves);
+                        // The client needs a position in each half before it gets their events.
+                        return Ok(self.progress_mark());
+                    }
+                };
             let missing_before = self.missing.len();
             let WatchEventsResponse { events, cursor, end, .. } = match response {
                 Ok(response) => {
@@ -184,12 +215,23 @@ impl Merged {
         }
     }
 
+    fn replace(&mut self, shard: u32, halves: Vec<ShardWatch>) {
+        self.missing.remove(&shard);
+        self.cursor.positions.retain(|at| at.shard != shard);
+        for half in halves {
+            self.cursor.positions.push(half.position());
+            self.tasks.spawn(half.deliver(self.sender.clone()));
+        }
+        self.cursor.positions.sort_by_key(|at| at.shard);
+    }
+
     /// Returns the failure if no shard is left, or if the client should try another node.
     fn note_failure(&mut self, shard: u32, failure: Failure) -> Result<(), Failure> {
         self.missing.insert(shard, true);
         let failed = self.missing.values().filter(|has_failed| **has_failed).count();
-        let goes_on =
-            is_tolerated(self.caller, &failure) && failed < self.tasks.len() && self.service.is_serving();
+        let goes_on = is_tolerated(self.caller, &failure)
+            && failed < self.cursor.positions.len()
+            && self.service.is_serving();
         if goes_on { Ok(()) } else { Err(failure) }
     }
 

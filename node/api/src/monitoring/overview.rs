@@ -200,7 +200,7 @@ impl Service {
         let catalog = self.0.store.catalog();
         // Before its first copy, a node would take all shards for leftovers.
         if catalog.exists() {
-            let keyspaces = catalog.all().map(|entry| v1::Keyspace::clone(entry)).collect();
+            let keyspaces = catalog.all().map(|entry| entry.without_keys()).collect();
             reports = reports.with_keyspaces(v1::ListKeyspacesResponse {
                 keyspaces,
                 hidden: 0,

@@ -16,6 +16,8 @@ impl Service {
             health: Some(health),
             unoptimized: cfg!(debug_assertions),
             awaits_restore: self.0.options.awaits_restore,
+            zone: self.0.options.zone.clone(),
+            load: self.0.processor.load(),
             ..self.0.store.identity()
         }
     }

@@ -204,9 +204,22 @@ impl Service {
         create: &v1::WatchCreate,
         outbox: &Arc<Outbox>,
     ) -> Result<(), Failure> {
-        let request = checked(create)?;
+        checked(create)?;
         check_ready(group)?;
         check_shard(group, create)?;
+        self.add_watch(group, create, outbox)?;
+        // A split in between has ended all watches but this one.
+        check_shard(group, create).inspect_err(|_| outbox.cancel(create.watch_id))
+    }
+
+    /// The same, whichever shard has the key.
+    pub(crate) fn add_watch(
+        &self,
+        group: &Group,
+        create: &v1::WatchCreate,
+        outbox: &Arc<Outbox>,
+    ) -> Result<(), Failure> {
+        let request = checked(create)?;
         let holds = self.0.watch_budgets.take_watch(group.id(), &create.key)?;
         if !self.0.store.memory().has_reserve() {
             let message = "this node has too little memory left for another watch; ask another node";

@@ -21,6 +21,7 @@ use crate::pacing::work::Work;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, check_key_or_root};
+use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -76,6 +77,8 @@ struct Watcher<W> {
     caller: Caller,
     identity: String,
     request: W,
+    /// For a watch on one partition of a keyspace: its shard, which changes with each split.
+    home: Option<Box<v1::Shard>>,
     /// None before the first response.
     source: Option<Supplier>,
     /// The size of the last response.
@@ -91,6 +94,7 @@ impl Service {
         caller: Caller,
         pass: Pass,
         mut request: W,
+        home: Option<v1::Shard>,
     ) -> Result<Responses<W::Response>, Failure> {
         request.prepare()?;
         let mut permit = Permit::new(pass, &request)?;
@@ -103,6 +107,7 @@ impl Service {
             caller,
             identity,
             request,
+            home: home.map(Box::new),
             source: None,
             sent_bytes: 0,
             is_over: false,
@@ -172,7 +177,11 @@ impl<W: Plain> Watcher<W> {
         let wait = due.saturating_duration_since(clock::now());
         let mut response = match self.source.take() {
             Some(source) => match self.read(source, wait, self.deadline() + wait).await {
-                Err(failure) if forwards && may_retry(Needs::AnyReplica, &failure) => {
+                // After a split, the events before it are still to be read.
+                Err(failure)
+                    if failure.reason == Reason::WrongShard
+                        || forwards && may_retry(Needs::AnyReplica, &failure) =>
+                {
                     Box::pin(self.connect(self.deadline())).await?
                 }
                 result => result?,
@@ -196,6 +205,25 @@ impl<W: Plain> Watcher<W> {
 
     /// Finds a replica, and returns its first response.
     async fn connect(&mut self, deadline: Instant) -> Result<W::Response, Failure> {
+        loop {
+            match self.connect_to_group(deadline).await {
+                Err(failure) if failure.reason == Reason::WrongShard => self.follow_split().ok_or(failure)?,
+                result => return result,
+            }
+        }
+    }
+
+    /// Moves the watch to the half that has its partition. Its position is valid in both.
+    fn follow_split(&mut self) -> Option<()> {
+        let (home, key) = (self.home.as_deref_mut()?, self.request.keys().pop()?);
+        let half = home.halves().into_iter().find(|half| half.is_valid() && !half.excludes(&key))?;
+        self.request.set_group(self.request.group().0 - home.number + half.number);
+        self.caller.stamp = half.stamp();
+        *home = half;
+        Some(())
+    }
+
+    async fn connect_to_group(&mut self, deadline: Instant) -> Result<W::Response, Failure> {
         let (service, group, bytes) =
             (self.service.clone(), self.request.group(), self.request.encoded_len());
         let mut route = Route::new(&service, self.caller, group, Needs::AnyReplica, deadline, bytes);

@@ -21,24 +21,11 @@ pub fn memory_limit() -> Option<u64> {
 
 /// The lowest limit of the control groups in which this process is. The file system begins at `root`.
 fn container_limit(root: &Path) -> Option<u64> {
-    let groups = read_to_string(root.join("proc/self/cgroup")).ok()?;
-    let limits = groups.lines().filter_map(|line| {
-        // Number of the hierarchy, its controllers, and the group. Version 2 has no controllers here.
-        let mut fields = line.splitn(3, ':').skip(1);
-        let (controllers, group) = (fields.next()?, fields.next()?);
-        let (mount, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
-            _ if controllers.split(',').any(|name| name == "memory") => {
-                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
-            }
-            _ => return None,
-        };
-        // Inside of a container, the group of the container is often mounted as the topmost one.
-        let groups = Path::new(group.trim_start_matches('/')).ancestors();
-        let limits = groups.filter_map(|group| number(&root.join(mount).join(group).join(file)));
-        limits.min()
-    });
-    limits.min()
+    let groups = crate::cgroup::directories(root, "memory").into_iter();
+    groups
+        .flat_map(|group| ["memory.max", "memory.limit_in_bytes"].map(|file| number(&group.join(file))))
+        .flatten()
+        .min()
 }
 
 /// The number in a file; None if it says `max`.

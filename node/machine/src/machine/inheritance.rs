@@ -3,11 +3,14 @@
 
 use super::record::MachineRecord;
 use crate::tree::{INHERITED, NOT_STARTED_MS, NodeRecord};
+use dtkv_contract::v1::Shard;
 use dtkv_node_base::disk_format::{self, FORMAT_INHERITED_TTLS, StateKey};
+use dtkv_node_base::peer_v1::{Shedding, SplitState};
 
 /// Changes the records of one state.
 pub struct Inheritance {
     start_ms: u64,
+    heir: Option<Shard>,
 }
 
 impl Inheritance {
@@ -15,15 +18,29 @@ impl Inheritance {
     /// in the order of their keys.
     pub fn new(format: u32, clock_ms: u64) -> Inheritance {
         // A leader of an earlier release would never start a TTL.
-        Inheritance { start_ms: if format >= FORMAT_INHERITED_TTLS { NOT_STARTED_MS } else { clock_ms } }
+        Inheritance {
+            start_ms: if format >= FORMAT_INHERITED_TTLS { NOT_STARTED_MS } else { clock_ms },
+            heir: None,
+        }
+    }
+
+    /// Makes the records those of this shard, if it comes from theirs by splits. The caller may leave out
+    /// [foreign records](is_foreign_record).
+    #[must_use]
+    pub fn for_shard(self, heir: Option<Shard>) -> Inheritance {
+        Inheritance { heir, ..self }
     }
 
     /// The record for the next generation; None if it stays as it is. A damaged record stays, and fails to load.
     pub fn pass_on(&mut self, key: &[u8], record: &[u8]) -> Option<Vec<u8>> {
         match disk_format::state_key_of(key)? {
             StateKey::Machine => {
-                self.start_ms = self.start_ms.max(MachineRecord::decode(record)?.counters.clock_ms);
-                None
+                let record = MachineRecord::decode(record)?;
+                self.start_ms = self.start_ms.max(record.counters.clock_ms);
+                let own = record.shard.as_ref()?;
+                let heir = self.heir.clone().filter(|heir| heir != own && own.covers(heir))?;
+                let split = SplitState { shedding: Some(Shedding::default()), ..SplitState::default() };
+                Some(MachineRecord { shard: Some(heir), split, ..record }.encode())
             }
             StateKey::Node(_) if NodeRecord::has_ttl(record) => {
                 let mut node = NodeRecord::decode(record).ok()?;
@@ -37,4 +54,10 @@ impl Inheritance {
             StateKey::Node(_) | StateKey::Session(_) => None,
         }
     }
+}
+
+/// Whether the record with this key is a node in a partition of another shard.
+pub fn is_foreign_record(shard: Option<&Shard>, key: &[u8]) -> bool {
+    matches!(disk_format::state_key_of(key), Some(StateKey::Node(_)))
+        && shard.is_some_and(|shard| shard.excludes(key))
 }

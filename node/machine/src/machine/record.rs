@@ -1,13 +1,16 @@
 //! The machine's own record: what belongs to no tree node and no session. All integers are little endian:
 //! version (1), the group clock, the last fencing token and the last ticket of a lock queue (3 x 8), and
 //! until when unknown clients are suspect (8). A shard adds its definition, as an encoded `dtkv.v1.Shard`.
+//! Version 2 is for shards that have taken part in a split. It has a length-delimited `SplitState` before the definition.
 
 use crate::session::BadSession;
 use crate::tree::{BadRecord, Counters};
 use dtkv_contract::v1::Shard;
+use dtkv_node_base::peer_v1::SplitState;
 use prost::Message;
 
 const VERSION: u8 = 1;
+const VERSION_WITH_SPLIT: u8 = 2;
 
 /// A record that cannot be loaded, because it is damaged or was written by a newer release.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,26 +29,31 @@ pub enum BadState {
     Key(Box<[u8]>),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct MachineRecord {
     pub(super) counters: Counters,
     pub(super) suspect_until_ms: u64,
     pub(super) shard: Option<Shard>,
+    pub(super) split: SplitState,
 }
 
 impl MachineRecord {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
+        let has_split = self.split != SplitState::default();
+        let mut out = vec![if has_split { VERSION_WITH_SPLIT } else { VERSION }];
         let Counters { clock_ms, last_token, last_ticket } = self.counters;
         for number in [clock_ms, last_token, last_ticket, self.suspect_until_ms] {
             out.extend_from_slice(&number.to_le_bytes());
+        }
+        if has_split {
+            out.extend(self.split.encode_length_delimited_to_vec());
         }
         out.extend(self.shard.iter().flat_map(Shard::encode_to_vec));
         out
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<MachineRecord> {
-        let mut rest = bytes.strip_prefix(&[VERSION])?;
+        let (&version, mut rest) = bytes.split_first()?;
         let mut number = || {
             let (number, left) = rest.split_first_chunk()?;
             rest = left;
@@ -53,8 +61,13 @@ impl MachineRecord {
         };
         let counters = Counters { clock_ms: number()?, last_token: number()?, last_ticket: number()? };
         let suspect_until_ms = number()?;
+        let split = match version {
+            VERSION => SplitState::default(),
+            VERSION_WITH_SPLIT => SplitState::decode_length_delimited(&mut rest).ok()?,
+            _ => return None,
+        };
         let shard = if rest.is_empty() { None } else { Some(read_shard(rest)?) };
-        Some(MachineRecord { counters, suspect_until_ms, shard })
+        Some(MachineRecord { counters, suspect_until_ms, shard, split })
     }
 }
 
@@ -70,7 +83,8 @@ mod tests {
     #[test]
     fn the_layout_of_version_1_stays_as_it_is() {
         let counters = Counters { clock_ms: 2, last_token: 3, last_ticket: 4 };
-        let record = MachineRecord { counters, suspect_until_ms: 0x0105, shard: None };
+        let record =
+            MachineRecord { split: SplitState::default(), counters, suspect_until_ms: 0x0105, shard: None };
         let mut golden = vec![1];
         [[2, 0], [3, 0], [4, 0], [5, 1]].iter().for_each(|low| golden.extend([&low[..], &[0; 6]].concat()));
         assert_eq!(record.encode(), golden);

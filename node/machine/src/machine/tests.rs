@@ -1,6 +1,7 @@
 mod cost;
 mod inherited;
 mod shards;
+mod splits;
 mod together;
 
 use super::*;

@@ -92,6 +92,7 @@ impl Sessions {
 
     /// Must be called before a session is added, changed or removed.
     pub(super) fn mark_changed(&mut self, id: &ClientId) {
+        self.mark_outgoing(id);
         let client = self.clients.get(id);
         if client.is_some_and(|client| client.generation == self.changes.generation()) {
             return;

@@ -5,7 +5,7 @@
 //! `CLIENT_REQ_ERROR`.
 
 mod lock;
-mod remove;
+pub(super) mod remove;
 mod temp;
 mod txn;
 

@@ -221,6 +221,9 @@ impl Tree {
         if self.undo.is_open() {
             self.undo.changed(slot, &self.slab[slot]);
         }
+        if let Some(outgoing) = &mut self.outgoing {
+            outgoing.note_change(&self.slab[slot].key);
+        }
         if self.slab[slot].mark != self.changes.current {
             self.mark_dirty(slot);
         }

@@ -152,6 +152,10 @@ impl Tree {
     pub fn take_events(&mut self) -> Vec<Event> {
         self.events.taken_before = self.events.pending.len();
         let mut events = std::mem::take(&mut self.events.pending);
+        // Foreign nodes still expire, but their new shard reports that.
+        if let Some(shard) = self.shard().filter(|_| self.has_foreign) {
+            events.retain(|event| !shard.excludes(&event.key));
+        }
         let ops = std::mem::take(&mut self.events.ops);
         // One shared value keeps the whole buffer alive. Copy the values if the events need less than half
         // of its size.

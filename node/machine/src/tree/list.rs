@@ -68,7 +68,7 @@ impl Tree {
         let dir = if query.key.is_empty() {
             ROOT
         } else {
-            self.find(query.key).ok_or_else(|| self.absence(query.key))?
+            self.find_own(query.key).ok_or_else(|| self.absence(query.key))?
         };
         if !self.slab[dir].is_dir() {
             return Err(Code::ParentNotDir);
@@ -79,10 +79,11 @@ impl Tree {
     }
 
     pub(super) fn walk_from(&self, dir: Slot, after: Option<&[u8]>, deep: bool) -> Walk<'_> {
-        match after {
+        let walk = match after {
             Some(path) => Walk::after(self, dir, path, deep),
             None => Walk::new(self, dir, deep),
-        }
+        };
+        walk.without_foreign()
     }
 }
 

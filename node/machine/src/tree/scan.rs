@@ -108,7 +108,7 @@ impl Tree {
         let dir = if query.key.is_empty() {
             ROOT
         } else {
-            self.find(query.key).ok_or_else(|| self.absence(query.key))?
+            self.find_own(query.key).ok_or_else(|| self.absence(query.key))?
         };
         Ok(match self.few_temporary(query) {
             Some(nodes) => query.step(nodes.into_iter()),
@@ -126,6 +126,7 @@ impl Tree {
             return None;
         }
         nodes.retain(|node| query.path(&node.key).is_some() && segments(&node.key).gt(segments(query.after)));
+        nodes.retain(|node| !self.is_foreign(node));
         nodes.sort_unstable_by(|a, b| segments(&a.key).cmp(segments(&b.key)));
         Some(nodes)
     }

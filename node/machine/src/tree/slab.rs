@@ -87,6 +87,13 @@ impl Slab {
         }
     }
 
+    /// About this many nodes, from all over the slab.
+    pub(super) fn sample(&self, count: usize) -> impl Iterator<Item = &Node> {
+        // An even step would follow the pattern of a directory and its only child.
+        let step = (self.chunks.len() * CHUNK / count) | 1;
+        self.chunks.iter().flat_map(|chunk| &chunk.nodes).step_by(step).filter(|node| node.live)
+    }
+
     /// For a slot that may have been released. It then has no node, a removed one, or another one.
     #[inline]
     pub(super) fn get(&self, slot: Slot) -> Option<&Node> {

@@ -12,12 +12,13 @@ pub(super) struct Walk<'a> {
     tree: &'a Tree,
     stack: Vec<ChildIter<'a>>,
     deep: bool,
+    skips_foreign: bool,
 }
 
 impl<'a> Walk<'a> {
     /// Starts at the first child.
     pub(super) fn new(tree: &'a Tree, dir: Slot, deep: bool) -> Walk<'a> {
-        let mut walk = Walk { tree, stack: Vec::new(), deep };
+        let mut walk = Walk { tree, stack: Vec::new(), deep, skips_foreign: false };
         walk.enter(&tree.slab[dir]);
         walk
     }
@@ -25,7 +26,7 @@ impl<'a> Walk<'a> {
     /// Starts after `path`, which is relative to the directory. The nodes on the path may be missing; the
     /// walk then starts after the position that they would have.
     pub(super) fn after(tree: &'a Tree, dir: Slot, path: &[u8], deep: bool) -> Walk<'a> {
-        let mut walk = Walk { tree, stack: Vec::new(), deep };
+        let mut walk = Walk { tree, stack: Vec::new(), deep, skips_foreign: false };
         let mut node = Some(&tree.slab[dir]);
         for segment in path.split(|byte| *byte == b'.') {
             let Some(children) = node.and_then(Node::children) else { return walk };
@@ -36,6 +37,11 @@ impl<'a> Walk<'a> {
             walk.enter(node);
         }
         walk
+    }
+
+    /// Leaves out what a split has handed to another shard.
+    pub(super) fn without_foreign(self) -> Walk<'a> {
+        Walk { skips_foreign: self.tree.has_foreign, ..self }
     }
 
     fn enter(&mut self, node: &'a Node) {
@@ -70,6 +76,9 @@ impl<'a> Iterator for Walk<'a> {
                 continue;
             };
             let node = &self.tree.slab[slot];
+            if self.skips_foreign && self.tree.is_foreign(node) {
+                continue;
+            }
             if self.deep {
                 self.enter(node);
             }

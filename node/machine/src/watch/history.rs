@@ -186,6 +186,8 @@ pub(super) struct History {
     bytes_max: u64,
     age_max: Duration,
     watched_at: Option<Instant>,
+    /// In the child of a split: the parent's index up to which it has the events.
+    inherited_through: Option<u64>,
     node: Arc<NodeHistory>,
 }
 
@@ -201,6 +203,7 @@ impl History {
             bytes_max,
             age_max,
             watched_at: None,
+            inherited_through: None,
             node,
         }
     }
@@ -293,6 +296,22 @@ impl History {
             self.drop_first();
         }
         (self.floor, self.applied) = (applied, applied);
+        self.inherited_through = None;
+    }
+
+    /// Adds all events between two indexes of the parent, which are lower than those of this group.
+    pub(super) fn inherit(&mut self, after: u64, through: u64, batches: impl Iterator<Item = EntryEvents>) {
+        if self.inherited_through != Some(after) {
+            self.reset(self.applied);
+            self.floor = after;
+        }
+        batches.for_each(|batch| self.keep(Arc::new(batch)));
+        self.inherited_through = Some(through);
+    }
+
+    /// The latest entries, newest first.
+    pub(super) fn latest(&self, limit: usize) -> Vec<Arc<EntryEvents>> {
+        self.batches.iter().rev().take(limit).cloned().collect()
     }
 
     /// Up to `limit` entries from index `from` on.

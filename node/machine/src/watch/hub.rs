@@ -26,7 +26,7 @@ const DISPATCHED_AT_ONCE: usize = 256;
 /// history, and only for a moment.
 pub struct Hub {
     group: GroupId,
-    history: Mutex<History>,
+    pub(super) history: Mutex<History>,
     registry: Mutex<Registry>,
     ahead: Mutex<Vec<Ahead>>,
     /// Whether a task dispatches events. Changes only under the lock of the history.
@@ -139,11 +139,16 @@ impl Hub {
 
     /// Ends all watches and refuses new ones, because the replica is gone or damaged.
     pub fn close(&self, failure: Failure) {
+        self.registry.lock().closed = Some(failure.clone());
+        self.end_watches(&failure);
+    }
+
+    /// Ends all watches.
+    pub fn end_watches(&self, failure: &Failure) {
         let mut registry = self.registry.lock();
         for subscriber in registry.by_key.drain().flat_map(Subscribers::into_values) {
-            subscriber.outbox.end(&subscriber.ids, &failure);
+            subscriber.outbox.end(&subscriber.ids, failure);
         }
-        registry.closed = Some(failure);
         drop(registry);
         self.woken.notify_one();
     }

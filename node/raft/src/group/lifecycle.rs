@@ -68,6 +68,10 @@ pub struct GroupParts {
     pub origin: Option<dtkv_contract::v1::GroupOrigin>,
     /// Whether it is a shard or the catalog.
     pub is_of_keyspaces: bool,
+    /// None unless a split has created this generation.
+    pub birth: Option<super::split::Birth>,
+    /// A shard serves nothing below this level, because its children have taken over.
+    pub least_level: u32,
     /// Whether the clients of its previous generation can reach it.
     pub admits_owners: Box<dyn Fn() -> bool + Send + Sync>,
     /// Earlier epochs belong to earlier replicas of this group on this node.
@@ -178,7 +182,8 @@ impl Group {
             origin: parts.origin.map(Box::new),
             is_of_keyspaces: parts.is_of_keyspaces,
             admits_owners: parts.admits_owners,
-            shard: OnceLock::new(),
+            birth: parts.birth,
+            least_level: parts.least_level,
             is_reviving: false.into(),
             proposals: Arc::new(Proposals::new(id, raft.clone(), replica.clone(), parts.metrics.clone())),
             reads: Arc::new(reads),

@@ -2,7 +2,9 @@
 //! gets it a wrong answer.
 
 use super::Group;
-use super::propose::WriteFrame;
+use dtkv_node_base::planted::{self, Mistake};
+
+use super::storage::replica::Defined;
 use bytes::Bytes;
 use dtkv_contract::keyspace::{CATALOG_GROUP, level_in};
 use dtkv_contract::v1::Shard;
@@ -10,17 +12,7 @@ use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::ShardNote;
 use prost::Message;
-use std::sync::Arc;
 use std::time::Instant;
-
-/// What a shard is.
-pub struct Defined {
-    /// As its machine has it.
-    pub shard: Shard,
-    /// The name of its keyspace, to be shared.
-    pub keyspace: Arc<str>,
-    stamp: u64,
-}
 
 impl Group {
     /// Whether this is a shard or the catalog, rather than a numbered group.
@@ -34,15 +26,10 @@ impl Group {
         self.is_of_keyspaces() && self.id().0 != CATALOG_GROUP
     }
 
-    /// Which shard this is, once the replica has applied or loaded its definition.
+    /// Which shard this is, once the replica has applied or loaded its definition. None in a child that is closed.
     #[inline]
     pub fn shard(&self) -> Option<&Defined> {
-        if self.is_shard() && self.0.shard.get().is_none() {
-            let shard = self.0.replica.state().ok()?.machine.tree.shard()?.clone();
-            let (keyspace, stamp) = (shard.keyspace.as_str().into(), shard.stamp());
-            self.0.shard.get_or_init(|| Box::new(Defined { shard, keyspace, stamp }));
-        }
-        self.0.shard.get().map(Box::as_ref)
+        self.0.replica.shard()
     }
 
     /// What counts against a quota.
@@ -61,15 +48,34 @@ impl Group {
         if !self.is_shard() {
             return if stamp == 0 { Ok(None) } else { Err(self.wrong_shard("is not a shard")) };
         }
-        let own = self.shard().ok_or_else(|| self.behind())?;
+        let own =
+            self.shard().filter(|own| own.shard.level >= self.0.least_level).ok_or_else(|| self.behind())?;
         match if stamp == 0 { Some(own.shard.level) } else { level_in(stamp, own.stamp) } {
             None => Err(self.wrong_shard("belongs to another keyspace")),
             Some(level) if level > own.shard.level => Err(self.behind()),
             Some(level) if level < own.shard.level && !is_write => {
                 Err(self.wrong_shard(&format!("has level {}, not {level}", own.shard.level)))
             }
-            Some(level) => Ok(Some(ShardNote { level, definition: Bytes::new() })),
+            Some(level) => Ok(Some(ShardNote { level, ..ShardNote::default() })),
         }
+    }
+
+    /// Checks that the shard has not split since a read with this stamp was admitted. To be called after the read.
+    ///
+    /// # Errors
+    /// WRONG_SHARD.
+    pub fn check_after_read(&self, stamp: u64) -> Result<(), Failure> {
+        if planted::has(Mistake::LevelCheckedEarly) {
+            Ok(())
+        } else {
+            self.check_stamp(stamp, false).map(drop)
+        }
+    }
+
+    /// Whether the shard has split since the level of this note.
+    #[inline]
+    pub fn is_past(&self, note: Option<&ShardNote>) -> bool {
+        note.zip(self.shard()).is_some_and(|(note, own)| note.level < own.shard.level)
     }
 
     /// The failure for a caller whose map is outdated.
@@ -97,11 +103,12 @@ impl Group {
             return Err(Failure::precondition(format!("{} was not created for a keyspace", self.id())));
         }
         if self.shard().is_none() {
-            let (send, receive) = tokio::sync::oneshot::channel();
-            let reply = Box::new(move |answer| drop(send.send(answer)));
-            let note = ShardNote { level: shard.level, definition: shard.encode_to_vec().into() };
-            self.propose_noted(WriteFrame { ops: Bytes::new(), count: 0, deadline, reply }, Some(note));
-            receive.await.map_err(|_| Failure::stopping(self.id()).unknown())??;
+            let note = ShardNote {
+                level: shard.level,
+                definition: shard.encode_to_vec().into(),
+                is_split_step: false,
+            };
+            self.write_entry(Bytes::new(), 0, Some(note), deadline).await?;
         }
         match &self.shard().ok_or_else(|| self.behind())?.shard {
             own if own == shard => Ok(()),

@@ -102,6 +102,8 @@ impl Group {
             peers: leader.map(|_| self.peers(&metrics)).unwrap_or_default(),
             commit_wait_ms: millis(self.commit_wait().max(too_slow.unwrap_or_default())),
             confirmed: false,
+            largest_partition: bytes::Bytes::new(),
+            busiest_partition: bytes::Bytes::new(),
             parked: self.is_parked(),
             last_contact_ms: self.0.contact.silence().map_or(u64::MAX, millis),
             ready: self.is_ready() && !self.is_too_long(self.commit_time()),

@@ -2,6 +2,7 @@
 
 use super::admin::io_failure;
 use super::{Store, records};
+use dtkv_contract::keyspace::SHARDS_MAX;
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::v1::Keyspace;
 use dtkv_node_base::failure::Failure;
@@ -61,10 +62,9 @@ impl Catalog {
         self.by_name.get(name)
     }
 
-    /// The keyspace of which this group is a shard.
+    /// The keyspace of which this group is a shard, or may become one.
     pub fn of_group(&self, id: u32) -> Option<&Arc<Keyspace>> {
-        let (number, shard) = numbers_of(id)?;
-        self.by_number.get(&number).filter(|keyspace| shard < keyspace.shards)
+        self.by_number.get(&numbers_of(id)?.0)
     }
 }
 
@@ -72,6 +72,23 @@ impl Store {
     /// This node's copy of the catalog.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.0.catalog.read().clone()
+    }
+
+    /// An entry with the shards that it has by now. The catalog may be unable to record a split.
+    pub fn current_map(&self, entry: &Arc<Keyspace>) -> Arc<Keyspace> {
+        match self.0.announced_shards.read().get(&entry.number) {
+            Some(shards) if *shards > entry.shards => Arc::new(entry.grown_to(*shards)),
+            _ => entry.clone(),
+        }
+    }
+
+    /// Notes that the keyspace with this number has at least so many shards.
+    pub fn note_shards(&self, number: u32, shards: u32) {
+        let catalog = self.catalog();
+        let mut announced = self.0.announced_shards.write();
+        announced.retain(|number, _| *number > catalog.last_number || catalog.by_number.contains_key(number));
+        let known = announced.entry(number).or_default();
+        *known = shards.min(SHARDS_MAX).max(*known);
     }
 
     /// Replaces the copy. Callers take turns. The new one is used at once, so that a slow disk delays no quota.

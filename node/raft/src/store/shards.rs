@@ -38,7 +38,11 @@ pub(super) fn empty_records(
     shard: &v1::Shard,
 ) -> (BoxStream<'static, Result<Bytes, Failure>>, v1::RecordsSum) {
     let (mut machine, mut hasher, mut chunks) = (Machine::default(), Hasher::default(), Vec::new());
-    machine.note_shard(Some(&ShardNote { level: shard.level, definition: shard.encode_to_vec().into() }));
+    machine.note_shard(Some(&ShardNote {
+        level: shard.level,
+        definition: shard.encode_to_vec().into(),
+        is_split_step: false,
+    }));
     for (key, record) in machine.records() {
         let chunk = Bytes::from([&head(&key, &record)[..], &key, &record].concat());
         hasher.add_chunk(&chunk, 1);

@@ -53,7 +53,7 @@ fn not_serving(draft: &Draft) -> Vec<NodeId> {
 }
 
 fn size(draft: &Draft) -> Option<Unfinished> {
-    let (there, wanted) = (draft.facts.nodes.len(), draft.cluster().policy.nodes as usize);
+    let (there, wanted) = (draft.facts.nodes.len(), draft.facts.wanted_nodes());
     let blocked =
         problem(draft, ProblemKind::NodesNeverServed).or_else(|| problem(draft, ProblemKind::ScaleInBlocked));
     let in_progress = || ("Scaling", format!("the cluster has {there} nodes, and {wanted} are specified"));

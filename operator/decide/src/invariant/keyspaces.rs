@@ -11,7 +11,7 @@ use dtkv_client::v1::{Keyspace, keyspace::State};
 use std::collections::BTreeSet;
 
 fn entry_of(cluster: &Cluster, group: GroupId) -> Option<&Keyspace> {
-    cluster.catalog.entries().find(|entry| entry.group_ids().contains(&group))
+    cluster.catalog.entries().find(|entry| entry.reserved_group_ids().contains(&group))
 }
 
 /// I19.

@@ -22,6 +22,8 @@ impl Cluster {
                 recovery: RecoveryPolicy::default(),
                 paused: false,
                 grace_limit: None,
+                max_nodes: None,
+                splits: Default::default(),
                 revision: "r".to_owned(),
             },
             deleting: false,

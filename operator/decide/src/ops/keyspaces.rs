@@ -5,3 +5,4 @@ pub mod create_catalog;
 pub mod create_shards;
 pub mod destroy_keyspaces;
 pub mod set_quotas;
+pub mod split_shards;

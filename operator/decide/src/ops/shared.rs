@@ -5,6 +5,7 @@ pub mod catalog;
 pub mod failures;
 pub mod found;
 pub mod groups;
+pub mod growth;
 pub mod members;
 pub mod moves;
 pub mod nodes;

@@ -1,10 +1,10 @@
 //! The first layout of new groups. It is computed from a record; the same record gives the same layout in every
 //! operator and every version.
 
-use super::board::{Board, Picture, Placed, Site};
 use crate::observed::{GroupId, LayoutNode, LayoutRecord, NodeId};
 use crate::policy::ZoneRule;
 use dtkv_client::placement::{GroupPlacement, NodeLoad, digest, spread_leaders};
+use dtkv_planner::{Board, Picture, Placed, Site};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The reason why there is no layout.

@@ -31,7 +31,7 @@ impl World {
     pub fn want(&mut self, name: &str, shards: u32, quota_bytes: u64) {
         self.keyspaces
             .wanted
-            .insert(name.into(), Wanted { partition_depth: 1, shards, quota_bytes, destroy: false });
+            .insert(name.into(), Wanted { partition_depth: 1, shards, quota_bytes, ..Wanted::default() });
     }
 
     pub fn condemn(&mut self, name: &str) {

@@ -8,6 +8,7 @@ use crate::observed::{
 use crate::policy::{Policy, RebalancePolicy, RecoveryPolicy, UpgradePolicy, ZoneRule};
 use crate::rebalance::Rebalance;
 use crate::recovery::Recovery;
+use dtkv_planner::growth::{NodeUsage, ShardUsage};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A pod is ready this long after its creation.
@@ -223,6 +224,7 @@ impl World {
         self.run_restore();
         self.run_groups();
         self.follow_catalog();
+        self.carry_out_splits();
         self.note_success();
         self.history.pods_came_back(&self.pods);
     }
@@ -308,6 +310,11 @@ impl World {
                 disk_free: self.volumes[&id].capacity.saturating_sub(self.used(disk)),
                 disk_low: false,
                 footprint: self.footprint(id),
+                usage: NodeUsage {
+                    memory_limit: self.footprint(id).limit.unwrap_or(0),
+                    data_format: dtkv_client::keyspace::SPLIT_DATA_FORMAT,
+                    ..NodeUsage::default()
+                },
                 memory_low: self.is_full(id),
                 states_set_aside: disk.states_set_aside,
                 is_restored: disk.is_restored,
@@ -386,6 +393,7 @@ impl World {
             is_pinned,
             bytes: truth.bytes,
             tree_bytes: truth.bytes,
+            usage: ShardUsage { bytes: truth.bytes, ..ShardUsage::default() },
             keys: truth.bytes >> 20,
         })
     }
@@ -406,6 +414,8 @@ pub fn policy(nodes: u32, groups: u32, replicas: u32) -> Policy {
         recovery: RecoveryPolicy { volume_lost_after: 20, node_down: 300, ..RecoveryPolicy::default() },
         paused: false,
         grace_limit: None,
+        max_nodes: None,
+        splits: Default::default(),
         revision: "r1".into(),
     }
 }

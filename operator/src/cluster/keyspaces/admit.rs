@@ -73,7 +73,7 @@ pub fn admit(
     }
     let (mut cluster, mut namespaces) = (Taken::default(), BTreeMap::<&str, Taken>::new());
     for entry in catalog.entries() {
-        let taken = Taken { keyspaces: 1, shards: entry.shards, bytes: charge(entry, sizes) };
+        let taken = Taken { keyspaces: 1, shards: entry.shards_with_split(), bytes: charge(entry, sizes) };
         cluster.add(taken);
         namespaces
             .entry(names::namespace_of_keyspace(&entry.name).unwrap_or_default())
@@ -97,6 +97,16 @@ pub fn admit(
             Err(finding) => admitted.refused.extend([(name, finding)]),
         }
     }
+    for allowance in allowances {
+        let is_spent = namespaces
+            .get(allowance.namespace.as_str())
+            .is_some_and(|taken| taken.shards >= allowance.shards);
+        let own = admitted
+            .wanted
+            .iter_mut()
+            .filter(|(name, _)| names::namespace_of_keyspace(name) == Some(&allowance.namespace));
+        own.for_each(|(_, wanted)| wanted.is_allowance_spent = is_spent);
+    }
     admitted
 }
 
@@ -116,7 +126,15 @@ fn wish(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
             .ok_or(("Invalid", "spec.quota must be a quantity between 1Ki and 7Ei, like 8Gi".to_owned()))?,
         None => 0,
     };
-    Ok(Wanted { partition_depth, shards, quota_bytes, destroy: object.asks_to_destroy() })
+    let max_shards = object.spec.max_shards.unwrap_or(0);
+    Ok(Wanted {
+        partition_depth,
+        shards,
+        quota_bytes,
+        max_shards,
+        is_allowance_spent: false,
+        destroy: object.asks_to_destroy(),
+    })
 }
 
 /// An empty keyspace must not take the place of one that the object has had, unless `spec.destroy` has named that.
@@ -143,23 +161,21 @@ fn growth(
         Some(entry) if entry.state() == State::Destroying => {
             Err(("Destroying", "an earlier keyspace of this name is being destroyed".to_owned()))
         }
-        Some(&Keyspace { partition_depth, shards, .. })
-            if (partition_depth, shards) != (wanted.partition_depth, wanted.shards) =>
-        {
-            Err((
-                "ShapeDiffers",
-                format!(
-                    "the keyspace exists with partitionDepth {partition_depth} and shards {shards}; delete this object and \
-                 create it with those, or choose another name"
-                ),
-            ))
-        }
+        Some(&Keyspace { partition_depth, .. }) if partition_depth != wanted.partition_depth => Err((
+            "ShapeDiffers",
+            format!(
+                "the keyspace exists with partitionDepth {partition_depth}; delete this object and create it with that, or \
+                 choose another name"
+            ),
+        )),
         _ if wanted.quota_bytes == 0 && allowance.quota.is_some() => {
             Err(("QuotaRequired", "the allowance of this namespace has a quota; set spec.quota".to_owned()))
         }
-        Some(entry) => {
-            Ok(Taken { bytes: wanted.quota_bytes.saturating_sub(charge(entry, sizes)), ..Taken::default() })
-        }
+        Some(entry) => Ok(Taken {
+            keyspaces: 0,
+            shards: wanted.shards.saturating_sub(entry.shards_with_split()),
+            bytes: wanted.quota_bytes.saturating_sub(charge(entry, sizes)),
+        }),
         None => Ok(Taken { keyspaces: 1, shards: wanted.shards, bytes: wanted.quota_bytes }),
     }
 }

@@ -147,6 +147,9 @@ impl Report<'_> {
                 {
                     waiting("ChangingQuota")
                 }
+                0 if entry.shards < object.spec.shards => {
+                    entry.growth_note().map_or_else(|| waiting("Splitting"), |note| ("Splitting", note))
+                }
                 0 => return Ok(()),
                 lost => (
                     "Unavailable",

@@ -34,6 +34,7 @@ pub fn set_ready(status: &mut DtKvKeyspaceStatus, (reason, message): Finding) {
 }
 
 pub fn clear_figures(status: &mut DtKvKeyspaceStatus) {
+    status.growth = None;
     (status.used_bytes, status.quota_bytes, status.usage, status.shards, status.serving_shards) =
         Default::default();
     status.conditions.retain(|it| it.type_ != WITHIN_QUOTA);
@@ -41,6 +42,7 @@ pub fn clear_figures(status: &mut DtKvKeyspaceStatus) {
 
 /// Small changes of the usage are left out, so that the status is not written all the time.
 pub fn set_figures(status: &mut DtKvKeyspaceStatus, entry: &Keyspace, measured: u64, serving: u32) {
+    status.growth = entry.growth_note();
     let quota = Some(entry.quota_bytes).filter(|quota| *quota > 0);
     let is_full = |used: u64| quota.is_some_and(|quota| used >= quota);
     let is_close =

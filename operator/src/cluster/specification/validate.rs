@@ -4,6 +4,7 @@ use crate::backup;
 use dtkv_crds::{
     DtKvCluster, DtKvClusterSpec, OnEvictionTimeout, ReplaceLostNodes, Retention, UpgradeStrategy,
 };
+use dtkv_operator_decide::placement::growth::SplitRule;
 use dtkv_operator_decide::policy::{
     Policy, Priorities, RebalanceMode, RebalancePolicy, RecoveryPolicy, ReplaceRule, UpgradePolicy,
 };
@@ -29,6 +30,9 @@ pub fn policy(spec: &DtKvClusterSpec, revision: &str) -> Result<Policy, Vec<Stri
     check_settings(&spec.settings, &mut spec_errors);
     check_resources(spec, &mut spec_errors);
     check_leaders(spec, &mut spec_errors);
+    if split_rule(spec).bytes < 1 << 20 {
+        spec_errors.push("splits.size must be a quantity of at least 1Mi, like 512Mi".to_owned());
+    }
     if spec.bootstrap.is_some() && !is_at_least(spec, backup::SINCE) {
         let (major, minor) = backup::SINCE;
         spec_errors.push(format!("bootstrap requires version and image {major}.{minor}.0 or later"));
@@ -48,6 +52,8 @@ pub fn policy(spec: &DtKvClusterSpec, revision: &str) -> Result<Policy, Vec<Stri
 pub fn unchecked(spec: &DtKvClusterSpec, revision: &str) -> Policy {
     Policy {
         nodes: spec.nodes,
+        max_nodes: spec.autoscale.as_ref().map(|autoscale| autoscale.max_nodes),
+        splits: split_rule(spec),
         groups: spec.groups.count,
         replicas: spec.groups.replicas,
         volume_bytes: quantity::bytes(&spec.storage.size.0).unwrap_or_default(),
@@ -60,6 +66,15 @@ pub fn unchecked(spec: &DtKvClusterSpec, revision: &str) -> Policy {
         paused: spec.paused,
         grace_limit: None,
         revision: revision.to_owned(),
+    }
+}
+
+fn split_rule(spec: &DtKvClusterSpec) -> SplitRule {
+    let splits = spec.splits.clone().unwrap_or_default();
+    SplitRule {
+        bytes: quantity::bytes(&splits.size.0).unwrap_or_default(),
+        memory_percent: splits.memory_percent,
+        busy_seconds: splits.busy_seconds.into(),
     }
 }
 

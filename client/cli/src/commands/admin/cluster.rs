@@ -17,6 +17,7 @@ use serde_json::json;
 
 pub async fn cluster(context: &Context, command: ClusterCommand) -> Result<Exit, CommandError> {
     match command {
+        ClusterCommand::Rebalance(args) => super::rebalance::rebalance(context, &args).await,
         ClusterCommand::Init { groups, replicas, cluster_id } => {
             init(context, groups, replicas, cluster_id).await
         }

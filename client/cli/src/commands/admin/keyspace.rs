@@ -20,14 +20,17 @@ use serde_json::{Value, json};
 
 type Outcome = Result<Confirmation, CommandError>;
 
-const FIXED: &str = "the number of shards and the partition depth are fixed; to change them, create another keyspace and \
+const FIXED: &str = "the partition depth is fixed; to change it, create another keyspace and \
                      copy the keys with dtkv backup put-back --from-keyspace";
 
 pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exit, CommandError> {
     let report = match command {
-        KeyspaceCommand::Create { name, partition_depth, shards, quota, replicas } => {
-            let new =
-                NewKeyspace::new(name).partition_depth(partition_depth).shards(shards).quota_bytes(quota);
+        KeyspaceCommand::Create { name, partition_depth, shards, max_shards, quota, replicas } => {
+            let new = NewKeyspace::new(name)
+                .partition_depth(partition_depth)
+                .shards(shards)
+                .max_shards(max_shards)
+                .quota_bytes(quota);
             create(context, replicas.into_iter().map(usize::from).fold(new, NewKeyspace::replicas)).await?
         }
         KeyspaceCommand::Ls => ls(context).await?,
@@ -37,9 +40,8 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
                 find(context, &name.or(context.settings.keyspace.clone()).ok_or_else(unnamed)?).await?;
             Confirmation::new(view.describe().trim_end(), json!(view))
         }
-        KeyspaceCommand::Set { name, quota: Some(quota), shards: None } => {
-            let entry = patient(context).keyspace_set_quota(&name, quota).await.map_err(explained)?;
-            Confirmation::new(format!("keyspace {name} has {}", summary(&entry)), json_of(&entry))
+        KeyspaceCommand::Set { name, quota, shards, max_shards, partition_depth: None } => {
+            set(context, &name, quota, shards, max_shards).await?
         }
         KeyspaceCommand::Set { .. } => return Err(CommandError::usage(FIXED)),
         KeyspaceCommand::Destroy { name, yes, despite_operator } => {
@@ -63,13 +65,52 @@ async fn create(context: &Context, new: NewKeyspace) -> Outcome {
     };
     let state = if is_new { "is ready" } else { "exists and is ready" };
     let text = format!(
-        "keyspace {} {state}, with {}\npartition depth {depth}: {meaning}",
+        "keyspace {} {state}, with {}\npartition depth {depth}: {meaning}{}",
         entry.name,
-        summary(&entry)
+        summary(&entry),
+        growth(&entry)
     );
     let mut json = json_of(&entry);
     json["created"] = is_new.into();
     Ok(Confirmation::new(text, json))
+}
+
+async fn set(
+    context: &Context,
+    name: &str,
+    quota: Option<u64>,
+    shards: Option<u32>,
+    max_shards: Option<u32>,
+) -> Outcome {
+    let (admin, mut entry) = (patient(context), Keyspace::default());
+    if let Some(max_shards) = max_shards {
+        entry = admin.keyspace_set_max_shards(name, max_shards).await.map_err(explained)?;
+    }
+    if let Some(quota) = quota {
+        entry = admin.keyspace_set_quota(name, quota).await.map_err(explained)?;
+    }
+    if let Some(shards) = shards {
+        let progress = |entry: &Keyspace| eprintln!("{} of {shards} shards", entry.shards);
+        let failed = |error| match quota.is_some() || max_shards.is_some() {
+            true => explained(error).then("The other settings have changed."),
+            false => explained(error),
+        };
+        entry = admin.keyspace_set_shards(name, shards, progress).await.map_err(failed)?;
+    }
+    Ok(Confirmation::new(
+        format!("keyspace {name} has {}{}", summary(&entry), growth(&entry)),
+        json_of(&entry),
+    ))
+}
+
+fn growth(entry: &Keyspace) -> String {
+    match entry.max_shards > entry.shards {
+        true => format!(
+            "\nit grows to at most {} shards while dtkv cluster rebalance --follow runs",
+            entry.max_shards
+        ),
+        false => String::new(),
+    }
 }
 
 async fn ls(context: &Context) -> Outcome {
@@ -226,12 +267,13 @@ fn summary(entry: &Keyspace) -> String {
 fn json_of(entry: &Keyspace) -> Value {
     json!({
         "name": entry.name, "number": entry.number, "partition_depth": entry.partition_depth, "shards": entry.shards,
+        "max_shards": Some(entry.max_shards).filter(|shards| *shards > 0),
         "quota_bytes": Some(entry.quota_bytes).filter(|bytes| *bytes > 0),
     })
 }
 
 /// The general advice of an error does not fit: every step can be repeated, and a refusal would only come again.
-fn explained(error: Error) -> CommandError {
+pub(super) fn explained(error: Error) -> CommandError {
     match error.reason() {
         _ if !error.is_definite() => CommandError { exit: Exit::Unknown, message: error.message().into() }
             .then("It is safe to repeat the command."),

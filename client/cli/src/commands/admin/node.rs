@@ -15,6 +15,7 @@ use std::time::Duration;
 pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, CommandError> {
     let admin = context.admin().with_shards();
     let outcome = match command {
+        NodeCommand::Remove { ids, plan } => return super::rebalance::remove(context, ids, &plan).await,
         NodeCommand::Drain { id } => draining(&admin, id, true).await?,
         NodeCommand::Undrain { id } => draining(&admin, id, false).await?,
         NodeCommand::EvictLeaders { id, time, stop } => {
@@ -31,7 +32,7 @@ pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, Comma
                 json!({ "node_id": id, "ttl_ms": ttl.as_millis() as u64, "leaders": leaders }),
             )
         }
-        NodeCommand::Tombstone { id, give_up } => tombstone(&admin, id, &give_up).await?,
+        NodeCommand::Tombstone { id, give_up } => tombstone(&admin, id, &give_up, &[]).await?,
     };
     context.print(&outcome)?;
     Ok(Exit::Done)
@@ -52,14 +53,14 @@ async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Confirmation
             text += &format!("\n  {}: voters {}{only}", group.name(), nodes(&group.voters));
         }
         if !left.is_empty() {
-            text += "\nmove these before you stop the node; see dtkv node drain --help";
+            text += "\nmove these with dtkv cluster rebalance before you stop the node";
         }
         json["groups"] = left.iter().map(|group| group.group_id).collect();
     }
     Ok(Confirmation::new(text, json))
 }
 
-fn is_member(group: &GroupInfo, id: u64) -> bool {
+pub(super) fn is_member(group: &GroupInfo, id: u64) -> bool {
     let current = group.replicas.iter().filter(|it| group.leader.is_none_or(|leader| leader == it.node_id));
     let outgoing = current.flat_map(|replica| &replica.outgoing_voters);
     group.voters.iter().chain(&group.learners).chain(outgoing).any(|member| *member == id)
@@ -67,10 +68,16 @@ fn is_member(group: &GroupInfo, id: u64) -> bool {
 
 /// Tombstones a node on all others. Fails if one does not answer, because that one would still accept
 /// messages of the lost node.
-async fn tombstone(admin: &Admin, id: u64, given_up: &[GiveUp]) -> Result<Confirmation, CommandError> {
+pub(super) async fn tombstone(
+    admin: &Admin,
+    id: u64,
+    given_up: &[GiveUp],
+    leaving: &[u64],
+) -> Result<Confirmation, CommandError> {
     let (target, mut others): (Vec<NodeInfo>, Vec<NodeInfo>) =
         admin.nodes().await?.into_iter().partition(|node| node.address.node_id == id);
-    others.retain(|node| !node.tombstone);
+    // Another node that is leaving may be lost too.
+    others.retain(|node| !node.tombstone && !leaving.contains(&node.address.node_id));
     let Some(target) = target.first() else {
         let known = nodes(&Vec::from_iter(others.iter().map(|node| node.address.node_id)));
         return Err(CommandError::usage(format!(

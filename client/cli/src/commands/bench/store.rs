@@ -10,14 +10,14 @@ use dtkv_client::{Client, Group};
 pub enum Store {
     /// Each has all keys.
     Groups(Vec<u32>),
-    Keyspace(Keyspace),
+    Keyspace(Box<Keyspace>),
 }
 
 impl Store {
     pub async fn chosen(context: &Context, args: &BenchArgs) -> Result<Store, CommandError> {
         match &args.groups {
             None => {
-                let keyspace = context.group().keyspace().await?;
+                let keyspace = context.group().keyspace().await?.map(Box::new);
                 Ok(keyspace.map_or_else(|| Store::Groups(vec![context.settings.group]), Store::Keyspace))
             }
             Some(GroupChoice::List(groups)) => Ok(Store::Groups(groups.clone())),

@@ -81,6 +81,7 @@
  * @property {number} [watches]
  * @property {number} [load_millicores]
  * @property {boolean} [is_paced]
+ * @property {string} [growth]
  * @property {number} [quota_bytes]
  * @property {Group[]} shards
  */

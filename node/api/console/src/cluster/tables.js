@@ -71,7 +71,9 @@ export function keyspaceTable(keyspaces, caller) {
   const sorted = keyspaces.toSorted((a, b) => URGENCY[b.health] - URGENCY[a.health] || fullness(b) - fullness(a));
   const note = `${KEYSPACES_MAX} of ${number(keyspaces.length)}, problems and the fullest first. ${ZOOM}`;
   const isCut = keyspaces.length > KEYSPACES_MAX;
-  return card("Keyspaces", isCut && muted(note), table(columns, isCut ? sorted.slice(0, KEYSPACES_MAX) : keyspaces));
+  const shown = isCut ? sorted.slice(0, KEYSPACES_MAX) : keyspaces;
+  const splits = shown.filter(({ growth }) => growth).map(({ name, growth }) => h("p", {}, `${name}: ${growth}`));
+  return card("Keyspaces", isCut && muted(note), table(columns, shown), ...splits);
 }
 
 /** @param {Keyspace} keyspace */

@@ -28,6 +28,12 @@ pub struct KeyspaceStatus {
     /// Absent without a quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     quota_bytes: Option<u64>,
+    /// Its shards split by themselves until there are this many.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_shards: Option<u32>,
+    /// Why it is splitting or has last split, or why it does not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    growth: Option<String>,
     /// Every shard, in the order of their numbers. One that no node reports is `unavailable`, and has no replicas.
     shards: Vec<GroupStatus>,
 }
@@ -52,6 +58,8 @@ pub(super) fn all(
             watches: view.watches,
             load_millicores: view.load_millicores,
             is_paced: view.is_paced,
+            max_shards: view.max_shards,
+            growth: view.growth,
             quota_bytes,
             shards,
         }

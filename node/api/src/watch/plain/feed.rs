@@ -34,6 +34,8 @@ pub(super) struct Feed {
     group: Group,
     outbox: Arc<Outbox>,
     start: v1::WatchCursor,
+    /// For a watch from before a split: the index of the switch, after which it continues on the halves.
+    until: Option<u64>,
     _open: Gauged,
 }
 
@@ -42,15 +44,17 @@ impl Feed {
         let group = service.0.store.group(request.group())?;
         let start = request.resumes_at().unwrap_or_default();
         let _open = Gauged::new(&service.0.options.watch_metrics.streams);
-        let mut feed = Feed { group, outbox: service.new_outbox(), start, _open };
+        let until = group.switch_index(shard_stamp).filter(|_| request.resumes_at().is_some());
+        let mut feed = Feed { group, outbox: service.new_outbox(), start, until, _open };
+        feed.check_level(request)?;
         feed.outbox.keep_order();
         feed.outbox.skip(start);
         for (watch_id, create) in (0..).zip(request.watches()) {
-            service.create_watch(
-                &feed.group,
-                &v1::WatchCreate { watch_id, shard_stamp, ..create },
-                &feed.outbox,
-            )?;
+            let create = v1::WatchCreate { watch_id, shard_stamp, ..create };
+            match until {
+                Some(_) => service.add_watch(&feed.group, &create, &feed.outbox)?,
+                None => service.create_watch(&feed.group, &create, &feed.outbox)?,
+            }
         }
         if request.resumes_at().is_none() {
             feed.start.index = feed.group.align_watches(&feed.outbox);
@@ -58,9 +62,17 @@ impl Feed {
         Ok(feed)
     }
 
+    fn check_level(&self, request: &impl Plain) -> Result<(), Failure> {
+        match self.until.zip(request.resumes_at()) {
+            Some((until, cursor)) if cursor.index > until => Err(self.group.wrong_shard("has split")),
+            _ => Ok(()),
+        }
+    }
+
     /// The next changes, or a progress mark if there are none within `wait`.
     pub async fn next<W: Plain>(&mut self, request: &W, wait: Duration) -> Result<W::Response, Failure> {
-        let due = Instant::now() + wait;
+        self.check_level(request)?;
+        let due = Instant::now() + if self.until.is_some() { Duration::ZERO } else { wait };
         loop {
             let is_due = Instant::now() >= due;
             if is_due {
@@ -85,7 +97,7 @@ impl Feed {
             packed: &packed.deliveries,
             start: self.start,
             progress: None,
-            generation: self.group.generation(),
+            generation: self.group.client_generation(),
             end: packed.ended.first().map(end).transpose()?,
         };
         // Once a watch has ended, the events of the others would move the cursor past those that it has missed.
@@ -98,6 +110,12 @@ impl Feed {
             changes.deliveries.extend(ids.iter().map(|id| (id as usize, delivery, all.is_lock())));
         }
         changes.progress = packed.progress.first().map(|progress| progress.index);
+        if let Some(until) = self.until {
+            let last = changes.deliveries.last().map(|(_, delivery, _)| delivery.index);
+            changes.progress =
+                if last.max(changes.progress) > Some(until) { Some(until) } else { changes.progress };
+            changes.deliveries.retain(|(_, delivery, _)| delivery.index <= until);
+        }
         Ok(changes)
     }
 }

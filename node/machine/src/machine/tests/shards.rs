@@ -9,24 +9,24 @@ use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::v1::{Keyspace, Node};
 use prost::Message;
 
-fn map(partition_depth: u32, shards: u32) -> Keyspace {
+pub(super) fn map(partition_depth: u32, shards: u32) -> Keyspace {
     Keyspace { name: "carts".to_owned(), partition_depth, shards, ..Keyspace::default() }
 }
 
-fn shard(map: &Keyspace, number: u32) -> Machine {
+pub(super) fn shard(map: &Keyspace, number: u32) -> Machine {
     let (mut machine, definition) = (Machine::default(), map.shard(number).encode_to_vec().into());
-    machine.note_shard(Some(&ShardNote { level: map.level(number), definition }));
+    machine.note_shard(Some(&ShardNote { level: map.level(number), definition, is_split_step: false }));
     machine
 }
 
-fn nodes(machine: &Machine) -> Vec<Node> {
+pub(super) fn nodes(machine: &Machine) -> Vec<Node> {
     let page = machine.tree.list(&ListQuery { recursive: true, ..ListQuery::default() }).unwrap();
     // Each shard has its own tickets.
     let without_ticket = |node: Node| Node { value: node.value.filter(|_| !node.lock), ..node };
     page.nodes.into_iter().map(|node| without_ticket(node.into_message(0))).collect()
 }
 
-fn events<'m>(machines: impl IntoIterator<Item = &'m mut Machine>) -> Vec<Event> {
+pub(super) fn events<'m>(machines: impl IntoIterator<Item = &'m mut Machine>) -> Vec<Event> {
     let all = machines.into_iter().flat_map(|machine| machine.tree.take_events());
     let mut all: Vec<Event> =
         all.map(|event| Event { value: event.value.filter(|_| !event.lock), ..event }).collect();
@@ -34,7 +34,7 @@ fn events<'m>(machines: impl IntoIterator<Item = &'m mut Machine>) -> Vec<Event>
     all
 }
 
-fn play(machine: &mut Machine, index: u64, step: &Step) -> u8 {
+pub(super) fn play(machine: &mut Machine, index: u64, step: &Step) -> u8 {
     let mut outcome = EntryResult::default();
     machine.apply(step.context(index), &step.pack(&machine.tree).into(), &mut outcome).unwrap();
     outcome.results[0]
@@ -140,7 +140,11 @@ fn a_frame_of_another_level_gets_only_a_remembered_answer() {
     let mut machine = shard(&map(2, 2), 0);
     let put = |sequence, value| frame(Some(scope(sequence, 1)), &[Op::new(Kind::Put, b"cart.bob", value)]);
     assert_eq!(apply(&mut machine, 1, &put(1, b"1")).results, [OK]);
-    machine.note_shard(Some(&ShardNote { level: 0, definition: map(2, 1).shard(0).encode_to_vec().into() }));
+    machine.note_shard(Some(&ShardNote {
+        level: 0,
+        definition: map(2, 1).shard(0).encode_to_vec().into(),
+        is_split_step: false,
+    }));
     assert_eq!(apply(&mut machine, 2, &put(1, b"1")).repeats[0].index, 1);
     assert_eq!(apply(&mut machine, 3, &put(2, b"2")).results, [Code::WrongShard as u8]);
     assert_eq!(value(&machine, "cart.bob"), b"1");

@@ -44,7 +44,8 @@ impl Tree {
         let owned = self.ttls.owned(&query.owner).into_iter();
         let nodes = owned
             .flat_map(|owned| owned.range::<[u8], _>((from, Bound::Unbounded)))
-            .map(|(_, slot)| &self.slab[*slot]);
+            .map(|(_, slot)| &self.slab[*slot])
+            .filter(|node| !self.is_foreign(node));
         Ok(fill_page(nodes, query.limit, query.keys_only, |last| token.write(&last.key)))
     }
 
@@ -60,7 +61,7 @@ impl Tree {
         caller: Option<ClientId>,
     ) -> (Code, u32) {
         let Some(owner) = caller else { return (Code::ClientReqError, 0) };
-        let held = self.ttls.held_count(&owner);
+        let held = self.held_count(&owner);
         // Many tasks of one client may renew at once, and one log entry may contain all their requests. Every TTL that
         // is set after the first one begins with this entry anyway.
         if !self.ttls.renewed.contains_key(&owner) {
@@ -75,7 +76,7 @@ impl Tree {
     fn renew_owned(&mut self, at: ApplyContext, op: &Op<'_>, owner: &ClientId) -> Exceptions {
         let mut owned = self.writable_slots(at, op, owner);
         owned.retain(|slot| self.slab[*slot].lock_entry().is_none_or(|entry| entry.token != 0));
-        let forbidden = self.ttls.held_count(owner).saturating_sub(owned.len());
+        let forbidden = self.held_count(owner).saturating_sub(owned.len());
         let mut exceptions = Exceptions { forbidden, ..Exceptions::default() };
         for slot in owned {
             let is_inherited = self.is_inherited(at, slot);
@@ -109,8 +110,23 @@ impl Tree {
         Ok(owned.len() as u32)
     }
 
+    /// The number of the owner's temporary nodes and held locks.
+    fn held_count(&self, owner: &ClientId) -> usize {
+        let Some(owned) = self.ttls.owned(owner).filter(|_| self.has_foreign) else {
+            return self.ttls.held_count(owner);
+        };
+        let own = owned.values().map(|slot| &self.slab[*slot]).filter(|node| !self.is_foreign(node));
+        own.filter(|node| node.lock_entry().is_none_or(|entry| entry.token != 0)).count()
+    }
+
     /// The nodes of the owner that the caller of this operation may write, in key order.
     fn writable_slots(&self, at: ApplyContext, op: &Op<'_>, owner: &ClientId) -> Vec<Slot> {
+        let mut slots = self.permitted_slots(at, op, owner);
+        slots.retain(|slot| !self.is_foreign(&self.slab[*slot]));
+        slots
+    }
+
+    fn permitted_slots(&self, at: ApplyContext, op: &Op<'_>, owner: &ClientId) -> Vec<Slot> {
         let Some(owned) = self.ttls.owned(owner) else { return Vec::new() };
         let Some(prefixes) = annotation::prefixes(at, op) else { return owned.values().copied().collect() };
         let mut covered = BTreeMap::new();

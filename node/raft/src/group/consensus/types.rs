@@ -48,6 +48,14 @@ pub struct Commands {
     pub shard: Option<pb::ShardNote>,
 }
 
+impl Commands {
+    /// Whether it is an entry of a split.
+    #[inline]
+    pub fn is_split_step(&self) -> bool {
+        self.shard.as_ref().is_some_and(|note| note.is_split_step)
+    }
+}
+
 impl fmt::Debug for Commands {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Commands({} operations, {} bytes)", self.count, self.ops.len())

@@ -122,10 +122,15 @@ impl Queue {
             && !self.waiting.iter().any(Waiting::is_large);
         self.waiting.push_back(frame);
         if starts {
-            self.in_flight += 1;
-            self.in_flight_bytes += self.waiting.iter().map(|frame| frame.ops.len()).sum::<usize>();
-            self.ready.push_back(self.waiting.drain(..).collect());
+            let frames = self.waiting.drain(..).collect();
+            self.start(frames);
         }
+    }
+
+    fn start(&mut self, frames: Vec<Waiting>) {
+        self.in_flight += 1;
+        self.in_flight_bytes += frames.iter().map(|frame| frame.ops.len()).sum::<usize>();
+        self.ready.push_back(frames);
     }
 
     fn is_held(&self) -> bool {
@@ -200,6 +205,7 @@ impl Proposals {
 
     /// Takes a frame without blocking. The reply is called exactly once, also for failures.
     pub fn propose(self: &Arc<Self>, frame: WriteFrame, shard: Option<ShardNote>) {
+        let is_split_step = shard.as_ref().is_some_and(|note| note.is_split_step);
         let reply = ReplySlot::new(frame.reply);
         self.deadlines.add(frame.deadline, reply.clone());
         let (ops, count, deadline) = (frame.ops, frame.count, frame.deadline);
@@ -209,7 +215,12 @@ impl Proposals {
             drop(queue);
             return waiting.reply.send(Err(Failure::stopping(self.group)));
         }
-        queue.push(waiting);
+        // A step of a split is an entry of its own, and overtakes the frames that wait for it.
+        if is_split_step {
+            queue.start(vec![waiting])
+        } else {
+            queue.push(waiting)
+        }
         self.advance(queue);
     }
 
@@ -266,6 +277,11 @@ impl Proposals {
     pub fn in_flight(&self) -> usize {
         let queue = self.queue.lock();
         queue.in_flight as usize + queue.waiting.len()
+    }
+
+    /// Whether every proposal has been completed. Frames may wait.
+    pub fn is_drained(&self) -> bool {
+        self.queue.lock().in_flight == 0
     }
 
     /// Whether no frame waits for anything, not even for its deadline.

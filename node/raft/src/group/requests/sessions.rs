@@ -28,13 +28,19 @@ impl Group {
 
     /// Whether a trim may find answers to drop.
     pub fn has_large_answers(&self) -> bool {
-        self.0.replica.state().is_ok_and(|state| state.machine.sessions().has_large_answers())
+        self.0
+            .replica
+            .state()
+            .is_ok_and(|state| !state.machine.is_closed() && state.machine.sessions().has_large_answers())
     }
 
     /// Whether a session could have been dropped so many ms ago.
     pub fn has_idle_sessions(&self, since_ms: u64) -> bool {
         let clock_ms = self.0.replica.clock_ms().saturating_sub(since_ms);
-        self.0.replica.state().is_ok_and(|state| state.machine.sessions().has_idle(clock_ms))
+        self.0
+            .replica
+            .state()
+            .is_ok_and(|state| !state.machine.is_closed() && state.machine.sessions().has_idle(clock_ms))
     }
 
     /// False if this replica knows of no temporary node or lock entry of the client.

@@ -19,8 +19,9 @@ impl Group {
     pub fn watch(&self, mut request: WatchRequest, outbox: &Arc<Outbox>) -> Result<(), Failure> {
         // No event has ever had index 1, so it is no position in an earlier group, and asks for all events of this one.
         let asks_for_all = request.mode == WatchMode::WatchEvents && matches!(request.index, Some(0 | 1));
-        if asks_for_all && self.0.first_index > 0 {
-            request.index = Some(self.0.first_index + 1);
+        let first_index = self.first_client_index();
+        if asks_for_all && first_index > 0 {
+            request.index = Some(first_index + 1);
         }
         let hub = self.0.replica.hub();
         if outbox.watch(request, hub, Arc::new(self.clone()))? {
@@ -68,7 +69,10 @@ impl Group {
 
 impl Source for Group {
     fn state(&self, key: &[u8]) -> Option<KeyState> {
-        self.0.replica.state().ok().map(|state| KeyState::of(&state.machine.tree, key))
+        let state = self.0.replica.state().ok()?;
+        // A key that has moved is not missing. Its watch is about to end.
+        let has_moved = state.machine.tree.shard().is_some_and(|shard| shard.excludes(key));
+        (!has_moved).then(|| KeyState::of(&state.machine.tree, key))
     }
 
     fn lag(&self) -> Duration {
@@ -79,6 +83,6 @@ impl Source for Group {
     }
 
     fn generation(&self) -> u64 {
-        Group::generation(self)
+        self.client_generation()
     }
 }

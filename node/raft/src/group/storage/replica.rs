@@ -9,9 +9,11 @@ mod damage;
 mod install;
 mod memory;
 pub mod read_back;
+mod shard;
 
 pub use checkpoint::Compared;
 pub use damage::{Damage, Remedy};
+pub use shard::Defined;
 
 use crate::group::consensus::types::{
     Applied, Commands, Entry, LogId, SnapshotMeta, StoredMembership, log_id_from_pb, log_id_to_pb,
@@ -145,6 +147,7 @@ pub struct Replica {
     expiry_pace: ExpiryPace,
     /// Notified when the next deadline has moved closer.
     earlier_deadline: Arc<Notify>,
+    known_shard: shard::KnownShard,
 }
 
 impl State {
@@ -242,7 +245,9 @@ impl Replica {
             may_displace_owners: AtomicBool::new(false),
             expiry_pace: ExpiryPace::default(),
             earlier_deadline: Arc::default(),
+            known_shard: shard::KnownShard::default(),
         };
+        replica.known_shard.update(&replica.state.read().machine);
         if let Some(wrong) = wrong {
             replica.mark_damaged(epoch, Remedy::Peers(Vec::new()), &wrong.0);
         }
@@ -342,7 +347,7 @@ impl Replica {
     /// The size of the tree, without waiting for an entry that is being applied.
     pub fn used_bytes(&self) -> u64 {
         if let Some(state) = self.state.try_read().filter(|state| !state.is_dropped) {
-            self.used_bytes.store(state.machine.tree.bytes(), Ordering::Relaxed);
+            self.used_bytes.store(state.machine.used_bytes(), Ordering::Relaxed);
         }
         self.used_bytes.load(Ordering::Relaxed)
     }
@@ -435,7 +440,7 @@ impl Replica {
 
     /// Time until the next node expires; None if no node has a TTL.
     pub fn until_deadline(&self) -> Option<Duration> {
-        let deadline_ms = self.state().ok()?.machine.tree.next_deadline()?;
+        let deadline_ms = self.state().ok()?.machine.next_deadline()?;
         let delay_ms = self.outages.delay(clock::now()).as_millis() as u64;
         Some(self.clock.until(deadline_ms.saturating_add(1 + delay_ms), clock::now()))
     }
@@ -457,7 +462,7 @@ impl Replica {
         let (mut outcome, index) = (EntryResult::default(), entry.log_id.index());
         let (called, mut state) = (clock::now(), self.state.write());
         let (began, had_detached) = (clock::now(), state.machine.tree.has_detached());
-        let deadline = state.machine.tree.next_deadline();
+        let deadline = state.machine.next_deadline();
         let (commands, compares) = match &entry.payload {
             EntryPayload::Blank => (None, false),
             EntryPayload::Normal(commands) if commands.compares => (None, true),
@@ -475,7 +480,12 @@ impl Replica {
         if term_of(Some(entry.log_id)) > term_of(state.applied) {
             self.outages.begin_term(&self.clock, state.machine.tree.counters().clock_ms, began);
         }
-        if let Some(commands) = commands {
+        if let Some(step) = commands.filter(|commands| commands.is_split_step()) {
+            self.written_index.store(index, Ordering::Relaxed);
+            if is_sound {
+                self.apply_split_step(&mut state.machine, index, step, &mut outcome);
+            }
+        } else if let Some(commands) = commands {
             let age = self.clock.age_of(commands.clock_ms, began);
             if commands.format < disk_format::FORMAT_DELAY_IN_ENTRY {
                 self.outages.note_jump(self.clock.until(commands.clock_ms, began));
@@ -488,7 +498,7 @@ impl Replica {
             }
             self.may_displace_owners.store(state.machine.may_displace_owners(), Ordering::Relaxed);
             // Without TTLs nobody checks on the group, which would look like an endless outage.
-            if state.machine.tree.next_deadline().is_some() {
+            if state.machine.next_deadline().is_some() {
                 self.outages.note_ttl(age, clock::now());
                 for delay in &commands.expiry_delays {
                     self.outages.adopt(*delay, commands.clock_ms, &self.clock, clock::now());
@@ -502,7 +512,7 @@ impl Replica {
             return None;
         }
         self.note_unsaved(commands.map_or(0, |commands| commands.ops.len()));
-        self.note_deadline(deadline, state.machine.tree.next_deadline());
+        self.note_deadline(deadline, state.machine.next_deadline());
         if compares {
             self.compared_index.store(index, Ordering::Relaxed);
             self.freeze(&mut state, true);
@@ -511,8 +521,9 @@ impl Replica {
         }
         let bytes = state.machine.bytes();
         self.answers_bytes.store(state.machine.sessions().memory_bytes(), Ordering::Relaxed);
+        self.used_bytes.store(state.machine.used_bytes(), Ordering::Relaxed);
+        self.known_shard.update(&state.machine);
         let tree = &mut state.machine.tree;
-        self.used_bytes.store(tree.bytes(), Ordering::Relaxed);
         let (events, has_gap) = (tree.take_events(), tree.take_event_gap());
         if tree.has_detached() && !had_detached {
             tokio::spawn(free_detached(Arc::downgrade(self)));
@@ -526,6 +537,7 @@ impl Replica {
         } else {
             self.hub.publish(index, commands.map_or(0, |commands| commands.time_ms), events);
         }
+        self.end_outdated_watches();
         let ended = clock::now();
         self.expiry_pace.note(expired, ended - began);
         self.metrics.apply_seconds.observe((ended - called).as_secs_f64());
@@ -617,13 +629,15 @@ fn apply_commands(
     outcome: &mut EntryResult,
 ) {
     let Commands { time_ms, clock_ms, format, compares, .. } = *commands;
+    let at = ApplyContext { index, time_ms, clock_ms, format };
+    if commands.is_split_step() {
+        let applied = shard::unpack_step(&commands.ops).and_then(|step| machine.apply_step(at, step));
+        return outcome.results.push(applied.is_some().into());
+    }
     machine.note_shard(commands.shard.as_ref());
     // Admission rejects malformed operations. If the log contains some all the same, every replica stops at the same
     // operation, so the replicas stay equal.
-    if !compares
-        && let Err(error) =
-            machine.apply(ApplyContext { index, time_ms, clock_ms, format }, &commands.ops, outcome)
-    {
+    if !compares && let Err(error) = machine.apply(at, &commands.ops, outcome) {
         tracing::error!(group = %id, index, %error, "log entry with malformed operations");
     }
 }

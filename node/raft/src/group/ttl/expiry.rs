@@ -150,8 +150,7 @@ impl Group {
     }
 
     /// By how much expiries are delayed now.
-    #[cfg(test)]
-    pub(crate) fn expiry_delay(&self) -> Duration {
+    pub fn expiry_delay(&self) -> Duration {
         self.0.replica.outages().delay(clock::now())
     }
 

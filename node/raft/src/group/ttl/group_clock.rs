@@ -85,6 +85,12 @@ impl GroupClock {
         self.base_ms.fetch_max(self.base_for(clock_ms, now), Ordering::AcqRel);
     }
 
+    /// Continues from the clock of another group. The next entry counts as the first one of its term.
+    pub fn restart(&self, clock_ms: u64, now: Instant) {
+        self.term.store(0, Ordering::Release);
+        self.base_ms.store(self.base_for(clock_ms, now), Ordering::Release);
+    }
+
     /// Takes back time that has passed, but not below `floor_ms`. Allowed only before the first
     /// operations of a term, whose entry sets the clocks of the other replicas.
     /// Returns by how much.

@@ -8,6 +8,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_machine::machine::is_foreign_record;
 use dtkv_node_net::transport::Chunks;
 
 /// Longest id of a backup or a cluster.
@@ -40,6 +41,15 @@ impl Store {
             .map_err(|failure| Failure { reason: Reason::GroupNotReady, ..failure })?;
         let shard = group.shard().map(|defined| defined.shard.clone());
         let (last, records) = group.records_from(request.min_index).await?;
+        if group.shard().map(|defined| &defined.shard) != shard.as_ref() {
+            return Err(Failure::new(
+                Reason::GroupNotReady,
+                format!("{} has just split; try again", group.id()),
+            ));
+        }
+        let own = shard.clone();
+        let records = records
+            .filter(move |item| !item.as_ref().is_ok_and(|(key, _)| is_foreign_record(own.as_ref(), key)));
         tracing::info!(group = %group.id(), index = last.index, "streaming a backup");
         let header = v1::BackupHeader {
             cluster_id: self.cluster_id(),
@@ -51,7 +61,7 @@ impl Store {
             memory_bytes: group.status_now().tree_bytes,
             shard,
         };
-        Ok((header, self.0.transport.chunks(records)))
+        Ok((header, self.0.transport.chunks(Box::new(records))))
     }
 
     /// The generations of these groups whose backups may be pruned.

@@ -14,7 +14,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::tally::Tally;
 use dtkv_node_engine::WriteOp;
-use dtkv_node_machine::machine::Inheritance;
+use dtkv_node_machine::machine::{Inheritance, is_foreign_record};
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
 
@@ -72,7 +72,7 @@ impl Store {
         let epoch = self.begin_seed(id).await?;
         drop(changing);
         let seed = async {
-            let tally = self.receive_records((id, epoch), chunks, &sum).await?;
+            let tally = self.receive_records((id, epoch), chunks, &sum, state.shard.as_ref()).await?;
             let (seed, shard) = self.check_seed((id, epoch), tally, state.index).await?;
             if shard != state.shard {
                 return Err(Failure::invalid(format!(
@@ -128,10 +128,11 @@ impl Store {
         (id, epoch): (GroupId, u64),
         mut chunks: Arriving,
         expected: &v1::RecordsSum,
+        shard: Option<&v1::Shard>,
     ) -> Result<Tally, Failure> {
         let (mut hasher, mut tally, mut bytes) = (Hasher::default(), Tally::default(), 0);
         let mut ops = vec![Database::State.delete_op(id, epoch)];
-        let mut inheritance = Inheritance::new(self.0.engine.format(), 0);
+        let mut inheritance = Inheritance::new(self.0.engine.format(), 0).for_shard(shard.cloned());
         while bytes <= expected.bytes
             && let Some(chunk) = chunks.try_next().await?
         {
@@ -139,7 +140,8 @@ impl Store {
             let records = unpack(chunk.clone()).map_err(|error| Failure::invalid(error.to_string()))?;
             hasher.add_chunk(&chunk, records.len() as u64);
             bytes += chunk.len() as u64;
-            for (key, record) in records {
+            // They may be those of an ancestor.
+            for (key, record) in records.into_iter().filter(|(key, _)| !is_foreign_record(shard, key)) {
                 let record = inheritance.pass_on(&key, &record).map_or(record, Bytes::from);
                 tally.add(&key, &record);
                 ops.push(WriteOp::put(Family::State, disk_format::state_key(id, epoch, &key), record));

@@ -5,7 +5,9 @@ use crate::draft::Draft;
 use crate::memory::MoveReason;
 use crate::ops::OperationState;
 use crate::ops::shared::moves::{self, Budget};
+use crate::placement::Move;
 use crate::placement::{Between, Plan, plan_replicas};
+use crate::planted::{Mistake, has};
 use crate::policy::RebalanceMode;
 use std::collections::BTreeSet;
 
@@ -19,7 +21,12 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
     let mut picture = draft.facts.settled(&draft.memory);
     picture.by_bytes = draft.cluster().policy.rebalance.mode == RebalanceMode::Automatic;
-    let plan = plan_replicas(&picture, &Between::default(), LOOK_AHEAD);
+    let mut plan = plan_replicas(&picture, &Between::default(), LOOK_AHEAD);
+    if has(Mistake::BalancedForEver) {
+        let needless =
+            draft.board().least_wanted(1, |_| true).zip(draft.board().best_target(1, None, |_| false));
+        plan.moves.extend(needless.map(|(from, to)| Move { group: 1, from, to, bytes: 0 }));
+    }
     draft.unbalanced = Some(plan.moves.len() as u32);
     match draft.cluster().policy.rebalance.mode {
         RebalanceMode::Manual => OperationState::Idle,

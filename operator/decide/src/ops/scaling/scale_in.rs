@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let staying: Vec<NodeId> = draft.facts.staying().collect();
-    let surplus = staying.len().saturating_sub(draft.cluster().policy.nodes as usize);
+    let surplus = staying.len().saturating_sub(draft.facts.wanted_nodes());
     if surplus == 0 {
         return OperationState::Idle;
     }

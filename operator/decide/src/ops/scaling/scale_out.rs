@@ -1,5 +1,5 @@
 //! Adds nodes while there are fewer than specified. It first keeps nodes that are being removed and could stay, and
-//! then creates new ones in the emptiest zones.
+//! then creates new ones in the emptiest zones. With `spec.autoscale`, it also adds one when room is short.
 
 use crate::decision::OperationKind::{Replace, ScaleOut};
 use crate::decision::ProblemKind;
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let staying: Vec<NodeId> = draft.facts.staying().collect();
-    let specified = draft.cluster().policy.nodes as usize;
+    let specified = draft.facts.wanted_nodes();
     if staying.len() < specified {
         let missing = specified - staying.len();
         let leaving = reusable(draft, missing);
@@ -29,8 +29,20 @@ pub fn run(draft: &mut Draft) -> OperationState {
     if zones::lacks_one(draft, &staying) && !can_swap {
         make(draft, &staying, 1)
     } else {
-        OperationState::Idle
+        add_for_room(draft, &staying)
     }
+}
+
+/// Adds one node at a time, and only while all others serve.
+fn add_for_room(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
+    let may_add = draft.cluster().policy.max_nodes.is_some_and(|most| staying.len() < most as usize)
+        && draft.facts.nodes.values().all(|node| node.serving && !node.departing);
+    let Some(why) = draft.lacks_node.clone().filter(|_| may_add) else { return OperationState::Idle };
+    let state = make(draft, staying, 1);
+    if matches!(state, OperationState::Working(_)) {
+        draft.announce("NodeAdded", format!("the cluster grows to {} nodes: {why}", staying.len() + 1));
+    }
+    state
 }
 
 /// Nodes that are being removed and could stay: first those that still have the most replicas.

@@ -75,7 +75,9 @@ fn mistakes_are_refused_and_only_its_own_name_destroys_a_keyspace() {
     for (spec, expected) in [
         (json!({}), "QuotaRequired"),
         (json!({"quota": "1e30"}), "Invalid"),
-        (json!({"quota": 1, "shards": 2}), "ShapeDiffers"),
+        (json!({"quota": 1, "partitionDepth": 5}), "ShapeDiffers"),
+        (json!({"quota": 1, "shards": 2}), "ok"),
+        (json!({"quota": 1, "maxShards": 64}), "ok"),
         (json!({"quota": 1, "destroy": "bank.a"}), "ok"),
         (json!({"destroy": "a"}), "destroy"),
     ] {

@@ -99,7 +99,7 @@ pub async fn compare(settings: &Settings, args: &SuiteArgs, program: &Program) -
 
 async fn pair(context: &Context, keyspace: NewKeyspace, group: u32) -> Result<[Store; 2], CommandError> {
     let (keyspace, _) = context.admin().keyspace_create(&keyspace).await?;
-    Ok([Store::Keyspace(keyspace), Store::Groups(vec![group])])
+    Ok([Store::Keyspace(Box::new(keyspace)), Store::Groups(vec![group])])
 }
 
 async fn throughput(

@@ -126,7 +126,8 @@ async fn measure_quiet(
     args: &SuiteArgs,
     nodes: u32,
 ) -> Result<(Run, f64), CommandError> {
-    let quiet = Store::Keyspace(context.admin().keyspace_create(&NewKeyspace::new("bench-quiet")).await?.0);
+    let quiet =
+        Store::Keyspace(Box::new(context.admin().keyspace_create(&NewKeyspace::new("bench-quiet")).await?.0));
     let load = BenchArgs::read(QUIET_LOAD).map_err(|error| CommandError::failed(error.to_string()))?;
     let load = BenchArgs { duration: args.duration, warm_up: args.warm_up, quiet: true, ..load };
     let measure = measure_load(context, &quiet, &load, nodes);

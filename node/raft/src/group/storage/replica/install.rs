@@ -39,7 +39,9 @@ impl Replica {
         let mut state = self.state.write();
         (state.applied, state.membership) = (meta.last_log_id, meta.last_membership.clone());
         let term = term_of(meta.last_log_id);
-        if let Loaded::Machine(machine) = &loaded {
+        if let Loaded::Machine(machine) = &loaded
+            && !machine.is_closed()
+        {
             let (clock_ms, now) = (machine.tree.counters().clock_ms, clock::now());
             if machine.tree.next_deadline().is_some() {
                 self.outages.note_ttl(self.clock.age_of(clock_ms, now), now);
@@ -218,7 +220,11 @@ impl Replica {
                 let (before, mut bytes) = (machine.bytes(), 0);
                 if let EntryPayload::Normal(commands) = &entry.payload {
                     apply_commands(self.id, machine, at, commands, &mut EntryResult::default());
-                    drop((machine.tree.take_events(), machine.tree.take_event_gap()));
+                    drop((
+                        machine.tree.take_events(),
+                        machine.tree.take_event_gap(),
+                        machine.take_inherited(),
+                    ));
                     bytes = commands.ops.len();
                 }
                 self.note_unsaved(bytes);
@@ -236,6 +242,7 @@ impl Replica {
     }
 
     fn reopen_hub(&self) {
+        self.end_outdated_watches();
         if !self.is_closed() {
             self.hub.reopen();
         }
@@ -247,7 +254,8 @@ impl Replica {
         self.account.set(state.machine.bytes());
         self.unloaded_bytes.store(0, Ordering::Release);
         self.is_damaged.store(false, Ordering::Release);
-        self.note_deadline(None, state.machine.tree.next_deadline());
+        self.note_deadline(None, state.machine.next_deadline());
+        self.known_shard.update(&state.machine);
         if state.machine.tree.has_detached() {
             tokio::spawn(super::free_detached(Arc::downgrade(self)));
         }

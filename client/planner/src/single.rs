@@ -1,13 +1,13 @@
 //! Choices for one group: which node gets a replica, and which voter loses its own.
 
-use super::board::Board;
-use crate::observed::{GroupId, NodeId};
-use crate::policy::ZoneRule;
+use crate::ZoneRule;
+use crate::board::Board;
+use crate::{GroupId, NodeId};
 
 impl Board {
     /// Whether a node may replace a voter, or be an additional one: it takes replicas, has none of this group, has
     /// room, and its zone does not get too many.
-    pub(super) fn is_legal(&self, card: usize, from: Option<usize>, to: usize) -> bool {
+    pub(crate) fn is_legal(&self, card: usize, from: Option<usize>, to: usize) -> bool {
         self.is_possible(card, to)
             && self.has_memory(to, card)
             && self.zone_after(card, from, to) <= self.zone_cap
@@ -62,8 +62,10 @@ impl Board {
         let from = from.and_then(|id| self.position(id));
         let possible: Vec<usize> =
             (0..self.slots.len()).filter(|to| self.is_possible(card, *to) && is_allowed(*to)).collect();
-        let rank =
-            |to: &usize| ((self.zone_after(card, from, *to).max(self.zone_cap), self.kin(card, *to)), *to);
+        let rank = |to: &usize| {
+            let crowd = self.zone_after(card, from, *to).max(self.zone_cap);
+            ((crowd, self.is_tight_with(card, *to), self.kin(card, *to)), *to)
+        };
         let best = possible.into_iter().min_by(|left, right| {
             let (left, right) = (rank(left), rank(right));
             let pressure = self.pressure(left.1).total_cmp(&self.pressure(right.1));
@@ -112,7 +114,7 @@ impl Board {
     }
 
     /// A move that leaves fewer voters in zones that have too many.
-    pub(super) fn zone_fix(&self, card: usize) -> Option<(usize, usize)> {
+    pub(crate) fn zone_fix(&self, card: usize) -> Option<(usize, usize)> {
         if self.violations(card) == 0 {
             return None;
         }

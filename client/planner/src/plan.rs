@@ -1,9 +1,8 @@
 //! Greedy plans of many moves. Each move lowers the cost the most between the fullest node that can give a replica
 //! and the emptiest that can take it.
 
-use super::board::{Board, Picture};
-use crate::observed::{GroupId, NodeId};
-use crate::planted::{Mistake, has};
+use crate::board::{Board, Picture};
+use crate::{GroupId, NodeId};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -143,6 +142,9 @@ impl Search {
     }
 
     fn next(&mut self, board: &Board) -> Option<Candidate> {
+        if let Some((card, from, to)) = board.relief(&self.givers, &self.takers) {
+            return Some(Candidate { card, from, to });
+        }
         while self.family < board.families.len() {
             if let Some((card, from, to)) = board.spread(self.family, &self.givers, &self.takers) {
                 return Some(Candidate { card, from, to });
@@ -159,7 +161,7 @@ impl Search {
         let emptiest = self.takers.first().copied()?;
         for at in (0..self.givers.len()).rev() {
             let giver = self.givers[at];
-            let even = !(board.is_over(giver) || board.is_under(emptiest) || has(Mistake::BalancedForEver));
+            let even = !(board.is_over(giver) || board.is_under(emptiest));
             if self.exhausted[giver] || even {
                 continue;
             }
@@ -176,10 +178,10 @@ impl Search {
     fn best_from(&self, board: &Board, giver: usize) -> Option<Candidate> {
         let mut zones: Option<Vec<bool>> = None;
         for &taker in &self.takers {
-            if board.pressure(taker) >= board.pressure(giver) && !has(Mistake::BalancedForEver) {
+            if board.pressure(taker) >= board.pressure(giver) {
                 return None;
             }
-            let even = !(board.is_over(giver) || board.is_under(taker) || has(Mistake::BalancedForEver));
+            let even = !(board.is_over(giver) || board.is_under(taker));
             let closed = zones.as_ref().is_some_and(|zones| !zones[board.slots[taker].zone]);
             if taker == giver || even || closed || !board.has_more(giver, taker) {
                 continue;
@@ -214,7 +216,7 @@ fn best_group(board: &Board, giver: usize, taker: usize) -> Option<usize> {
 
 /// Ignores rounding errors.
 fn is_worth(gain: f64) -> bool {
-    gain > 1e-9 || has(Mistake::BalancedForEver)
+    gain > 1e-9
 }
 
 impl Board {
@@ -231,13 +233,14 @@ impl Board {
 
     /// Whether the giver still has at least as many replicas as the taker had.
     fn has_more(&self, giver: usize, taker: usize) -> bool {
-        self.slots[giver].count - 1.0 >= self.slots[taker].count || has(Mistake::BalancedForEver)
+        self.slots[giver].count - 1.0 >= self.slots[taker].count
     }
 
-    /// Whether a group may move for balance without worse zones, a less even keyspace or a full disk.
-    pub(super) fn may_move(&self, card: usize, from: usize, to: usize) -> bool {
-        (self.cards[card].movable || has(Mistake::BalancedForEver))
+    /// Whether a group may move for balance without worse zones, a less even keyspace or a tighter node.
+    pub(crate) fn may_move(&self, card: usize, from: usize, to: usize) -> bool {
+        self.cards[card].movable
             && !self.crowds(card, from, to)
+            && !self.tightens(card, from, to)
             && self.is_legal(card, Some(from), to)
     }
 }

@@ -1,8 +1,8 @@
 //! Plans that spread leaders evenly over the nodes that can lead and have the same priority. Where no single transfer
 //! helps, a chain of them does.
 
-use super::board::Picture;
-use crate::observed::{GroupId, NodeId};
+use crate::board::Picture;
+use crate::{GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The leadership of a group moves to another node.

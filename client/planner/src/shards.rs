@@ -1,13 +1,14 @@
 //! Spreads the shards of each keyspace, because a keyspace gains nothing from shards that share their nodes.
 
-use super::board::{Board, Picture, Placed};
-use crate::observed::NodeId;
-use dtkv_client::v1::{FirstMembers, Keyspace};
+use crate::board::{Board, Picture, Placed};
+use crate::{GroupId, NodeId};
+use dtkv_contract::v1::{FirstMembers, Keyspace};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The shards of one keyspace.
-pub(super) struct Family {
+pub(crate) struct Family {
     /// Their indexes.
     pub cards: Vec<usize>,
     /// Their voters on each node.
@@ -16,7 +17,7 @@ pub(super) struct Family {
 
 impl Picture {
     /// Adds the shards of a new keyspace, on their first members if it has any.
-    pub(crate) fn expect(&mut self, entry: &Keyspace) {
+    pub fn expect(&mut self, entry: &Keyspace) {
         for (shard, id) in entry.group_ids().enumerate() {
             let nodes =
                 entry.first_members.get(shard).into_iter().flat_map(|first| first.nodes.iter().copied());
@@ -35,11 +36,19 @@ impl Picture {
 pub fn place_shards(picture: &Picture, entry: &Keyspace) -> Option<Vec<FirstMembers>> {
     let mut picture = picture.clone();
     picture.expect(&Keyspace { first_members: Vec::new(), ..entry.clone() });
-    let mut board = Board::new(&picture);
+    place(&picture, entry.group_ids(), entry.number)
+}
+
+/// The first members of new shards of a keyspace, which the picture has without voters.
+pub(crate) fn place(picture: &Picture, ids: Range<GroupId>, keyspace: u32) -> Option<Vec<FirstMembers>> {
+    let mut board = Board::new(picture);
     // Of this keyspace, and of other groups.
     let mut led: BTreeMap<NodeId, (usize, usize)> = BTreeMap::new();
-    for leader in picture.groups.values().filter_map(|group| group.leader) {
-        led.entry(leader).or_default().1 += 1;
+    for group in picture.groups.values() {
+        if let Some(leader) = group.leader {
+            let (own, others) = led.entry(leader).or_default();
+            *(if group.keyspace == Some(keyspace) { own } else { others }) += 1;
+        }
     }
     let place = |id| {
         let next = |_| board.best_target(id, None, |_| false).inspect(|to| board.apply(id, None, Some(*to)));
@@ -51,17 +60,17 @@ pub fn place_shards(picture: &Picture, entry: &Keyspace) -> Option<Vec<FirstMemb
         led.entry(*nodes.first()?).or_default().0 += 1;
         Some(FirstMembers { nodes })
     };
-    entry.group_ids().map(place).collect()
+    ids.map(place).collect()
 }
 
 impl Board {
     /// The voters that a group's keyspace has on a node.
-    pub(super) fn kin(&self, card: usize, slot: usize) -> u32 {
+    pub(crate) fn kin(&self, card: usize, slot: usize) -> u32 {
         self.cards[card].family.map_or(0, |family| self.families[family].counts[slot])
     }
 
     /// Whether a move would make the keyspace of a group less even.
-    pub(super) fn crowds(&self, card: usize, from: usize, to: usize) -> bool {
+    pub(crate) fn crowds(&self, card: usize, from: usize, to: usize) -> bool {
         self.cards[card].family.is_some() && self.kin(card, to) >= self.kin(card, from)
     }
 
@@ -71,7 +80,7 @@ impl Board {
     }
 
     /// The voters that nodes have above their fair share of each keyspace, or lack below it.
-    pub(super) fn crowding(&self) -> f64 {
+    pub(crate) fn crowding(&self) -> f64 {
         let distance = |family: &Family| {
             let share = self.fair_share(family);
             let counts = family
@@ -86,7 +95,7 @@ impl Board {
     }
 
     /// A move that spreads a keyspace which is uneven beyond the tolerance, as (card, from, to).
-    pub(super) fn spread(
+    pub(crate) fn spread(
         &self,
         family: usize,
         givers: &[usize],

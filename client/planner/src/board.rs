@@ -1,14 +1,23 @@
 //! The planner's working copy of a cluster, with dense indexes and running sums.
 
-use super::shards::Family;
-use crate::observed::{GroupId, NodeId};
-use crate::policy::ZoneRule;
+use crate::shards::Family;
+use crate::{GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// If the average node has less than this, a plan ignores bytes.
 const BYTES_MATTER: f64 = (256 << 20) as f64;
 /// How full a disk may be after it has taken a replica.
-const FULL: f64 = 0.8;
+pub(crate) const FULL: f64 = 0.8;
+
+/// How voters of a group are spread over zones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum ZoneRule {
+    /// No zone has a majority of a group, where that is possible.
+    #[default]
+    Preferred,
+    /// Every voter of a group is in a zone of its own.
+    Required,
+}
 
 /// A node, as the planner sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,22 +76,40 @@ pub struct Picture {
     pub by_bytes: bool,
 }
 
-pub(super) struct Slot {
+impl Picture {
+    /// Counts a voter as moved, with its bytes.
+    pub fn apply(&mut self, group: GroupId, from: Option<NodeId>, to: Option<NodeId>) {
+        let Some(placed) = self.groups.get_mut(&group) else { return };
+        placed.voters.retain(|voter| Some(*voter) != from);
+        placed.voters.extend(to);
+        for (node, sign) in [(from, -1), (to, 1)] {
+            if let Some(site) = node.and_then(|node| self.sites.get_mut(&node)) {
+                site.used = site.used.saturating_add_signed(sign * placed.bytes as i64);
+                site.memory_room =
+                    site.memory_room.map(|room| room.saturating_add_signed(-sign * placed.memory as i64));
+            }
+        }
+    }
+}
+
+pub(crate) struct Slot {
     pub id: NodeId,
     pub zone: usize,
     pub is_place_unknown: bool,
     pub keeps: bool,
     pub open: bool,
-    capacity: f64,
-    used: f64,
-    memory_room: f64,
+    pub capacity: f64,
+    pub used: f64,
+    pub memory_room: f64,
+    /// Of its replicas.
+    pub memory: f64,
     pub count: f64,
     pub bytes: f64,
     /// Indexes of the groups that have a voter here.
     pub groups: Vec<usize>,
 }
 
-pub(super) struct Card {
+pub(crate) struct Card {
     pub id: GroupId,
     /// Indexes of nodes.
     pub voters: Vec<usize>,
@@ -90,25 +117,26 @@ pub(super) struct Card {
     /// Index of its keyspace.
     pub family: Option<usize>,
     pub bytes: f64,
-    memory: f64,
+    pub memory: f64,
     pub movable: bool,
 }
 
 /// The working copy.
 pub struct Board {
-    pub(super) slots: Vec<Slot>,
-    pub(super) cards: Vec<Card>,
-    pub(super) families: Vec<Family>,
-    pub(super) zones: usize,
+    pub(crate) slots: Vec<Slot>,
+    pub(crate) cards: Vec<Card>,
+    pub(crate) families: Vec<Family>,
+    pub(crate) zones: usize,
     /// Maximum number of voters of one group in one zone.
-    pub(super) zone_cap: usize,
-    pub(super) rule: ZoneRule,
+    pub zone_cap: usize,
+    pub(crate) rule: ZoneRule,
     replicas: usize,
     positions: BTreeMap<NodeId, usize>,
     cards_by_id: BTreeMap<GroupId, usize>,
-    pub(super) mean_count: f64,
+    pub(crate) mean_count: f64,
     mean_use: f64,
-    pub(super) tolerance: f64,
+    pub(crate) tolerance: f64,
+    pub(crate) by_bytes: bool,
 }
 
 impl Board {
@@ -126,6 +154,7 @@ impl Board {
             cards_by_id: BTreeMap::new(),
             mean_count: 0.0,
             mean_use: 0.0,
+            by_bytes: picture.by_bytes,
             tolerance: f64::from(picture.tolerance_percent) / 100.0,
         };
         board.add_sites(picture);
@@ -139,7 +168,7 @@ impl Board {
             let family = placed.keyspace.map(|number| *families.entry(number).or_insert_with(new));
             board.add_card(id, placed, family);
         }
-        board.sum_up(picture.by_bytes);
+        board.sum_up();
         board
     }
 
@@ -164,6 +193,7 @@ impl Board {
                 capacity: site.capacity as f64,
                 used: site.used as f64,
                 memory_room: site.memory_room.map_or(f64::INFINITY, |room| room as f64),
+                memory: 0.0,
                 count: 0.0,
                 bytes: 0.0,
                 groups: Vec::new(),
@@ -177,6 +207,7 @@ impl Board {
         for &voter in &voters {
             self.slots[voter].count += 1.0;
             self.slots[voter].bytes += placed.bytes as f64;
+            self.slots[voter].memory += placed.memory as f64;
             self.slots[voter].groups.push(at);
         }
         if let Some(family) = family.map(|family| &mut self.families[family]) {
@@ -195,12 +226,12 @@ impl Board {
         });
     }
 
-    fn sum_up(&mut self, by_bytes: bool) {
+    fn sum_up(&mut self) {
         let keeping = self.slots.iter().filter(|slot| slot.keeps).count().max(1) as f64;
         self.mean_count = self.slots.iter().map(|slot| slot.count).sum::<f64>() / keeping;
         let bytes = self.slots.iter().map(|slot| slot.bytes).sum::<f64>();
         let uses: f64 = self.slots.iter().map(|slot| slot.share(slot.bytes)).sum();
-        self.mean_use = if by_bytes && bytes / keeping >= BYTES_MATTER { uses / keeping } else { 0.0 };
+        self.mean_use = if self.by_bytes && bytes / keeping >= BYTES_MATTER { uses / keeping } else { 0.0 };
     }
 
     /// The maximum number of a group's voters that one zone should have. For `Preferred` at least the largest minority, because
@@ -219,12 +250,12 @@ impl Board {
     }
 
     /// Voters of a group in a zone.
-    pub(super) fn in_zone(&self, card: usize, zone: usize) -> usize {
+    pub(crate) fn in_zone(&self, card: usize, zone: usize) -> usize {
         self.cards[card].voters.iter().filter(|voter| self.slots[**voter].zone == zone).count()
     }
 
     /// The number of voters that exceed the limit of their zone.
-    pub(super) fn violations(&self, card: usize) -> usize {
+    pub(crate) fn violations(&self, card: usize) -> usize {
         let voters = &self.cards[card].voters;
         let over = |voter: &&usize| {
             let zone = self.slots[**voter].zone;
@@ -246,7 +277,7 @@ impl Board {
     }
 
     /// How much more than the average a node carries. Above 0 it should give replicas, below 0 it should take some.
-    pub(super) fn pressure(&self, slot: usize) -> f64 {
+    pub(crate) fn pressure(&self, slot: usize) -> f64 {
         let slot = &self.slots[slot];
         let count = if self.mean_count > 0.0 { 4.0 * (slot.count / self.mean_count - 1.0) } else { 0.0 };
         let bytes =
@@ -260,7 +291,7 @@ impl Board {
     }
 
     /// The decrease of the cost when a replica of this size moves.
-    pub(super) fn drop_of(&self, bytes: f64, from: usize, to: usize) -> f64 {
+    pub(crate) fn drop_of(&self, bytes: f64, from: usize, to: usize) -> f64 {
         let (source, target) = (&self.slots[from], &self.slots[to]);
         self.term(from, source.count, source.bytes)
             - self.term(from, source.count - 1.0, source.bytes - bytes)
@@ -269,7 +300,7 @@ impl Board {
     }
 
     /// Whether this plan ignores bytes.
-    pub(super) fn is_blind_to_bytes(&self) -> bool {
+    pub(crate) fn is_blind_to_bytes(&self) -> bool {
         self.mean_use == 0.0
     }
 
@@ -289,7 +320,7 @@ impl Board {
     }
 
     /// Whether a node has too many replicas or bytes, beyond the tolerance.
-    pub(super) fn is_over(&self, slot: usize) -> bool {
+    pub(crate) fn is_over(&self, slot: usize) -> bool {
         let slot = &self.slots[slot];
         let spare = (self.tolerance * self.mean_count).max(0.999);
         slot.count > self.mean_count + spare
@@ -298,7 +329,7 @@ impl Board {
     }
 
     /// Whether a node has too few replicas or bytes, beyond the tolerance.
-    pub(super) fn is_under(&self, slot: usize) -> bool {
+    pub(crate) fn is_under(&self, slot: usize) -> bool {
         let slot = &self.slots[slot];
         let spare = (self.tolerance * self.mean_count).max(0.999);
         slot.count < self.mean_count - spare
@@ -307,18 +338,18 @@ impl Board {
     }
 
     /// Whether a disk has room for a replica.
-    pub(super) fn has_room(&self, slot: usize, bytes: f64) -> bool {
+    pub(crate) fn has_room(&self, slot: usize, bytes: f64) -> bool {
         let slot = &self.slots[slot];
         slot.capacity == 0.0 || slot.used + bytes <= slot.capacity * FULL
     }
 
     /// Whether a node can load a replica, and still accept writes.
-    pub(super) fn has_memory(&self, slot: usize, card: usize) -> bool {
+    pub(crate) fn has_memory(&self, slot: usize, card: usize) -> bool {
         self.cards[card].memory <= self.slots[slot].memory_room
     }
 
     /// Removes a voter, adds one, or both.
-    pub(super) fn shift(&mut self, card: usize, from: Option<usize>, to: Option<usize>) {
+    pub(crate) fn shift(&mut self, card: usize, from: Option<usize>, to: Option<usize>) {
         let (bytes, memory) = (self.cards[card].bytes, self.cards[card].memory);
         if let Some(family) = self.cards[card].family.map(|family| &mut self.families[family]) {
             from.into_iter().for_each(|from| family.counts[from] = family.counts[from].saturating_sub(1));
@@ -332,6 +363,7 @@ impl Board {
             slot.bytes -= bytes;
             slot.used = (slot.used - bytes).max(0.0);
             slot.memory_room += memory;
+            slot.memory -= memory;
             if self.cards[card].leader == Some(from) {
                 self.cards[card].leader = None;
             }
@@ -345,14 +377,15 @@ impl Board {
             slot.bytes += bytes;
             slot.used += bytes;
             slot.memory_room -= memory;
+            slot.memory += memory;
         }
     }
 
-    pub(super) fn position(&self, node: NodeId) -> Option<usize> {
+    pub(crate) fn position(&self, node: NodeId) -> Option<usize> {
         self.positions.get(&node).copied()
     }
 
-    pub(super) fn card(&self, group: GroupId) -> Option<usize> {
+    pub(crate) fn card(&self, group: GroupId) -> Option<usize> {
         self.cards_by_id.get(&group).copied()
     }
 }

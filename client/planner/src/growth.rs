@@ -1,0 +1,316 @@
+//! Decides whether a keyspace gets another shard, and on which nodes.
+//!
+//! Shards split in a fixed order, so one that is too large or too busy may have to wait for the splits of others. Hashing
+//! makes them all about equal. The texts go into the catalog, and have no figure that changes with every write.
+
+use crate::board::{Picture, Placed};
+use crate::room::memory_for_data;
+use crate::{GroupId, NodeId, shards};
+use dtkv_contract::keyspace::{CLUSTER_SHARDS_MAX, SPLIT_DATA_FORMAT};
+use dtkv_contract::v1::keyspace::State;
+use dtkv_contract::v1::{GroupStatus, IdentityResponse, Keyspace, Split};
+use dtkv_text::text;
+use std::collections::BTreeMap;
+
+/// A node below this use of its processors can take load.
+const IDLE_PERCENT: u32 = 50;
+/// The pause after a split that was undone.
+const RETRY_AFTER_MS: u64 = 60_000;
+/// After a split, the load is judged again when this part of the busy time has passed.
+const SETTLING_PART: u64 = 4;
+/// A shard is the cause of its leader's load if it has this part of the operations there.
+const CAUSE_PART: u64 = 4;
+/// The part of a partition that a text shows.
+const SHOWN_BYTES_MAX: usize = 100;
+
+/// When a shard splits by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SplitRule {
+    /// Above this size ...
+    pub bytes: u64,
+    /// ... above this part of the data that its smallest node can hold ...
+    pub memory_percent: u32,
+    /// ... or when its leader has been short of processor time for so long.
+    pub busy_seconds: u64,
+}
+
+impl Default for SplitRule {
+    fn default() -> SplitRule {
+        SplitRule { bytes: 1 << 30, memory_percent: 25, busy_seconds: 600 }
+    }
+}
+
+/// What a node reports, as far as splits depend on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeUsage {
+    /// 0 without one.
+    pub memory_limit: u64,
+    /// The data format that it writes.
+    pub data_format: u32,
+    /// `None` while unknown.
+    pub processor_percent: Option<u32>,
+    /// For how long it has been short of processor time.
+    pub busy_ms: u64,
+    /// Per second, of the calls that have entered at this node.
+    pub operations: BTreeMap<GroupId, u64>,
+}
+
+impl From<&IdentityResponse> for NodeUsage {
+    fn from(node: &IdentityResponse) -> NodeUsage {
+        let load = node.load.as_ref();
+        NodeUsage {
+            memory_limit: node.memory_limit_bytes,
+            data_format: node.disk_format_version,
+            processor_percent: load.map(|load| load.processor_percent),
+            busy_ms: load.map_or(0, |load| load.busy_ms),
+            operations: load
+                .iter()
+                .flat_map(|load| &load.groups)
+                .map(|group| (group.group_id, group.operations_per_second))
+                .collect(),
+        }
+    }
+}
+
+/// Likewise for the leader of a shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShardUsage {
+    /// Its keys, without the sessions: a split does not halve those.
+    pub bytes: u64,
+    /// The partition that has most of them.
+    pub largest: Option<String>,
+    /// The partition that has most of its writes.
+    pub busiest: Option<String>,
+}
+
+impl From<&GroupStatus> for ShardUsage {
+    fn from(status: &GroupStatus) -> ShardUsage {
+        let shown = |key: &[u8]| {
+            (!key.is_empty())
+                .then(|| String::from_utf8_lossy(&key[..key.len().min(SHOWN_BYTES_MAX)]).into_owned())
+        };
+        ShardUsage {
+            bytes: status.used_bytes,
+            largest: shown(&status.largest_partition),
+            busiest: shown(&status.busiest_partition),
+        }
+    }
+}
+
+/// What becomes of a keyspace. Each text says why.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It needs no split, or has one in progress.
+    Stay,
+    /// It needs one, which cannot begin yet.
+    Wait(String),
+    /// It needs one, but the new shard fits nowhere.
+    NoRoom(String),
+    /// It needs one, which is not allowed.
+    Refuse(String),
+    /// None would help, because the partition in the second text is the cause.
+    Useless(String, String),
+    /// The next shard is created on these nodes.
+    Split(Vec<NodeId>, String),
+}
+
+impl Verdict {
+    /// The entry that begins the split, or says why there is none. `None` if the entry stays as it is.
+    pub fn applied_to(&self, entry: &Keyspace) -> Option<Keyspace> {
+        let mut growth = entry.growth.clone().unwrap_or_default();
+        growth.partition = if let Verdict::Useless(_, key) = self { key.clone() } else { String::new() };
+        match self {
+            Verdict::Stay if !growth.note.starts_with(NOT_SPLIT) => return None,
+            Verdict::Stay => growth.note.clear(),
+            Verdict::Wait(why) | Verdict::NoRoom(why) | Verdict::Refuse(why) | Verdict::Useless(why, _) => {
+                growth.note = format!("{NOT_SPLIT}{why}")
+            }
+            Verdict::Split(nodes, why) => {
+                growth.split = Some(Split { shard: entry.shards, nodes: nodes.clone(), attempt: 0 });
+                growth.note = format!("split to {} shards: {why}", entry.shards + 1);
+                growth.failure.clear();
+            }
+        }
+        Some(Keyspace { growth: Some(growth), ..entry.clone() }).filter(|changed| changed != entry)
+    }
+}
+
+const NOT_SPLIT: &str = "no split: ";
+
+/// A cluster at one time.
+#[derive(Clone, Debug, Default)]
+pub struct Situation {
+    /// Its nodes and groups.
+    pub picture: Picture,
+    /// The nodes that answer.
+    pub nodes: BTreeMap<NodeId, NodeUsage>,
+    /// The shards that have a leader.
+    pub shards: BTreeMap<GroupId, ShardUsage>,
+    /// All entries of the catalog.
+    pub entries: Vec<Keyspace>,
+    /// When a shard splits by itself.
+    pub rule: SplitRule,
+    /// In ms since the Unix epoch.
+    pub now_ms: u64,
+}
+
+/// Why a shard should split, and the partition that would make that useless.
+struct Need<'a> {
+    why: String,
+    partition: Option<&'a String>,
+}
+
+impl Situation {
+    /// For a keyspace that is to have at least so many shards, and more up to its `max_shards` if it needs them.
+    pub fn judge(&self, entry: &Keyspace, at_least: u32) -> Verdict {
+        if entry.state() != State::Ready || entry.partition_depth == 0 || entry.split().is_some() {
+            return Verdict::Stay;
+        }
+        let why = if entry.shards < at_least {
+            format!("{at_least} shards were asked for")
+        } else {
+            let shards = (0..entry.shards).filter(|_| entry.max_shards > 0);
+            let needs = shards
+                .flat_map(|shard| [self.size_need(entry, shard), self.load_need(entry, shard)])
+                .flatten();
+            match needs.min_by_key(|need| need.partition.is_some()) {
+                None => return Verdict::Stay,
+                Some(Need { why, partition: Some(key) }) => {
+                    return Verdict::Useless(
+                        format!("{why}, but one partition is the cause, and cannot be divided"),
+                        key.clone(),
+                    );
+                }
+                Some(Need { why, .. }) if entry.shards >= entry.max_shards => {
+                    return Verdict::Refuse(format!(
+                        "{why}, but the keyspace has reached its maximum number of shards, {}",
+                        entry.max_shards
+                    ));
+                }
+                Some(Need { why, .. }) => why,
+            }
+        };
+        match &entry.growth {
+            Some(last)
+                if !last.failure.is_empty() && last.ended_at_ms.abs_diff(self.now_ms) < RETRY_AFTER_MS =>
+            {
+                Verdict::Wait(format!(
+                    "{why}, but the last attempt has failed; the next one follows within a minute"
+                ))
+            }
+            _ => self.plan_split(entry, why),
+        }
+    }
+
+    /// Plans the next split of a keyspace that is ready, and has none in progress.
+    pub fn plan_split(&self, entry: &Keyspace, why: String) -> Verdict {
+        if let Some(obstacle) = self.outdated_node() {
+            return Verdict::Refuse(format!("{why}, but {obstacle}"));
+        }
+        if self.entries.iter().map(Keyspace::shards_with_split).sum::<u32>() >= CLUSTER_SHARDS_MAX {
+            return Verdict::Refuse(format!(
+                "{why}, but a cluster has at most {CLUSTER_SHARDS_MAX} shards; destroy a keyspace"
+            ));
+        }
+        // The room of the nodes does not show what a copy has yet to bring.
+        let is_copying = |other: &Keyspace| {
+            other.shards_with_split() > other.shards
+                && other.state() == State::Ready
+                && self.next_parent(other).is_some_and(|(_, it)| it.leader.is_some())
+        };
+        if self.entries.iter().any(is_copying) {
+            return Verdict::Wait(format!("{why}, but another keyspace is splitting"));
+        }
+        let Some((id, parent)) = self.next_parent(entry).filter(|(_, parent)| parent.movable) else {
+            return Verdict::Wait(format!("{why}, but the shard that splits next is unhealthy or moving"));
+        };
+        // One large partition may go either way.
+        let kept =
+            self.shards.get(&id).filter(|usage| usage.largest.is_none()).map_or(0, |usage| usage.bytes / 2);
+        let memory = parent.memory.saturating_sub(kept);
+        let (child, mut picture) = (entry.group_id(entry.shards), self.picture.clone());
+        // The copy is in its log too.
+        picture.groups.insert(
+            child,
+            Placed { bytes: 2 * memory, memory, keyspace: Some(entry.number), ..Placed::default() },
+        );
+        picture.replicas = parent.voters.len();
+        match shards::place(&picture, child..child + 1, entry.number).and_then(|mut placed| placed.pop()) {
+            Some(members) => Verdict::Split(members.nodes, why),
+            None => Verdict::NoRoom(format!("{why}, but {}", lack(&picture, memory))),
+        }
+    }
+
+    /// Why not all nodes can take part in a split, or keep its settings in their copies of the catalog.
+    pub fn outdated_node(&self) -> Option<String> {
+        let (id, _) = self.nodes.iter().find(|(_, node)| node.data_format < SPLIT_DATA_FORMAT)?;
+        Some(format!(
+            "n{id} does not write data format {SPLIT_DATA_FORMAT} yet; upgrade all nodes to 0.25.0 or later, and start them"
+        ))
+    }
+
+    fn next_parent(&self, entry: &Keyspace) -> Option<(GroupId, &Placed)> {
+        let id = entry.group_id(entry.parent_of(entry.shards)?.number);
+        Some((id, self.picture.groups.get(&id)?))
+    }
+
+    fn size_need(&self, entry: &Keyspace, shard: u32) -> Option<Need<'_>> {
+        let id = entry.group_id(shard);
+        let (usage, voters) = (self.shards.get(&id)?, &self.picture.groups.get(&id)?.voters);
+        let limits =
+            voters.iter().filter_map(|node| Some(memory_for_data(self.nodes.get(node)?.memory_limit)));
+        let parts =
+            limits.filter(|bytes| *bytes > 0).map(|bytes| bytes / 100 * u64::from(self.rule.memory_percent));
+        let most = parts.fold(self.rule.bytes, u64::min);
+        (usage.bytes > most).then(|| Need {
+            why: format!("shard {shard} has passed {}", text::size(most)),
+            partition: usage.largest.as_ref(),
+        })
+    }
+
+    fn load_need(&self, entry: &Keyspace, shard: u32) -> Option<Need<'_>> {
+        let (id, busy_ms) = (entry.group_id(shard), self.rule.busy_seconds * 1_000);
+        let group = self.picture.groups.get(&id)?;
+        let leader = group
+            .leader
+            .filter(|node| self.nodes.get(node).is_some_and(|it| it.busy_ms >= busy_ms && !is_idle(it)))?;
+        let can_help = |node: &NodeId| {
+            !group.voters.contains(node) && self.picture.sites.get(node).is_some_and(|site| site.open)
+        };
+        self.nodes.iter().find(|(node, usage)| is_idle(usage) && can_help(node))?;
+
+        let operations =
+            |id: &GroupId| self.nodes.values().filter_map(|node| node.operations.get(id)).sum::<u64>();
+        let hosted = self.picture.groups.iter().filter(|(_, group)| group.voters.contains(&leader));
+        let is_cause = CAUSE_PART * operations(&id) > hosted.map(|(id, _)| operations(id)).sum();
+        let has_settled = entry
+            .growth
+            .as_ref()
+            .is_none_or(|last| last.ended_at_ms.abs_diff(self.now_ms) >= busy_ms / SETTLING_PART);
+        (is_cause && has_settled).then(|| Need {
+            why: format!("shard {shard} keeps the processors of n{leader} busy while another node is idle"),
+            partition: self.shards.get(&id).and_then(|usage| usage.busiest.as_ref()),
+        })
+    }
+}
+
+fn is_idle(node: &NodeUsage) -> bool {
+    node.processor_percent.is_some_and(|percent| percent < IDLE_PERCENT)
+}
+
+/// Why a new shard of this size fits nowhere.
+fn lack(picture: &Picture, memory: u64) -> String {
+    let keeping = || picture.sites.values().filter(|site| site.keeps);
+    let with_memory = keeping().filter(|site| site.memory_room.is_none_or(|room| room >= memory)).count();
+    let needed = text::count(picture.replicas, "node");
+    let about = text::size(memory.next_multiple_of((memory.next_power_of_two() / 8).max(1)));
+    if keeping().count() >= picture.replicas && with_memory < picture.replicas {
+        format!(
+            "the new shard needs about {about} of free memory on {needed}; add nodes, or raise their memory limit"
+        )
+    } else {
+        format!(
+            "the new shard needs {needed} in the right zones that take replicas, with disk space for twice {about}; add nodes, or enlarge their disks"
+        )
+    }
+}

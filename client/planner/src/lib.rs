@@ -1,0 +1,33 @@
+//! Plans where replicas and leaders should be. Pure and deterministic: the same input gives the same plan, and ids
+//! break ties.
+//!
+//! A plan minimises this cost over the nodes that keep replicas, with `c` replicas and `u` bytes per byte of capacity
+//! on a node, and `C` and `U` as their means:
+//!
+//! `4·Σ((c−C)²/C²) + 2·Σ((u−U)²/U²) + 10·uneven shards + 100·zone violations + 1000·missing voters`
+//!
+//! Each keyspace is spread first, and no later move or transfer makes one less even. So plans never undo each other.
+//!
+//! A node whose memory or disk is *tight* gives replicas away before all that, and no other move makes one tighter.
+//!
+//! The operator and the `dtkv` command both plan with this crate. It is not an interface for other programs.
+
+mod board;
+pub mod growth;
+mod leaders;
+mod members;
+mod plan;
+pub mod room;
+mod shards;
+mod single;
+#[cfg(test)]
+mod tests;
+
+pub use board::{Board, Picture, Placed, Site, ZoneRule};
+pub use leaders::{Transfer, plan_leaders};
+pub use members::{Cause, Change, Members, plan_members};
+pub use plan::{Between, Move, Plan, plan_replicas, plan_zones};
+pub use shards::place_shards;
+
+type NodeId = u64;
+type GroupId = u32;

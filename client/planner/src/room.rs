@@ -1,0 +1,131 @@
+//! How full the memory and the disk of each node are, the moves that relieve a tight one, and whether another node would.
+
+use crate::NodeId;
+use crate::board::{Board, FULL, Picture, Site};
+use crate::plan::{Between, plan_replicas};
+
+/// A process without data needs this much. Advice is a multiple of it, so that it does not change with every write.
+pub const PROCESS_BYTES: u64 = 64 << 20;
+/// The reserve of a node with 171 to 512 MiB.
+pub const RESERVE_BYTES: u64 = 64 << 20;
+
+/// A node is tight above this part of what its memory or its disk can take. The rest is for the writes until help comes.
+const TIGHT: f64 = 0.75;
+/// A replica that takes less than this part makes no difference.
+const NOTICEABLE: f64 = 0.01;
+/// Enough to fill a new node.
+const MOVES_AHEAD: usize = 256;
+
+/// How much more data a node can load and still accept writes. Caches shrink as the data grows, and the pages of removed
+/// keys are used again, so what it has `used` besides its `data` counts only up to a point.
+pub fn memory_room(limit: u64, used: u64, data: u64) -> u64 {
+    let loaded = used.min(data + data / 4 + PROCESS_BYTES.max(limit / 4));
+    let reserve = (limit / 8).max(RESERVE_BYTES).min(limit / 8 * 3);
+    // A node that was full accepts writes again when it has an eighth more than its reserve.
+    limit.saturating_sub(loaded + reserve + reserve / 8) / 5 * 4
+}
+
+/// How much data a node with this memory limit can hold at least.
+pub fn memory_for_data(limit: u64) -> u64 {
+    memory_room(limit, limit, 0)
+}
+
+/// A node that stays tight after all moves, if another node would relieve it.
+pub fn needs_relief(picture: &Picture) -> Option<NodeId> {
+    tightest(picture)?;
+    let best = balanced(picture.clone());
+    let (node, _) = tightest(&best)?;
+    (excess(&balanced(with_another(best.clone(), node))) < excess(&best)).then_some(node)
+}
+
+/// The same cluster with an empty node that is like this one.
+pub fn with_another(mut picture: Picture, like: NodeId) -> Picture {
+    let mut site = Site {
+        keeps: true,
+        open: true,
+        leads: true,
+        ..picture.sites.get(&like).cloned().unwrap_or_default()
+    };
+    for group in picture.groups.values().filter(|group| group.voters.contains(&like)) {
+        site.memory_room = site.memory_room.map(|room| room + group.memory);
+    }
+    site.used = 0;
+    picture.sites.insert(picture.sites.keys().max().map_or(1, |last| last + 1), site);
+    picture
+}
+
+/// The cluster after the moves for balance.
+pub fn balanced(mut picture: Picture) -> Picture {
+    for one in plan_replicas(&picture, &Between::default(), MOVES_AHEAD).moves {
+        picture.apply(one.group, Some(one.from), Some(one.to));
+    }
+    picture
+}
+
+fn tight_nodes(picture: &Picture) -> Vec<(NodeId, f64)> {
+    let board = Board::new(picture);
+    let keeping = (0..board.slots.len()).filter(|slot| board.slots[*slot].keeps);
+    keeping
+        .map(|slot| (board.slots[slot].id, board.fill(slot, 0.0, 0.0)))
+        .filter(|(_, fill)| *fill > TIGHT)
+        .collect()
+}
+
+fn tightest(picture: &Picture) -> Option<(NodeId, f64)> {
+    tight_nodes(picture).into_iter().max_by(|a, b| a.1.total_cmp(&b.1))
+}
+
+fn excess(picture: &Picture) -> f64 {
+    tight_nodes(picture).iter().map(|(_, fill)| fill - TIGHT).sum()
+}
+
+impl Board {
+    /// How full the memory or the disk of a node would be with so many more bytes, whichever is fuller. 1 is full.
+    fn fill(&self, slot: usize, memory: f64, bytes: f64) -> f64 {
+        let slot = &self.slots[slot];
+        let of_disk = if slot.capacity > 0.0 { (slot.used + bytes) / (slot.capacity * FULL) } else { 0.0 };
+        of_disk.max((slot.memory + memory) / (slot.memory + slot.memory_room).max(1.0))
+    }
+
+    fn fill_with(&self, card: usize, slot: usize) -> f64 {
+        self.fill(slot, self.cards[card].memory, self.cards[card].bytes)
+    }
+
+    fn fill_without(&self, card: usize, slot: usize) -> f64 {
+        self.fill(slot, -self.cards[card].memory, -self.cards[card].bytes)
+    }
+
+    /// Whether a node would be tight with this replica, and the replica makes a difference.
+    pub(crate) fn is_tight_with(&self, card: usize, slot: usize) -> bool {
+        self.fill_with(card, slot) > TIGHT.max(self.fill(slot, 0.0, 0.0) + NOTICEABLE / 2.0)
+    }
+
+    /// Whether a move would leave its target tight, and fuller than its source.
+    pub(crate) fn tightens(&self, card: usize, from: usize, to: usize) -> bool {
+        self.by_bytes
+            && self.is_tight_with(card, to)
+            && self.fill_with(card, to) > self.fill_without(card, from)
+    }
+
+    /// The move that evens out the fullest tight node best, as (card, from, to).
+    pub(crate) fn relief(&self, givers: &[usize], takers: &[usize]) -> Option<(usize, usize, usize)> {
+        let fill = |slot: usize| self.fill(slot, 0.0, 0.0);
+        let mut tight =
+            Vec::from_iter(givers.iter().copied().filter(|from| self.by_bytes && fill(*from) > TIGHT));
+        tight.sort_by(|a, b| fill(*b).total_cmp(&fill(*a)).then(a.cmp(b)));
+        tight.into_iter().find_map(|from| {
+            let helps = |card: &usize| {
+                self.cards[*card].movable && self.fill_without(*card, from) <= fill(from) - NOTICEABLE
+            };
+            let cards = self.slots[from].groups.iter().copied().filter(helps);
+            let moves = cards.flat_map(|card| takers.iter().map(move |to| (card, *to)));
+            let allowed = moves.filter(|(card, to)| {
+                !self.tightens(*card, from, *to) && self.is_legal(*card, Some(from), *to)
+            });
+            let fuller =
+                |(card, to): (usize, usize)| self.fill_with(card, to).max(self.fill_without(card, from));
+            let (card, to) = allowed.min_by(|a, b| fuller(*a).total_cmp(&fuller(*b)).then(a.cmp(b)))?;
+            Some((card, from, to))
+        })
+    }
+}

@@ -1,0 +1,206 @@
+//! Asks for splits. The planner chooses the nodes, one write to the catalog names them, and the nodes do the rest.
+
+use super::{Catalog, Run, not_yet, refused};
+use crate::admin::situation::{leader_of, picture};
+use crate::admin::{Admin, POLL_INTERVAL};
+use crate::error::Error;
+use crate::keyspace::{check_name, check_shape};
+use crate::v1::Keyspace;
+use crate::v1::failure::Reason;
+use crate::v1::keyspace::State;
+use dtkv_planner::growth::{Situation, SplitRule, Verdict};
+use tokio::time::Instant;
+
+impl Admin {
+    /// Splits shards, one at a time and while they serve, until the keyspace has so many. It takes as long as they are
+    /// large, and calls `progress` with the entry after each split.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a number that the keyspace cannot have. `Precondition` if it has more shards, a new one fits
+    /// nowhere, a split was undone, or an operator manages the cluster.
+    pub async fn keyspace_set_shards(
+        &self,
+        name: &str,
+        shards: u32,
+        mut progress: impl FnMut(&Keyspace) + Send,
+    ) -> Result<Keyspace, Error> {
+        check_name(name).map_err(Error::invalid)?;
+        let mut run = Run::new(self, format!("keyspace {name} does not have {shards} shards yet"));
+        let mut awaited = None;
+        loop {
+            match Box::pin(self.advance_to(name, shards, &mut run, &mut awaited, &mut progress)).await {
+                Ok(Some(entry)) => return Ok(entry),
+                Ok(None) => {
+                    run.deadline = Instant::now() + self.change_timeout;
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+                // It is known that no split is in progress.
+                Err(error) if awaited.is_none() && error.reason() == Reason::Precondition => {
+                    return Err(error);
+                }
+                Err(error) => run.pause_after(error).await?,
+            }
+        }
+    }
+
+    /// Returns the entry once it has the shards. `awaited` is the one that a split is creating.
+    async fn advance_to(
+        &self,
+        name: &str,
+        shards: u32,
+        run: &mut Run,
+        awaited: &mut Option<u32>,
+        progress: &mut impl FnMut(&Keyspace),
+    ) -> Result<Option<Keyspace>, Error> {
+        let catalog = Catalog::open(self).await?;
+        let entry = run.living_entry(&catalog, name)?;
+        check_growth(entry, shards)?;
+        if entry.shards > shards && !run.has_written {
+            return Err(refused(format!(
+                "keyspace {name} has {} shards, and shards never merge",
+                entry.shards
+            )));
+        }
+        if let Some(split) = entry.split() {
+            *awaited = Some(split.shard);
+            run.has_written = true;
+            return catalog.check_split_continues(entry, split.shard).map(|()| None);
+        }
+        match (awaited.take(), entry.growth.as_ref().map(|growth| &growth.failure)) {
+            (Some(shard), _) if shard < entry.shards => progress(entry),
+            (Some(shard), Some(failure)) if !failure.is_empty() => {
+                return Err(refused(format!(
+                    "the split of {name} from {shard} to {} shards was undone: {failure}",
+                    shard + 1
+                )));
+            }
+            _ => {}
+        }
+        if entry.shards >= shards {
+            catalog.publish().await;
+            return Ok(Some(entry.clone()));
+        }
+        match catalog.situation().plan_split(entry, format!("{shards} shards were asked for")) {
+            Verdict::NoRoom(why) | Verdict::Refuse(why) => {
+                Err(refused(format!("keyspace {name} stays at {}: {why}", entry.shards)))
+            }
+            Verdict::Wait(why) => Err(not_yet(&why)),
+            verdict => {
+                run.swap(&catalog, Some(entry), Some(verdict.applied_to(entry).as_ref().unwrap_or(entry)))
+                    .await?;
+                *awaited = Some(entry.shards);
+                catalog.publish().await;
+                Ok(None)
+            }
+        }
+    }
+
+    /// Lets the shards of a keyspace split by themselves until there are so many; 0 ends that. It needs a running
+    /// `dtkv cluster rebalance --follow`.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a number that the keyspace cannot have. `Precondition` if a node is of an earlier release, or
+    /// an operator manages the cluster.
+    pub async fn keyspace_set_max_shards(&self, name: &str, max_shards: u32) -> Result<Keyspace, Error> {
+        let change = |catalog: &Catalog, before: &Keyspace| {
+            check_growth(before, max_shards.max(1))?;
+            let after = Keyspace { max_shards, ..before.clone() };
+            catalog.check_max_shards(&after).map(|()| after)
+        };
+        self.change_keyspace(name, "maximum", change).await
+    }
+
+    /// Begins a split if a keyspace needs one, and notes in the others why they get none. Returns all entries.
+    ///
+    /// # Errors
+    /// When the catalog cannot be read or written.
+    #[doc(hidden)]
+    pub async fn split_where_needed(&self, rule: SplitRule) -> Result<Vec<Keyspace>, Error> {
+        let catalog = Catalog::open(self).await?;
+        let mut situation = Situation { rule, ..catalog.situation() };
+        for (at, entry) in catalog.listed.keyspaces.iter().enumerate() {
+            if situation.judge(entry, 0) != Verdict::Stay {
+                // Only a confirmed status names partitions, and it would wake every idle shard.
+                for id in entry
+                    .group_ids()
+                    .filter(|id| situation.picture.groups.get(id).is_some_and(|it| it.leader.is_some()))
+                {
+                    match self.group_status(id, true).await {
+                        Ok(status) => situation.shards.insert(id, (&status).into()),
+                        Err(_) => situation.shards.remove(&id),
+                    };
+                }
+            }
+            if let Some(changed) = situation.judge(entry, 0).applied_to(entry) {
+                catalog.swap(Some(entry), Some(&changed)).await?;
+                situation.entries[at] = changed;
+            }
+        }
+        Ok(situation.entries)
+    }
+}
+
+fn check_growth(entry: &Keyspace, shards: u32) -> Result<(), Error> {
+    if entry.partition_depth == 0 && shards > 1 {
+        return Err(Error::invalid(format!(
+            "keyspace {} has partition depth 0, so all its keys stay on one shard; create another one with a depth, and \
+             copy the keys with dtkv backup put-back --from-keyspace",
+            entry.name
+        )));
+    }
+    check_shape(entry.partition_depth, shards).map_err(Error::invalid)?;
+    match entry.state() {
+        State::Ready => Ok(()),
+        _ => Err(refused(format!(
+            "keyspace {} is still being created or restored; finish that first",
+            entry.name
+        ))),
+    }
+}
+
+impl Catalog {
+    fn situation(&self) -> Situation {
+        Situation {
+            picture: picture(&self.nodes, &[&self.silent[..], &self.empty].concat(), &self.groups),
+            nodes: self.nodes.iter().map(|node| (node.node_id, node.into())).collect(),
+            shards: self
+                .groups
+                .iter()
+                .filter_map(|group| Some((group.group_id, leader_of(group)?.into())))
+                .collect(),
+            entries: self.listed.keyspaces.clone(),
+            rule: SplitRule::default(),
+            now_ms: dtkv_host::wall_clock().as_millis() as u64,
+        }
+    }
+
+    /// A node of an earlier release would leave the maximum out of its copy of the entry.
+    pub(super) fn check_max_shards(&self, entry: &Keyspace) -> Result<(), Error> {
+        // A new node reaches the format within a moment, but one up to 0.24.0 reports no index.
+        match self.nodes.iter().find(|node| entry.max_shards > 0 && node.next_first_index == 0) {
+            Some(node) => Err(refused(format!(
+                "n{} runs {}; shards split only with 0.25.0 or later on every node",
+                node.node_id, node.version
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// The nodes finish or undo every split while both shards have a leader.
+    fn check_split_continues(&self, entry: &Keyspace, child: u32) -> Result<(), Error> {
+        let is_led = |shard: &u32| {
+            self.groups.iter().any(|it| it.group_id == entry.group_id(*shard) && leader_of(it).is_some())
+        };
+        let mut needed = entry
+            .parent_of(child)
+            .map(|parent| parent.number)
+            .into_iter()
+            .chain(Some(child).filter(|child| *child < entry.shards));
+        match needed.find(|shard| !is_led(shard)) {
+            Some(shard) => Err(not_yet(&format!(
+                "shard {shard} has no leader; the split continues once it has, see dtkv status"
+            ))),
+            None => Ok(()),
+        }
+    }
+}

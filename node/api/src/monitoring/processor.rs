@@ -1,0 +1,41 @@
+//! Whether this node is short of processor time, and which groups keep it busy. Shards split by this.
+
+use dtkv_contract::v1::{GroupLoad, NodeLoad};
+use dtkv_node_base::processor;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const BUSY_PERCENT: u32 = 80;
+/// An interval below that takes back so many busy ones. A short lull thus does not begin the count again.
+const LULL_WEIGHT: u64 = 10;
+const BUSY_MS_MAX: u64 = 3_600_000;
+
+/// The processor time at the end of the last interval, and the load in it.
+#[derive(Default)]
+pub(crate) struct ProcessorWatch(Mutex<(Duration, Option<NodeLoad>)>);
+
+impl ProcessorWatch {
+    /// To be called at the end of each interval, with the operations of the busiest groups.
+    pub fn note(&self, length_ms: u64, groups: &BTreeMap<u32, u64>) {
+        let Some(used) = processor::used_time().filter(|_| length_ms > 0) else { return };
+        let allowed = Duration::from_millis(length_ms).mul_f64(processor::cores());
+        let (before, load) = &mut *self.0.lock();
+        let processor_percent = (100.0 * used.saturating_sub(*before).div_duration_f64(allowed)) as u32;
+        let busy_ms = load.as_ref().map_or(0, |load| load.busy_ms);
+        let busy_ms = match processor_percent >= BUSY_PERCENT {
+            true => BUSY_MS_MAX.min(busy_ms + length_ms),
+            false => busy_ms.saturating_sub(LULL_WEIGHT * length_ms),
+        };
+        let rate = |(id, count): (&u32, &u64)| GroupLoad {
+            group_id: *id,
+            operations_per_second: count * 1_000 / length_ms,
+        };
+        *load = Some(NodeLoad { processor_percent, busy_ms, groups: groups.iter().map(rate).collect() });
+        *before = used;
+    }
+
+    pub fn load(&self) -> Option<NodeLoad> {
+        self.0.lock().1.clone()
+    }
+}

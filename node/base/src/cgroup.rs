@@ -1,0 +1,20 @@
+//! The control groups in which this process is.
+
+use std::path::{Path, PathBuf};
+
+/// The directories that may have limits of this controller. The file system begins at `root`.
+pub(crate) fn directories(root: &Path, controller: &str) -> Vec<PathBuf> {
+    let mut directories = Vec::new();
+    for line in std::fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default().lines() {
+        // Number of the hierarchy, its controllers, and the group. Version 2 has no controllers here.
+        let mut fields = line.splitn(3, ':').skip(1);
+        let Some((controllers, group)) = fields.next().zip(fields.next()) else { continue };
+        if let Some(name) = controllers.split(',').find(|name| ["", controller].contains(name)) {
+            let mount = root.join("sys/fs/cgroup").join(name);
+            // Inside of a container, the group of the container is often mounted as the topmost one.
+            directories
+                .extend(Path::new(group.trim_start_matches('/')).ancestors().map(|group| mount.join(group)));
+        }
+    }
+    directories
+}

@@ -1,0 +1,174 @@
+//! The steps of a split, in the parent and in its child. No step has an effect outside its own machine, and only the
+//! parent's log decides whether a split happens.
+
+use super::{Machine, record};
+use crate::tree::{ApplyContext, Counters};
+use bytes::Bytes;
+use dtkv_contract::v1::Shard;
+use dtkv_node_base::peer_v1::split_step::Step;
+use dtkv_node_base::peer_v1::{
+    Attempt, Closed, CopiedHistory, Piece, Shedding, SplitState, Switch, Switched,
+};
+use dtkv_node_base::planted::{self, Mistake};
+use prost::Message;
+
+impl Machine {
+    /// What it stores about splits.
+    pub fn split(&self) -> &SplitState {
+        &self.split
+    }
+
+    /// Whether it is a child that serves nothing yet.
+    #[inline]
+    pub fn is_closed(&self) -> bool {
+        self.split.closed.is_some()
+    }
+
+    /// The earliest deadline of the TTLs that run here. Those of a closed child still run in its parent.
+    #[inline]
+    pub fn next_deadline(&self) -> Option<u64> {
+        self.tree.next_deadline().filter(|_| !self.is_closed())
+    }
+
+    /// What counts against a quota. Each key counts in one shard only.
+    #[inline]
+    pub fn used_bytes(&self) -> u64 {
+        match &self.split.shedding {
+            _ if self.is_closed() => 0,
+            Some(Shedding { kept_bytes: kept @ 1.., .. }) => self.tree.bytes().min(*kept),
+            _ => self.tree.bytes(),
+        }
+    }
+
+    /// The switch by which it has left a level.
+    pub fn switch_from(&self, level: u32) -> Option<Switched> {
+        self.split.switched.iter().find(|switch| switch.level == level).copied()
+    }
+
+    /// Whether an attempt has not switched, and never will. False if that is not known.
+    pub fn is_abandoned(&self, Attempt { level, attempt }: Attempt) -> bool {
+        match self.switch_from(level) {
+            Some(switch) => switch.attempt != attempt,
+            None => {
+                self.child_at(level).is_some()
+                    && attempt <= self.split.attempt
+                    && self.child_of(attempt).is_none()
+            }
+        }
+    }
+
+    /// The child of its next split, if it has this level and can split.
+    fn child_at(&self, level: u32) -> Option<Shard> {
+        let [_, child] = self.tree.shard().filter(|own| own.level == level && !self.is_closed())?.halves();
+        Some(child).filter(Shard::is_valid)
+    }
+
+    /// The child of an attempt that may still switch.
+    fn child_of(&self, attempt: u64) -> Option<Shard> {
+        self.child_at(self.tree.shard()?.level)
+            .filter(|_| self.split.is_copying && self.split.attempt == attempt)
+    }
+
+    /// Applies an entry of a split. None if its conditions do not hold.
+    pub fn apply_step(&mut self, at: ApplyContext, step: Step) -> Option<()> {
+        match step {
+            Step::Begin(level) => {
+                self.child_at(level).filter(|_| self.split.shedding.is_none())?;
+                self.end_copy();
+                self.split.attempt = at.index;
+                self.split.is_copying = true;
+            }
+            Step::Abort(_) => {
+                self.split.is_copying = false;
+                self.end_copy();
+            }
+            Step::Switch(Switch { attempt, copied_through, kept_bytes }) => {
+                // Any entry in between may have changed what the child has.
+                let child = self.child_of(attempt).filter(|_| at.index == copied_through + 1)?;
+                self.split.switched.push(Switched { level: child.level - 1, attempt, index: at.index });
+                self.raise_level(kept_bytes);
+            }
+            Step::Narrow(level) => {
+                self.child_at(level)?;
+                self.raise_level(0);
+            }
+            Step::Shed(_) => {
+                let Shedding { after, kept_bytes } = self.split.shedding.take()?;
+                let next = self.tree.shed(at, &after);
+                self.split.shedding =
+                    next.map(|after| Shedding { after: Bytes::from_owner(after), kept_bytes });
+            }
+            Step::Copy(piece) => self.apply_piece(at, piece)?,
+            Step::Open(attempt) => {
+                self.split.closed.take_if(|closed| closed.attempt == attempt);
+                self.tree.shard().filter(|_| !self.is_closed())?;
+            }
+        }
+        Some(())
+    }
+
+    fn raise_level(&mut self, kept_bytes: u64) {
+        self.split.is_copying = false;
+        self.end_copy();
+        self.tree.raise_level();
+        self.split.shedding = Some(Shedding { after: Bytes::new(), kept_bytes });
+    }
+
+    fn apply_piece(&mut self, at: ApplyContext, piece: Piece) -> Option<()> {
+        let Piece { attempt, number, clock_ms, last_token, last_ticket, .. } = piece;
+        if self.tree.shard().is_none() && number == 0 {
+            self.tree.define(record::read_shard(&piece.definition)?);
+            self.split.closed = Some(Closed { attempt, pieces: 0 });
+        }
+        let closed =
+            self.split.closed.filter(|closed| closed.attempt == attempt && number <= closed.pieces)?;
+        if number < closed.pieces {
+            return Some(());
+        }
+        self.tree.copy_in(at, &piece.nodes)?;
+        if !planted::has(Mistake::SessionsNotCopied) {
+            self.sessions.copy_in(&piece.sessions)?;
+        }
+        self.tree.restore_counters(Counters { clock_ms, last_token, last_ticket });
+        self.sessions.set_suspect_until_ms(piece.suspect_until_ms);
+        self.split.closed = Some(Closed { attempt, pieces: number + 1 });
+        self.inherited = piece.history;
+        Some(())
+    }
+
+    /// The events that the last entry has brought from the parent.
+    pub fn take_inherited(&mut self) -> Option<CopiedHistory> {
+        self.inherited.take()
+    }
+
+    /// Starts to note what the child of an attempt lacks, and returns that child. None if the attempt has ended.
+    pub fn begin_copy(&mut self, attempt: u64) -> Option<Shard> {
+        let child = self.child_of(attempt)?;
+        self.tree.copy_to(Some(child.clone()));
+        self.sessions.set_copying(true);
+        Some(child)
+    }
+
+    /// Stops that.
+    pub fn end_copy(&mut self) {
+        self.tree.copy_to(None);
+        self.sessions.set_copying(false);
+    }
+
+    /// Takes the next piece, without a number or events. If it leaves some of the room, the child lacks nothing after it.
+    /// None if the copy has ended.
+    pub fn next_piece(&mut self, attempt: u64, room: &mut usize) -> Option<Piece> {
+        let Counters { clock_ms, last_token, last_ticket } = self.tree.counters();
+        Some(Piece {
+            attempt,
+            definition: self.child_of(attempt)?.encode_to_vec().into(),
+            nodes: self.tree.copy_out(room)?,
+            sessions: self.sessions.copy_out(room),
+            clock_ms,
+            last_token,
+            last_ticket,
+            suspect_until_ms: self.sessions.suspect_until_ms(),
+            ..Piece::default()
+        })
+    }
+}

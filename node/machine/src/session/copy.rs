@@ -1,0 +1,48 @@
+//! Copies the sessions to the child of a split. An answer does not show which keys it is for, so the child gets all.
+
+use super::{ClientId, Sessions, record};
+use bytes::Bytes;
+use dtkv_node_base::peer_v1::CopiedRecord;
+
+impl Sessions {
+    /// Begins a copy, or ends it.
+    pub(crate) fn set_copying(&mut self, is_copying: bool) {
+        self.outgoing = is_copying.then(|| self.clients.keys().copied().collect());
+    }
+
+    #[inline]
+    pub(super) fn mark_outgoing(&mut self, id: &ClientId) {
+        if let Some(outgoing) = &mut self.outgoing {
+            outgoing.insert(*id);
+        }
+    }
+
+    /// Takes records until they have used up the room.
+    pub(crate) fn copy_out(&mut self, room: &mut usize) -> Vec<CopiedRecord> {
+        let mut records = Vec::new();
+        while *room > 0
+            && let Some(id) = self.outgoing.as_mut().and_then(|outgoing| outgoing.pop_first())
+        {
+            let record = self.clients.get(&id).map(record::encode).unwrap_or_default();
+            *room = room.saturating_sub(id.len() + record.len());
+            records.push(CopiedRecord {
+                shared: 0,
+                rest: Bytes::copy_from_slice(&id),
+                record: record.into(),
+            });
+        }
+        records
+    }
+
+    /// Stores the records of a piece. None if one is malformed.
+    pub(crate) fn copy_in(&mut self, records: &[CopiedRecord]) -> Option<()> {
+        for CopiedRecord { rest, record, .. } in records {
+            let id = rest[..].try_into().ok()?;
+            self.forget(&id);
+            if !record.is_empty() {
+                self.add(id, record::decode(record).ok()?);
+            }
+        }
+        Some(())
+    }
+}

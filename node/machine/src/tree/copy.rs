@@ -1,0 +1,196 @@
+//! Copies the partitions of a child out of a tree that keeps changing, and into the tree of that child.
+//!
+//! A walk sends every node once, and a node that changes is sent again. Each piece is true of one moment, and has the
+//! directories of its nodes. So the child is a valid tree after every piece, and equals its half once nothing is left.
+
+use super::apply::remove::Below;
+use super::node::{NewNode, Node};
+use super::slab::Slot;
+use super::walk::Walk;
+use super::{ApplyContext, NodeRecord, ROOT, Tree};
+use bytes::Bytes;
+use dtkv_contract::keyspace::partition;
+use dtkv_contract::v1::Shard;
+use dtkv_node_base::peer_v1::CopiedRecord;
+use dtkv_node_base::planted::{self, Mistake};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// What a node counts against the size of a piece, even if it stays. That bounds the time for which the tree is locked.
+const VISIT_BYTES: usize = 64;
+
+/// What is still to be copied. Only the leader has it, and it affects no result.
+pub(super) struct Outgoing {
+    child: Shard,
+    /// The last key of the walk; None after its end.
+    walked: Option<Arc<[u8]>>,
+    changed: BTreeSet<Arc<[u8]>>,
+}
+
+impl Outgoing {
+    fn moves(&self, key: &[u8]) -> bool {
+        partition::of(key, self.child.partition_depth).is_some_and(|partition| self.child.has(partition))
+    }
+
+    #[cold]
+    pub(super) fn note_change(&mut self, key: &Arc<[u8]>) {
+        if self.moves(key) {
+            self.changed.insert(key.clone());
+        }
+    }
+}
+
+/// The records of one piece.
+#[derive(Default)]
+struct Writer {
+    records: Vec<CopiedRecord>,
+    bytes: usize,
+    last_key: Arc<[u8]>,
+    /// The piece has this node and its directories.
+    last_node: Arc<[u8]>,
+}
+
+impl Writer {
+    fn add_node(&mut self, tree: &Tree, node: &Node) {
+        let is_written = |dir: &Node| {
+            self.last_node
+                .strip_prefix(&dir.key[..])
+                .is_some_and(|rest| rest.first().is_none_or(|byte| *byte == b'.'))
+        };
+        let upwards = std::iter::successors(Some(node), |node| Some(&tree.slab[node.parent]));
+        let path = Vec::from_iter(
+            upwards.take_while(|node| !tree.is_above_partitions(&node.key) && !is_written(node)),
+        );
+        for node in path.into_iter().rev() {
+            let mut record = Vec::new();
+            node.record().encode(&mut record);
+            self.add(&node.key, record.into());
+        }
+        self.last_node = node.key.clone();
+    }
+
+    fn add(&mut self, key: &Arc<[u8]>, record: Bytes) {
+        let shared = key.iter().zip(self.last_key.iter()).take_while(|(own, last)| own == last).count();
+        let rest = Bytes::copy_from_slice(&key[shared..]);
+        self.bytes += rest.len() + record.len();
+        self.records.push(CopiedRecord { shared: shared as u32, rest, record });
+        self.last_key = key.clone();
+    }
+}
+
+impl Tree {
+    /// Begins a copy for this child, or ends it.
+    pub(crate) fn copy_to(&mut self, child: Option<Shard>) {
+        self.outgoing = child.map(|child| {
+            Box::new(Outgoing { child, walked: Some(Arc::default()), changed: BTreeSet::new() })
+        });
+    }
+
+    /// Whether a copy has yet to send some nodes for the first time.
+    pub fn is_walking(&self) -> bool {
+        self.outgoing.as_ref().is_some_and(|outgoing| outgoing.walked.is_some())
+    }
+
+    /// Takes records until they have used up the room. None without a copy.
+    pub(crate) fn copy_out(&mut self, room: &mut usize) -> Option<Vec<CopiedRecord>> {
+        let mut outgoing = self.outgoing.take()?;
+        let mut writer = Writer::default();
+        for node in outgoing.walked.take().into_iter().flat_map(|after| Walk::after(self, ROOT, &after, true))
+        {
+            writer.bytes += VISIT_BYTES;
+            if outgoing.moves(&node.key) {
+                outgoing.changed.remove(&node.key);
+                writer.add_node(self, node);
+            }
+            if writer.bytes >= *room {
+                outgoing.walked = Some(node.key.clone());
+                break;
+            }
+        }
+        while writer.bytes < *room
+            && let Some(key) = outgoing.changed.pop_first()
+        {
+            writer.bytes += VISIT_BYTES;
+            match self.find(&key) {
+                Some(slot) => writer.add_node(self, &self.slab[slot]),
+                None if planted::has(Mistake::RemovalsNotCopied) => {}
+                None => writer.add(&key, Bytes::new()),
+            }
+        }
+        self.outgoing = Some(outgoing);
+        *room = room.saturating_sub(writer.bytes);
+        Some(writer.records)
+    }
+
+    /// Stores the records of a piece, without events. None if one is malformed.
+    pub(crate) fn copy_in(&mut self, at: ApplyContext, records: &[CopiedRecord]) -> Option<()> {
+        // A missing key has the index of its nearest directory, which must be news for every watch of the parent.
+        self.touch(at, ROOT);
+        let mut key = Vec::new();
+        for CopiedRecord { shared, rest, record } in records {
+            key.truncate(*shared as usize);
+            key.extend_from_slice(rest);
+            if !record.is_empty() {
+                self.store_copy(at, &key, NodeRecord::decode(record).ok()?)?;
+            } else if let Some(slot) = self.find(&key) {
+                let parent = self.remove_copy(slot);
+                self.prune(at, parent);
+            }
+        }
+        Some(())
+    }
+
+    fn store_copy(&mut self, at: ApplyContext, key: &[u8], record: NodeRecord) -> Option<()> {
+        // One that was removed and created again has lost what was below it.
+        let is_same_dir = |node: &Node| {
+            node.is_dir() && record.value.is_none() && node.meta.create_index == record.meta.create_index
+        };
+        let parent = match self.find(key) {
+            Some(slot) if is_same_dir(&self.slab[slot]) => {
+                self.update_dir(slot, record);
+                return Some(());
+            }
+            Some(slot) => self.remove_copy(slot),
+            None => self.parent_for_copy(at, key)?,
+        };
+        self.place(
+            parent,
+            key,
+            record.meta,
+            NewNode { value: record.value.as_deref(), lock: record.lock, ttl: record.ttl },
+        );
+        Some(())
+    }
+
+    /// Creates the implicit directories.
+    fn parent_for_copy(&mut self, at: ApplyContext, key: &[u8]) -> Option<Slot> {
+        let Some(dir) = memchr::memrchr(b'.', key).map(|dot| &key[..dot]) else { return Some(ROOT) };
+        match self.find(dir) {
+            None if self.is_above_partitions(dir) => {
+                let parent = self.parent_for_copy(at, dir)?;
+                Some(self.insert(at, parent, dir, NewNode::permanent(None)))
+            }
+            found => found.filter(|slot| self.slab[*slot].is_dir()),
+        }
+    }
+
+    fn update_dir(&mut self, slot: Slot, record: NodeRecord) {
+        self.withdraw(slot);
+        self.bytes -= self.slab[slot].heap_bytes();
+        let node = self.change(slot);
+        node.meta = record.meta;
+        node.ttl = record.ttl;
+        self.bytes += self.slab[slot].heap_bytes();
+        self.enroll(slot);
+    }
+
+    /// Removes a node with everything below it, and returns its directory, which keeps its index.
+    fn remove_copy(&mut self, slot: Slot) -> Slot {
+        let parent = self.disown(slot);
+        match self.below(slot) {
+            Below::Few(all) => all.into_iter().chain([slot]).for_each(|slot| drop(self.take_body(slot))),
+            Below::Many(with_ttl) => with_ttl.into_iter().chain([slot]).for_each(|slot| self.free(slot)),
+        }
+        parent
+    }
+}

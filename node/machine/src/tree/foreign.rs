@@ -1,0 +1,72 @@
+//! The nodes that a split has handed to another shard. Removing them at once would stop the group, so a test of their
+//! hash hides them until later entries have *shed* them.
+
+use super::node::Node;
+use super::slab::Slot;
+use super::walk::Walk;
+use super::{ApplyContext, ROOT, Tree};
+use dtkv_contract::keyspace::partition;
+use std::sync::Arc;
+
+/// One entry looks at this many nodes, or more until it has removed one or passed one.
+const SHED_AT_ONCE: usize = if cfg!(test) { 3 } else { 4_096 };
+
+impl Tree {
+    /// Keeps the half of the partitions that stays in a split.
+    pub(crate) fn raise_level(&mut self) {
+        self.shard.iter_mut().for_each(|shard| shard.level += 1);
+        self.hide_foreign();
+    }
+
+    /// For a tree that has not been shed to its end.
+    pub(crate) fn hide_foreign(&mut self) {
+        self.has_foreign = true;
+    }
+
+    /// An implicit directory is foreign if everything below it is.
+    #[inline]
+    pub(super) fn is_foreign(&self, node: &Node) -> bool {
+        let Some(shard) = self.shard().filter(|_| self.has_foreign) else { return false };
+        match partition::of(&node.key, shard.partition_depth) {
+            Some(partition) => !shard.has(partition),
+            None => node
+                .children()
+                .is_some_and(|children| children.iter().all(|slot| self.is_foreign(&self.slab[slot]))),
+        }
+    }
+
+    #[inline]
+    pub(super) fn find_own(&self, key: &[u8]) -> Option<Slot> {
+        self.find(key).filter(|slot| !self.has_foreign || !self.is_foreign(&self.slab[*slot]))
+    }
+
+    /// Removes some of the foreign nodes after a key, without events. Returns where to continue; None at the end.
+    pub(crate) fn shed(&mut self, at: ApplyContext, after: &[u8]) -> Option<Arc<[u8]>> {
+        let (mut leaves, mut passed, mut is_done) = (Vec::new(), None, true);
+        for (visited, node) in Walk::after(self, ROOT, after, true).enumerate() {
+            if visited >= SHED_AT_ONCE && (passed.is_some() || !leaves.is_empty()) {
+                is_done = false;
+                break;
+            }
+            if !self.is_foreign(node) {
+                passed = Some(node.key.clone());
+            } else if node.child_count() == 0 {
+                leaves.push(node.key.clone());
+            }
+        }
+        leaves.iter().for_each(|key| self.shed_leaf(at, key));
+        self.has_foreign = !is_done;
+        (!is_done).then(|| passed.unwrap_or_else(|| after.into()))
+    }
+
+    /// Also removes the directories that become empty.
+    fn shed_leaf(&mut self, at: ApplyContext, key: &[u8]) {
+        let Some(mut slot) = self.find(key) else { return };
+        while slot != ROOT && self.slab[slot].child_count() == 0 {
+            let parent = self.disown(slot);
+            self.take_body(slot);
+            slot = parent;
+        }
+        self.touch(at, slot);
+    }
+}

@@ -1,0 +1,249 @@
+//! A replica's part in a split: the leader of the parent takes pieces out of its machine and holds writes back, and the
+//! leaders of both groups commit steps. `node/docs/design/splits.md` describes the whole.
+
+use super::Group;
+use bytes::Bytes;
+use dtkv_contract::first_index::beginning_at;
+use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
+use dtkv_contract::keyspace::level_in;
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{Consistency, Shard};
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1::split_step::Step;
+use dtkv_node_base::peer_v1::{Attempt, Piece, ShardNote, SplitState, SplitStep};
+use prost::Message;
+use std::time::{Duration, Instant};
+
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// A child takes no piece while one of its voters lacks more entries. So none needs a snapshot, or is empty at the switch.
+const LAG_MAX: u64 = 4;
+const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Where the child of a split comes from. It is kept as the layout hash, which leaders pass on to new replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Birth {
+    /// The index at which the parent began to copy.
+    pub attempt: u64,
+    /// The generation and the first index of its oldest ancestor.
+    generation: u64,
+    first_index: u64,
+}
+
+impl Birth {
+    /// None for a group that no split has created.
+    pub fn of(layout_hash: &str) -> Option<Birth> {
+        let mut parts = layout_hash.strip_prefix(LAYOUT_PREFIX)?.strip_prefix("split/")?.split('/');
+        let mut number = || parts.next()?.parse().ok();
+        Some(Birth { attempt: number()?, generation: number()?, first_index: number()? })
+    }
+}
+
+/// The copy for one attempt. Dropping it ends the notes in the machine.
+pub struct Copier {
+    group: Group,
+    child: Shard,
+    attempt: u64,
+    pieces: u64,
+    events_through: u64,
+}
+
+impl Copier {
+    /// The next piece and, if the child lacks nothing after it, the index of that state.
+    ///
+    /// # Errors
+    /// When the attempt has ended, or the state may be wrong.
+    pub fn next_piece(&mut self, mut room: usize) -> Result<(Piece, Option<u64>), Failure> {
+        let replica = &self.group.0.replica;
+        let taken =
+            replica.with_copy(|machine, index| Some((machine.next_piece(self.attempt, &mut room)?, index)));
+        let (mut piece, index) =
+            taken.filter(|_| !replica.is_disputed()).ok_or_else(|| self.group.cannot_copy())?;
+        piece.number = self.pieces;
+        piece.clock_ms = piece.clock_ms.max(replica.expired_ms());
+        self.pieces += 1;
+        if room == 0 {
+            return Ok((piece, None));
+        }
+        let history = replica.hub().copy_out(&self.child, self.events_through, room);
+        self.events_through = piece.history.insert(history).through;
+        Ok((piece, (self.events_through >= index).then_some(index)))
+    }
+
+    /// Whether some nodes have yet to be sent for the first time.
+    pub fn is_walking(&self) -> bool {
+        self.group.0.replica.state().is_ok_and(|state| state.machine.tree.is_walking())
+    }
+}
+
+impl Drop for Copier {
+    fn drop(&mut self) {
+        self.group
+            .0
+            .replica
+            .with_copy(|machine, _| (machine.split().attempt == self.attempt).then(|| machine.end_copy()));
+    }
+}
+
+/// Keeps the writes of a group in the queue of its leader, until it is dropped.
+pub struct Freeze {
+    group: Group,
+    since: Instant,
+}
+
+impl Drop for Freeze {
+    fn drop(&mut self) {
+        self.group.note_backlog(self.since.elapsed());
+        self.group.0.proposals.resume();
+    }
+}
+
+/// The operations of the entry for an encoded step. As a put, it counts against every limit of the log.
+pub fn pack_step(step: &[u8]) -> Bytes {
+    let mut ops = Vec::new();
+    Op::new(Kind::Put, b"split", step).pack(&mut ops);
+    ops.into()
+}
+
+impl Group {
+    /// The generation that clients see. A child has that of its parent, because sequences and positions stay valid.
+    #[inline]
+    pub fn client_generation(&self) -> u64 {
+        self.0.birth.map_or(self.generation(), |birth| birth.generation)
+    }
+
+    /// No key of this group has had an event up to this index.
+    pub(super) fn first_client_index(&self) -> u64 {
+        self.0.birth.map_or(self.0.first_index, |birth| birth.first_index)
+    }
+
+    /// The layout hash for a child that begins at this index.
+    pub fn layout_of_child(&self, attempt: u64, first_index: u64) -> String {
+        let birth = format!(
+            "{LAYOUT_PREFIX}split/{attempt}/{}/{}",
+            self.client_generation(),
+            self.first_client_index()
+        );
+        beginning_at(birth, first_index)
+    }
+
+    /// What its machine stores about splits; nothing while that is not loaded.
+    pub fn split_state(&self) -> SplitState {
+        self.0.replica.state().map(|state| state.machine.split().clone()).unwrap_or_default()
+    }
+
+    /// The attempt whose child this is, unless the replica has seen it open. A revived child knows it only from its state.
+    pub fn pending_attempt(&self) -> Option<u64> {
+        if !self.is_of_keyspaces() || self.shard().is_some() {
+            return None;
+        }
+        self.0.birth.map(|birth| birth.attempt).or_else(|| Some(self.split_state().closed?.attempt))
+    }
+
+    /// Whether this replica knows that an attempt can never switch.
+    pub fn is_abandoned(&self, attempt: Attempt) -> bool {
+        self.0.replica.state().is_ok_and(|state| state.machine.is_abandoned(attempt))
+    }
+
+    /// The index at which the shard has left the level of this stamp.
+    pub fn switch_index(&self, stamp: u64) -> Option<u64> {
+        let own = self.shard()?;
+        let level = level_in(stamp, own.stamp).filter(|level| *level < own.shard.level)?;
+        Some(self.0.replica.state().ok()?.machine.switch_from(level)?.index)
+    }
+
+    /// The size of its tree, even while that counts for no quota.
+    pub fn tree_bytes(&self) -> u64 {
+        self.0.replica.state().map_or(0, |state| state.machine.tree.bytes())
+    }
+
+    /// The partitions that have most of its bytes, and most of its recent writes; empty if none has.
+    pub fn dominant_partitions(&self) -> (Bytes, Bytes) {
+        let state = self.0.replica.state().ok();
+        let largest =
+            state.and_then(|state| state.machine.tree.largest_partition().map(Bytes::copy_from_slice));
+        let busiest = self.shard().and_then(|own| self.0.replica.hub().busiest_partition(&own.shard));
+        (largest.unwrap_or_default(), busiest.unwrap_or_default())
+    }
+
+    /// Commits a step. Returns its index, or None if its conditions did not hold there.
+    ///
+    /// # Errors
+    /// Those of a write.
+    pub async fn commit_step(&self, step: Step) -> Result<Option<u64>, Failure> {
+        self.commit_packed_step(pack_step(&SplitStep { step: Some(step) }.encode_to_vec())).await
+    }
+
+    /// The same for the result of [`pack_step`].
+    ///
+    /// # Errors
+    /// Those of a write.
+    pub async fn commit_packed_step(&self, ops: Bytes) -> Result<Option<u64>, Failure> {
+        // Steps do not wait in the queue, as other writes do while the group wakes or a new leader gets ready.
+        let _awake = self.keep_awake();
+        let deadline = clock::now() + STEP_TIMEOUT;
+        self.read_tree(Consistency::Lease, deadline, |_, _| ()).await?;
+        let answer = self
+            .write_entry(ops, 1, Some(ShardNote { is_split_step: true, ..ShardNote::default() }), deadline)
+            .await?;
+        Ok((answer.results[..] == [u8::from(true)]).then_some(answer.index))
+    }
+
+    /// Checks that every voter of a group that this replica leads is close behind it.
+    ///
+    /// # Errors
+    /// NOT_LEADER, or GROUP_NOT_READY with the node that lags.
+    pub fn check_voters_follow(&self) -> Result<(), Failure> {
+        if !self.is_leader() {
+            return Err(Failure::not_leader(self.id(), self.leader()));
+        }
+        self.touch();
+        let needed = self.last_index().saturating_sub(LAG_MAX);
+        match self
+            .member_nodes()
+            .into_iter()
+            .find(|node| *node != self.node_id() && self.stored_by(*node) < needed)
+        {
+            Some(node) => Err(Failure::new(
+                Reason::GroupNotReady,
+                format!("the new replica on {node} does not keep up"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Begins the copy for an attempt.
+    ///
+    /// # Errors
+    /// When the attempt has ended, or the state is not loaded.
+    pub fn copier(&self, attempt: u64) -> Result<Copier, Failure> {
+        let child = self
+            .0
+            .replica
+            .with_copy(|machine, _| machine.begin_copy(attempt))
+            .ok_or_else(|| self.cannot_copy())?;
+        Ok(Copier { group: self.clone(), child, attempt, pieces: 0, events_through: 0 })
+    }
+
+    fn cannot_copy(&self) -> Failure {
+        Failure::precondition(format!(
+            "the state of {} on {} was replaced, or is in doubt",
+            self.id(),
+            self.node_id()
+        ))
+    }
+
+    /// Holds new writes back. Nothing relies on this but progress: a switch fails if any entry has come in between.
+    pub fn freeze(&self) -> Freeze {
+        self.0.proposals.pause();
+        Freeze { group: self.clone(), since: clock::now() }
+    }
+
+    /// Waits until the writes from before a freeze are applied, or until this time.
+    pub async fn drain_writes(&self, until: Instant) {
+        while !self.0.proposals.is_drained() && clock::now() < until {
+            tokio::time::sleep(DRAIN_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! What a replica does when its machine becomes a shard, or another one by a split.
+
+use super::{Replica, apply_commands};
+use crate::group::consensus::types::Commands;
+use bytes::Bytes;
+use dtkv_contract::keyspace::SHARDS_MAX;
+use dtkv_contract::packed;
+use dtkv_contract::v1::Shard;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1::SplitStep;
+use dtkv_node_base::peer_v1::split_step::Step;
+use dtkv_node_machine::machine::{EntryResult, Machine};
+use prost::Message;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+const LEVELS: usize = SHARDS_MAX.ilog2() as usize + 1;
+
+/// What a shard is.
+pub struct Defined {
+    /// As its machine has it.
+    pub shard: Shard,
+    /// The name of its keyspace, to be shared.
+    pub keyspace: Arc<str>,
+    /// That of requests which take it for what it is.
+    pub stamp: u64,
+}
+
+/// A copy from the machine, so that requests need not lock the state. A closed child has none.
+#[derive(Default)]
+pub(super) struct KnownShard {
+    by_level: [OnceLock<Box<Defined>>; LEVELS],
+    level: AtomicUsize,
+    /// The hub may have watches of a lower level.
+    has_changed: AtomicBool,
+}
+
+impl KnownShard {
+    #[inline]
+    fn get(&self) -> Option<&Defined> {
+        self.by_level[self.level.load(SeqCst)].get().map(Box::as_ref)
+    }
+
+    /// To be called under the lock of the state, so that a reader of the new state also finds the new level.
+    #[inline]
+    pub(super) fn update(&self, machine: &Machine) {
+        let Some(shard) = machine.tree.shard().filter(|_| !machine.is_closed()) else { return };
+        let known_level = self.get().map(|known| known.shard.level);
+        if known_level != Some(shard.level) {
+            let defined = Defined {
+                keyspace: shard.keyspace.as_str().into(),
+                stamp: shard.stamp(),
+                shard: shard.clone(),
+            };
+            self.by_level[shard.level as usize].get_or_init(|| Box::new(defined));
+            self.level.store(shard.level as usize, SeqCst);
+            self.has_changed.store(known_level.is_some(), SeqCst);
+        }
+    }
+}
+
+impl Replica {
+    /// Which shard this is, once it serves as one.
+    #[inline]
+    pub fn shard(&self) -> Option<&Defined> {
+        self.known_shard.get()
+    }
+
+    /// Ends all watches after a split, and before any later event. The state must be unlocked.
+    #[inline]
+    pub(super) fn end_outdated_watches(&self) {
+        if self.known_shard.has_changed.load(SeqCst) {
+            self.known_shard.has_changed.store(false, SeqCst);
+            let message = format!("{} has split; look up the keyspace again", self.id);
+            self.hub.end_watches(&Failure::new(Reason::WrongShard, message));
+        }
+    }
+
+    pub(super) fn apply_split_step(
+        &self,
+        machine: &mut Machine,
+        index: u64,
+        step: &Commands,
+        outcome: &mut EntryResult,
+    ) {
+        let was_closed = machine.is_closed();
+        apply_commands(self.id, machine, index, step, outcome);
+        if let Some(history) = machine.take_inherited() {
+            self.hub.copy_in(history);
+        }
+        if was_closed && !machine.is_closed() {
+            // The time since the last piece does not count, so TTLs expire late, and never early.
+            self.clock.restart(machine.tree.counters().clock_ms, clock::now());
+            if machine.next_deadline().is_some() {
+                self.outages.note_ttl(Duration::ZERO, clock::now());
+            }
+        }
+    }
+
+    /// Calls `copy` with the machine and its index. It may change only the notes of a copy.
+    pub(in crate::group) fn with_copy<T>(
+        &self,
+        copy: impl FnOnce(&mut Machine, u64) -> Option<T>,
+    ) -> Option<T> {
+        let mut state = self.state.write();
+        let index = state.applied_index();
+        if state.is_dropped || state.damage.is_some() { None } else { copy(&mut state.machine, index) }
+    }
+}
+
+pub(super) fn unpack_step(ops: &Bytes) -> Option<Step> {
+    let put = packed::ops(ops).next()?.ok()?;
+    SplitStep::decode(ops.slice_ref(put.value)).ok()?.step
+}

@@ -1,0 +1,51 @@
+//! What the planner makes of the keyspaces that may get more shards.
+
+use crate::draft::Draft;
+use crate::keyspace::Wanted;
+use crate::observed::Cluster;
+use dtkv_client::v1::Keyspace;
+use dtkv_client::v1::keyspace::State;
+use dtkv_planner::growth::{Situation, Verdict};
+
+/// Only an object has an allowance, so no other keyspace splits.
+pub fn candidates(cluster: &Cluster) -> impl Iterator<Item = (&Keyspace, &Wanted)> {
+    let ready = cluster
+        .catalog
+        .in_state(State::Ready)
+        .filter_map(|entry| Some((entry, cluster.keyspaces.get(&entry.name)?)));
+    ready.filter(|(entry, wanted)| {
+        !wanted.destroy
+            && (wanted.shards > entry.shards
+                || wanted.max_shards.max(entry.max_shards) > 0
+                || entry.growth.is_some())
+    })
+}
+
+/// The cluster after the moves in progress.
+pub fn situation(draft: &Draft) -> Situation {
+    let cluster = draft.cluster();
+    let joined = draft.facts.nodes.iter().filter(|(_, node)| node.joined);
+    Situation {
+        picture: draft.facts.settled(&draft.memory),
+        nodes: joined
+            .filter_map(|(id, _)| Some((*id, cluster.nodes[id].store.answer()?.usage.clone())))
+            .collect(),
+        shards: cluster
+            .shards()
+            .filter_map(|(id, group)| Some((id, group.leader.as_ref()?.usage.clone())))
+            .collect(),
+        entries: cluster.catalog.entries().cloned().collect(),
+        rule: cluster.policy.splits,
+        now_ms: cluster.now * 1_000,
+    }
+}
+
+/// The planner's verdict, within the allowance. That has been checked for the least number of shards.
+pub fn judge(situation: &Situation, entry: &Keyspace, wanted: &Wanted) -> Verdict {
+    match situation.judge(&Keyspace { max_shards: wanted.max_shards, ..entry.clone() }, wanted.shards) {
+        Verdict::Split(..) | Verdict::NoRoom(_) if wanted.is_allowance_spent && entry.shards >= wanted.shards => Verdict::Refuse(
+            "a shard is too large or too busy, but the namespace has all the shards of its allowance; ask the cluster's \
+                 owner to raise spec.keyspaces".into()),
+        verdict => verdict,
+    }
+}
