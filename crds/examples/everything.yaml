@@ -10,6 +10,12 @@ spec:
   imagePullSecrets:
     - name: registry
   nodes: 5
+  autoscale:
+    maxNodes: 12
+  splits:
+    size: 1Gi
+    memoryPercent: 25
+    busySeconds: 600
   groups:
     count: 64 # can grow
     replicas: 3

@@ -5,7 +5,7 @@ metadata: {name: carts}
 spec:
   clusterRef: {name: orders, namespace: dtkv}
   partitionDepth: 2
-  shards: 2
+  maxShards: 64    # one shard now, and more when they are needed
   quota: 1Gi
   access:
     - {serviceAccount: default, verbs: [read, write]}

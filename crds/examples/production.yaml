@@ -31,5 +31,5 @@ metadata:
 spec:
   clusterRef: {name: catalogue}
   partitionDepth: 2
-  shards: 16
+  maxShards: 64
   quota: 4Gi

@@ -53,6 +53,7 @@ mod cluster {
     mod groups {
         mod destroy;
         mod membership;
+        mod rebalance;
         mod transfer;
     }
     /// The gRPC contract.
@@ -90,6 +91,8 @@ mod cluster {
         mod lost_shards;
         mod plain;
         mod rights;
+        mod split_recovery;
+        mod splits;
     }
     /// The libraries for Go, Python and Java, their examples, and grpcurl. `e2e/tools/languages.sh` installs them.
     mod languages {
@@ -100,6 +103,7 @@ mod cluster {
         mod grpcurl;
         mod owners;
         mod scenario;
+        mod splits;
         mod watches;
         mod workload;
     }

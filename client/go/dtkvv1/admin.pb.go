@@ -177,7 +177,7 @@ func (x Keyspace_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_Kind.Descriptor instead.
 func (Keyspace_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80, 0}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82, 0}
 }
 
 type Keyspace_State int32
@@ -226,7 +226,7 @@ func (x Keyspace_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_State.Descriptor instead.
 func (Keyspace_State) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80, 1}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82, 1}
 }
 
 type IdentityRequest struct {
@@ -324,8 +324,12 @@ type IdentityResponse struct {
 	// Above every index that this node has or has destroyed, and at least the time in µs. See `layout_hash` of
 	// BootstrapRequest. Nodes up to 0.24.0 send 0.
 	NextFirstIndex uint64 `protobuf:"varint,60,opt,name=next_first_index,json=nextFirstIndex,proto3" json:"next_first_index,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The setting `node.zone`.
+	Zone string `protobuf:"bytes,61,opt,name=zone,proto3" json:"zone,omitempty"`
+	// Nodes up to 0.24.0 send none, and neither does one in its first seconds.
+	Load          *NodeLoad `protobuf:"bytes,62,opt,name=load,proto3" json:"load,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IdentityResponse) Reset() {
@@ -582,6 +586,136 @@ func (x *IdentityResponse) GetNextFirstIndex() uint64 {
 	return 0
 }
 
+func (x *IdentityResponse) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *IdentityResponse) GetLoad() *NodeLoad {
+	if x != nil {
+		return x.Load
+	}
+	return nil
+}
+
+// The work of a node in the last five seconds.
+type NodeLoad struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The processor time that it has used, in percent of what its cores and its cgroup allow.
+	ProcessorPercent uint32 `protobuf:"varint,1,opt,name=processor_percent,json=processorPercent,proto3" json:"processor_percent,omitempty"`
+	// For how long that has been 80 or more, in ms, up to an hour. Time below 80 counts against it tenfold.
+	BusyMs uint64 `protobuf:"varint,2,opt,name=busy_ms,json=busyMs,proto3" json:"busy_ms,omitempty"`
+	// The busiest groups, by the calls that have entered at this node.
+	Groups        []*GroupLoad `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeLoad) Reset() {
+	*x = NodeLoad{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeLoad) ProtoMessage() {}
+
+func (x *NodeLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
+func (*NodeLoad) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *NodeLoad) GetProcessorPercent() uint32 {
+	if x != nil {
+		return x.ProcessorPercent
+	}
+	return 0
+}
+
+func (x *NodeLoad) GetBusyMs() uint64 {
+	if x != nil {
+		return x.BusyMs
+	}
+	return 0
+}
+
+func (x *NodeLoad) GetGroups() []*GroupLoad {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+type GroupLoad struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	GroupId             uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	OperationsPerSecond uint64                 `protobuf:"varint,2,opt,name=operations_per_second,json=operationsPerSecond,proto3" json:"operations_per_second,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *GroupLoad) Reset() {
+	*x = GroupLoad{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupLoad) ProtoMessage() {}
+
+func (x *GroupLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
+func (*GroupLoad) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *GroupLoad) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *GroupLoad) GetOperationsPerSecond() uint64 {
+	if x != nil {
+		return x.OperationsPerSecond
+	}
+	return 0
+}
+
 // What may keep a node from serving, as the node measures it.
 type NodeHealth struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -609,7 +743,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[2]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +755,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[2]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +768,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *NodeHealth) GetStopping() bool {
@@ -727,7 +861,7 @@ type KeyspaceActivity struct {
 
 func (x *KeyspaceActivity) Reset() {
 	*x = KeyspaceActivity{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +873,7 @@ func (x *KeyspaceActivity) String() string {
 func (*KeyspaceActivity) ProtoMessage() {}
 
 func (x *KeyspaceActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +886,7 @@ func (x *KeyspaceActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyspaceActivity.ProtoReflect.Descriptor instead.
 func (*KeyspaceActivity) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *KeyspaceActivity) GetNumber() uint32 {
@@ -815,7 +949,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +961,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +974,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PeerLink) GetNodeId() uint64 {
@@ -904,7 +1038,7 @@ type TlsState struct {
 
 func (x *TlsState) Reset() {
 	*x = TlsState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +1050,7 @@ func (x *TlsState) String() string {
 func (*TlsState) ProtoMessage() {}
 
 func (x *TlsState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1063,7 @@ func (x *TlsState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TlsState.ProtoReflect.Descriptor instead.
 func (*TlsState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TlsState) GetMode() string {
@@ -1017,7 +1151,7 @@ type ClientConnections struct {
 
 func (x *ClientConnections) Reset() {
 	*x = ClientConnections{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1029,7 +1163,7 @@ func (x *ClientConnections) String() string {
 func (*ClientConnections) ProtoMessage() {}
 
 func (x *ClientConnections) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1042,7 +1176,7 @@ func (x *ClientConnections) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientConnections.ProtoReflect.Descriptor instead.
 func (*ClientConnections) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClientConnections) GetOpen() uint32 {
@@ -1083,7 +1217,7 @@ type AccessState struct {
 
 func (x *AccessState) Reset() {
 	*x = AccessState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1229,7 @@ func (x *AccessState) String() string {
 func (*AccessState) ProtoMessage() {}
 
 func (x *AccessState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1242,7 @@ func (x *AccessState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessState.ProtoReflect.Descriptor instead.
 func (*AccessState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AccessState) GetMode() string {
@@ -1147,7 +1281,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1293,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1306,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 type WhoAmIResponse struct {
@@ -1194,7 +1328,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1206,7 +1340,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1353,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -1272,7 +1406,7 @@ type LimitsRequest struct {
 
 func (x *LimitsRequest) Reset() {
 	*x = LimitsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1418,7 @@ func (x *LimitsRequest) String() string {
 func (*LimitsRequest) ProtoMessage() {}
 
 func (x *LimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1431,7 @@ func (x *LimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitsRequest.ProtoReflect.Descriptor instead.
 func (*LimitsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 type LimitsResponse struct {
@@ -1337,7 +1471,7 @@ type LimitsResponse struct {
 
 func (x *LimitsResponse) Reset() {
 	*x = LimitsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1483,7 @@ func (x *LimitsResponse) String() string {
 func (*LimitsResponse) ProtoMessage() {}
 
 func (x *LimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1496,7 @@ func (x *LimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitsResponse.ProtoReflect.Descriptor instead.
 func (*LimitsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LimitsResponse) GetKeyBytesMax() uint32 {
@@ -1534,7 +1668,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1680,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1693,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 type ListGroupsResponse struct {
@@ -1571,7 +1705,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1583,7 +1717,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1596,7 +1730,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupStatus {
@@ -1617,7 +1751,7 @@ type GroupStatusRequest struct {
 
 func (x *GroupStatusRequest) Reset() {
 	*x = GroupStatusRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1763,7 @@ func (x *GroupStatusRequest) String() string {
 func (*GroupStatusRequest) ProtoMessage() {}
 
 func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +1776,7 @@ func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatusRequest.ProtoReflect.Descriptor instead.
 func (*GroupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupStatusRequest) GetGroupId() uint32 {
@@ -1733,14 +1867,18 @@ type GroupStatus struct {
 	// long that the leader is not ready, at least that time.
 	CommitWaitMs uint64 `protobuf:"varint,50,opt,name=commit_wait_ms,json=commitWaitMs,proto3" json:"commit_wait_ms,omitempty"`
 	// The index at which Bootstrap has begun the group.
-	FirstIndex    uint64 `protobuf:"varint,60,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FirstIndex uint64 `protobuf:"varint,60,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
+	// The partitions that have most of a shard's bytes, and most of its recent writes; empty if none has. Only in a
+	// confirmed status, for callers that may operate, and if the keyspace has `max_shards`.
+	LargestPartition []byte `protobuf:"bytes,72,opt,name=largest_partition,json=largestPartition,proto3" json:"largest_partition,omitempty"`
+	BusiestPartition []byte `protobuf:"bytes,73,opt,name=busiest_partition,json=busiestPartition,proto3" json:"busiest_partition,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1752,7 +1890,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1765,7 +1903,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GroupStatus) GetGroupId() uint32 {
@@ -2055,6 +2193,20 @@ func (x *GroupStatus) GetFirstIndex() uint64 {
 	return 0
 }
 
+func (x *GroupStatus) GetLargestPartition() []byte {
+	if x != nil {
+		return x.LargestPartition
+	}
+	return nil
+}
+
+func (x *GroupStatus) GetBusiestPartition() []byte {
+	if x != nil {
+		return x.BusiestPartition
+	}
+	return nil
+}
+
 type PeerProgress struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	NodeId     uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -2068,7 +2220,7 @@ type PeerProgress struct {
 
 func (x *PeerProgress) Reset() {
 	*x = PeerProgress{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2080,7 +2232,7 @@ func (x *PeerProgress) String() string {
 func (*PeerProgress) ProtoMessage() {}
 
 func (x *PeerProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2093,7 +2245,7 @@ func (x *PeerProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerProgress.ProtoReflect.Descriptor instead.
 func (*PeerProgress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PeerProgress) GetNodeId() uint64 {
@@ -2132,7 +2284,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2296,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2309,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 type ListNodesResponse struct {
@@ -2169,7 +2321,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2181,7 +2333,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2194,7 +2346,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeStatus {
@@ -2218,7 +2370,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2230,7 +2382,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2243,7 +2395,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NodeStatus) GetAddress() *NodeAddress {
@@ -2291,7 +2443,7 @@ type AddNodesRequest struct {
 
 func (x *AddNodesRequest) Reset() {
 	*x = AddNodesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2303,7 +2455,7 @@ func (x *AddNodesRequest) String() string {
 func (*AddNodesRequest) ProtoMessage() {}
 
 func (x *AddNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2316,7 +2468,7 @@ func (x *AddNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodesRequest.ProtoReflect.Descriptor instead.
 func (*AddNodesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AddNodesRequest) GetEpoch() uint64 {
@@ -2341,7 +2493,7 @@ type AddNodesResponse struct {
 
 func (x *AddNodesResponse) Reset() {
 	*x = AddNodesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2353,7 +2505,7 @@ func (x *AddNodesResponse) String() string {
 func (*AddNodesResponse) ProtoMessage() {}
 
 func (x *AddNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2366,7 +2518,7 @@ func (x *AddNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodesResponse.ProtoReflect.Descriptor instead.
 func (*AddNodesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 // The address at which clients outside the nodes' network reach a node.
@@ -2381,7 +2533,7 @@ type ExternalAddress struct {
 
 func (x *ExternalAddress) Reset() {
 	*x = ExternalAddress{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2393,7 +2545,7 @@ func (x *ExternalAddress) String() string {
 func (*ExternalAddress) ProtoMessage() {}
 
 func (x *ExternalAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2406,7 +2558,7 @@ func (x *ExternalAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExternalAddress.ProtoReflect.Descriptor instead.
 func (*ExternalAddress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ExternalAddress) GetNodeId() uint64 {
@@ -2431,7 +2583,7 @@ type ListExternalAddressesRequest struct {
 
 func (x *ListExternalAddressesRequest) Reset() {
 	*x = ListExternalAddressesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2443,7 +2595,7 @@ func (x *ListExternalAddressesRequest) String() string {
 func (*ListExternalAddressesRequest) ProtoMessage() {}
 
 func (x *ListExternalAddressesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2456,7 +2608,7 @@ func (x *ListExternalAddressesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExternalAddressesRequest.ProtoReflect.Descriptor instead.
 func (*ListExternalAddressesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 type ListExternalAddressesResponse struct {
@@ -2469,7 +2621,7 @@ type ListExternalAddressesResponse struct {
 
 func (x *ListExternalAddressesResponse) Reset() {
 	*x = ListExternalAddressesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2633,7 @@ func (x *ListExternalAddressesResponse) String() string {
 func (*ListExternalAddressesResponse) ProtoMessage() {}
 
 func (x *ListExternalAddressesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2646,7 @@ func (x *ListExternalAddressesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExternalAddressesResponse.ProtoReflect.Descriptor instead.
 func (*ListExternalAddressesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListExternalAddressesResponse) GetAddresses() []*ExternalAddress {
@@ -2515,7 +2667,7 @@ type SetExternalAddressesRequest struct {
 
 func (x *SetExternalAddressesRequest) Reset() {
 	*x = SetExternalAddressesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2679,7 @@ func (x *SetExternalAddressesRequest) String() string {
 func (*SetExternalAddressesRequest) ProtoMessage() {}
 
 func (x *SetExternalAddressesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2692,7 @@ func (x *SetExternalAddressesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExternalAddressesRequest.ProtoReflect.Descriptor instead.
 func (*SetExternalAddressesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetExternalAddressesRequest) GetEpoch() uint64 {
@@ -2567,7 +2719,7 @@ type SetExternalAddressesResponse struct {
 
 func (x *SetExternalAddressesResponse) Reset() {
 	*x = SetExternalAddressesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2579,7 +2731,7 @@ func (x *SetExternalAddressesResponse) String() string {
 func (*SetExternalAddressesResponse) ProtoMessage() {}
 
 func (x *SetExternalAddressesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2592,7 +2744,7 @@ func (x *SetExternalAddressesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExternalAddressesResponse.ProtoReflect.Descriptor instead.
 func (*SetExternalAddressesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetExternalAddressesResponse) GetChanged() bool {
@@ -2613,7 +2765,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2777,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2790,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JoinClusterRequest) GetEpoch() uint64 {
@@ -2670,7 +2822,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2682,7 +2834,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2695,7 +2847,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 type BootstrapRequest struct {
@@ -2718,7 +2870,7 @@ type BootstrapRequest struct {
 
 func (x *BootstrapRequest) Reset() {
 	*x = BootstrapRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +2882,7 @@ func (x *BootstrapRequest) String() string {
 func (*BootstrapRequest) ProtoMessage() {}
 
 func (x *BootstrapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +2895,7 @@ func (x *BootstrapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapRequest.ProtoReflect.Descriptor instead.
 func (*BootstrapRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BootstrapRequest) GetEpoch() uint64 {
@@ -2798,7 +2950,7 @@ type BootstrapResponse struct {
 
 func (x *BootstrapResponse) Reset() {
 	*x = BootstrapResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2810,7 +2962,7 @@ func (x *BootstrapResponse) String() string {
 func (*BootstrapResponse) ProtoMessage() {}
 
 func (x *BootstrapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2823,7 +2975,7 @@ func (x *BootstrapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapResponse.ProtoReflect.Descriptor instead.
 func (*BootstrapResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BootstrapResponse) GetCreated() bool {
@@ -2848,7 +3000,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2860,7 +3012,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2873,7 +3025,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AddLearnerRequest) GetEpoch() uint64 {
@@ -2925,7 +3077,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2937,7 +3089,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2950,7 +3102,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ChangeMembershipRequest) GetEpoch() uint64 {
@@ -2997,7 +3149,7 @@ type MembershipResponse struct {
 
 func (x *MembershipResponse) Reset() {
 	*x = MembershipResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3009,7 +3161,7 @@ func (x *MembershipResponse) String() string {
 func (*MembershipResponse) ProtoMessage() {}
 
 func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3022,7 +3174,7 @@ func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipResponse.ProtoReflect.Descriptor instead.
 func (*MembershipResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *MembershipResponse) GetConfigIndex() uint64 {
@@ -3045,7 +3197,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3057,7 +3209,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3070,7 +3222,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TransferLeaderRequest) GetEpoch() uint64 {
@@ -3113,7 +3265,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3125,7 +3277,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3138,7 +3290,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TransferLeaderResponse) GetLeaderId() uint64 {
@@ -3172,7 +3324,7 @@ type SetLeaderEvictionRequest struct {
 
 func (x *SetLeaderEvictionRequest) Reset() {
 	*x = SetLeaderEvictionRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3184,7 +3336,7 @@ func (x *SetLeaderEvictionRequest) String() string {
 func (*SetLeaderEvictionRequest) ProtoMessage() {}
 
 func (x *SetLeaderEvictionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3197,7 +3349,7 @@ func (x *SetLeaderEvictionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLeaderEvictionRequest.ProtoReflect.Descriptor instead.
 func (*SetLeaderEvictionRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetLeaderEvictionRequest) GetEpoch() uint64 {
@@ -3224,7 +3376,7 @@ type SetLeaderEvictionResponse struct {
 
 func (x *SetLeaderEvictionResponse) Reset() {
 	*x = SetLeaderEvictionResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3388,7 @@ func (x *SetLeaderEvictionResponse) String() string {
 func (*SetLeaderEvictionResponse) ProtoMessage() {}
 
 func (x *SetLeaderEvictionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3401,7 @@ func (x *SetLeaderEvictionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLeaderEvictionResponse.ProtoReflect.Descriptor instead.
 func (*SetLeaderEvictionResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetLeaderEvictionResponse) GetLeaders() uint32 {
@@ -3269,7 +3421,7 @@ type SetDrainingRequest struct {
 
 func (x *SetDrainingRequest) Reset() {
 	*x = SetDrainingRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3433,7 @@ func (x *SetDrainingRequest) String() string {
 func (*SetDrainingRequest) ProtoMessage() {}
 
 func (x *SetDrainingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3446,7 @@ func (x *SetDrainingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDrainingRequest.ProtoReflect.Descriptor instead.
 func (*SetDrainingRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetDrainingRequest) GetEpoch() uint64 {
@@ -3321,7 +3473,7 @@ type SetDrainingResponse struct {
 
 func (x *SetDrainingResponse) Reset() {
 	*x = SetDrainingResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3333,7 +3485,7 @@ func (x *SetDrainingResponse) String() string {
 func (*SetDrainingResponse) ProtoMessage() {}
 
 func (x *SetDrainingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3346,7 +3498,7 @@ func (x *SetDrainingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDrainingResponse.ProtoReflect.Descriptor instead.
 func (*SetDrainingResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetDrainingResponse) GetReplicas() uint32 {
@@ -3368,7 +3520,7 @@ type DestroyReplicaRequest struct {
 
 func (x *DestroyReplicaRequest) Reset() {
 	*x = DestroyReplicaRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3532,7 @@ func (x *DestroyReplicaRequest) String() string {
 func (*DestroyReplicaRequest) ProtoMessage() {}
 
 func (x *DestroyReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3545,7 @@ func (x *DestroyReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyReplicaRequest.ProtoReflect.Descriptor instead.
 func (*DestroyReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DestroyReplicaRequest) GetEpoch() uint64 {
@@ -3427,7 +3579,7 @@ type DestroyReplicaResponse struct {
 
 func (x *DestroyReplicaResponse) Reset() {
 	*x = DestroyReplicaResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3439,7 +3591,7 @@ func (x *DestroyReplicaResponse) String() string {
 func (*DestroyReplicaResponse) ProtoMessage() {}
 
 func (x *DestroyReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3452,7 +3604,7 @@ func (x *DestroyReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyReplicaResponse.ProtoReflect.Descriptor instead.
 func (*DestroyReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DestroyReplicaResponse) GetDestroyed() bool {
@@ -3474,7 +3626,7 @@ type DestroyGroupRequest struct {
 
 func (x *DestroyGroupRequest) Reset() {
 	*x = DestroyGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3486,7 +3638,7 @@ func (x *DestroyGroupRequest) String() string {
 func (*DestroyGroupRequest) ProtoMessage() {}
 
 func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3499,7 +3651,7 @@ func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DestroyGroupRequest) GetEpoch() uint64 {
@@ -3532,7 +3684,7 @@ type DestroyGroupResponse struct {
 
 func (x *DestroyGroupResponse) Reset() {
 	*x = DestroyGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3544,7 +3696,7 @@ func (x *DestroyGroupResponse) String() string {
 func (*DestroyGroupResponse) ProtoMessage() {}
 
 func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3557,7 +3709,7 @@ func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupResponse.ProtoReflect.Descriptor instead.
 func (*DestroyGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DestroyGroupResponse) GetDestroyed() bool {
@@ -3577,7 +3729,7 @@ type TombstoneRequest struct {
 
 func (x *TombstoneRequest) Reset() {
 	*x = TombstoneRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +3741,7 @@ func (x *TombstoneRequest) String() string {
 func (*TombstoneRequest) ProtoMessage() {}
 
 func (x *TombstoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +3754,7 @@ func (x *TombstoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TombstoneRequest.ProtoReflect.Descriptor instead.
 func (*TombstoneRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TombstoneRequest) GetEpoch() uint64 {
@@ -3627,7 +3779,7 @@ type TombstoneResponse struct {
 
 func (x *TombstoneResponse) Reset() {
 	*x = TombstoneResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3639,7 +3791,7 @@ func (x *TombstoneResponse) String() string {
 func (*TombstoneResponse) ProtoMessage() {}
 
 func (x *TombstoneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3652,7 +3804,7 @@ func (x *TombstoneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TombstoneResponse.ProtoReflect.Descriptor instead.
 func (*TombstoneResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 // A group of the cluster, wherever its replicas are.
@@ -3671,7 +3823,7 @@ type KnownGroup struct {
 
 func (x *KnownGroup) Reset() {
 	*x = KnownGroup{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3683,7 +3835,7 @@ func (x *KnownGroup) String() string {
 func (*KnownGroup) ProtoMessage() {}
 
 func (x *KnownGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3696,7 +3848,7 @@ func (x *KnownGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGroup.ProtoReflect.Descriptor instead.
 func (*KnownGroup) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *KnownGroup) GetGroupId() uint32 {
@@ -3737,7 +3889,7 @@ type RecordGroupsRequest struct {
 
 func (x *RecordGroupsRequest) Reset() {
 	*x = RecordGroupsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3749,7 +3901,7 @@ func (x *RecordGroupsRequest) String() string {
 func (*RecordGroupsRequest) ProtoMessage() {}
 
 func (x *RecordGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3762,7 +3914,7 @@ func (x *RecordGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGroupsRequest.ProtoReflect.Descriptor instead.
 func (*RecordGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RecordGroupsRequest) GetEpoch() uint64 {
@@ -3787,7 +3939,7 @@ type RecordGroupsResponse struct {
 
 func (x *RecordGroupsResponse) Reset() {
 	*x = RecordGroupsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3799,7 +3951,7 @@ func (x *RecordGroupsResponse) String() string {
 func (*RecordGroupsResponse) ProtoMessage() {}
 
 func (x *RecordGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3812,7 +3964,7 @@ func (x *RecordGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGroupsResponse.ProtoReflect.Descriptor instead.
 func (*RecordGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 type AcceptLossRequest struct {
@@ -3831,7 +3983,7 @@ type AcceptLossRequest struct {
 
 func (x *AcceptLossRequest) Reset() {
 	*x = AcceptLossRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3843,7 +3995,7 @@ func (x *AcceptLossRequest) String() string {
 func (*AcceptLossRequest) ProtoMessage() {}
 
 func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3856,7 +4008,7 @@ func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AcceptLossRequest) GetEpoch() uint64 {
@@ -3903,7 +4055,7 @@ type AcceptLossResponse struct {
 
 func (x *AcceptLossResponse) Reset() {
 	*x = AcceptLossResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3915,7 +4067,7 @@ func (x *AcceptLossResponse) String() string {
 func (*AcceptLossResponse) ProtoMessage() {}
 
 func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3928,7 +4080,7 @@ func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AcceptLossResponse) GetAccepted() bool {
@@ -3947,7 +4099,7 @@ type TreeDigestRequest struct {
 
 func (x *TreeDigestRequest) Reset() {
 	*x = TreeDigestRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3959,7 +4111,7 @@ func (x *TreeDigestRequest) String() string {
 func (*TreeDigestRequest) ProtoMessage() {}
 
 func (x *TreeDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3972,7 +4124,7 @@ func (x *TreeDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDigestRequest.ProtoReflect.Descriptor instead.
 func (*TreeDigestRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TreeDigestRequest) GetGroupId() uint32 {
@@ -3994,7 +4146,7 @@ type TreeDigestResponse struct {
 
 func (x *TreeDigestResponse) Reset() {
 	*x = TreeDigestResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4006,7 +4158,7 @@ func (x *TreeDigestResponse) String() string {
 func (*TreeDigestResponse) ProtoMessage() {}
 
 func (x *TreeDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4019,7 +4171,7 @@ func (x *TreeDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDigestResponse.ProtoReflect.Descriptor instead.
 func (*TreeDigestResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TreeDigestResponse) GetAppliedIndex() uint64 {
@@ -4054,7 +4206,7 @@ type RepairReplicaRequest struct {
 
 func (x *RepairReplicaRequest) Reset() {
 	*x = RepairReplicaRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4066,7 +4218,7 @@ func (x *RepairReplicaRequest) String() string {
 func (*RepairReplicaRequest) ProtoMessage() {}
 
 func (x *RepairReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4079,7 +4231,7 @@ func (x *RepairReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReplicaRequest.ProtoReflect.Descriptor instead.
 func (*RepairReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RepairReplicaRequest) GetGroupId() uint32 {
@@ -4104,7 +4256,7 @@ type RepairReplicaResponse struct {
 
 func (x *RepairReplicaResponse) Reset() {
 	*x = RepairReplicaResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4116,7 +4268,7 @@ func (x *RepairReplicaResponse) String() string {
 func (*RepairReplicaResponse) ProtoMessage() {}
 
 func (x *RepairReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4129,7 +4281,7 @@ func (x *RepairReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReplicaResponse.ProtoReflect.Descriptor instead.
 func (*RepairReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 // The state of a replica before it was replaced: a file of JSON Lines in the node's data directory.
@@ -4151,7 +4303,7 @@ type SetAside struct {
 
 func (x *SetAside) Reset() {
 	*x = SetAside{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4315,7 @@ func (x *SetAside) String() string {
 func (*SetAside) ProtoMessage() {}
 
 func (x *SetAside) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4328,7 @@ func (x *SetAside) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAside.ProtoReflect.Descriptor instead.
 func (*SetAside) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetAside) GetName() string {
@@ -4229,7 +4381,7 @@ type ListSetAsideRequest struct {
 
 func (x *ListSetAsideRequest) Reset() {
 	*x = ListSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4241,7 +4393,7 @@ func (x *ListSetAsideRequest) String() string {
 func (*ListSetAsideRequest) ProtoMessage() {}
 
 func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4254,7 +4406,7 @@ func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ListSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 type ListSetAsideResponse struct {
@@ -4267,7 +4419,7 @@ type ListSetAsideResponse struct {
 
 func (x *ListSetAsideResponse) Reset() {
 	*x = ListSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4279,7 +4431,7 @@ func (x *ListSetAsideResponse) String() string {
 func (*ListSetAsideResponse) ProtoMessage() {}
 
 func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4292,7 +4444,7 @@ func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ListSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListSetAsideResponse) GetStates() []*SetAside {
@@ -4313,7 +4465,7 @@ type ReadSetAsideRequest struct {
 
 func (x *ReadSetAsideRequest) Reset() {
 	*x = ReadSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4325,7 +4477,7 @@ func (x *ReadSetAsideRequest) String() string {
 func (*ReadSetAsideRequest) ProtoMessage() {}
 
 func (x *ReadSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4338,7 +4490,7 @@ func (x *ReadSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ReadSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ReadSetAsideRequest) GetName() string {
@@ -4365,7 +4517,7 @@ type ReadSetAsideResponse struct {
 
 func (x *ReadSetAsideResponse) Reset() {
 	*x = ReadSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4377,7 +4529,7 @@ func (x *ReadSetAsideResponse) String() string {
 func (*ReadSetAsideResponse) ProtoMessage() {}
 
 func (x *ReadSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4390,7 +4542,7 @@ func (x *ReadSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ReadSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ReadSetAsideResponse) GetData() []byte {
@@ -4409,7 +4561,7 @@ type RemoveSetAsideRequest struct {
 
 func (x *RemoveSetAsideRequest) Reset() {
 	*x = RemoveSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4573,7 @@ func (x *RemoveSetAsideRequest) String() string {
 func (*RemoveSetAsideRequest) ProtoMessage() {}
 
 func (x *RemoveSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4586,7 @@ func (x *RemoveSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RemoveSetAsideRequest) GetName() string {
@@ -4453,7 +4605,7 @@ type RemoveSetAsideResponse struct {
 
 func (x *RemoveSetAsideResponse) Reset() {
 	*x = RemoveSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4465,7 +4617,7 @@ func (x *RemoveSetAsideResponse) String() string {
 func (*RemoveSetAsideResponse) ProtoMessage() {}
 
 func (x *RemoveSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4478,7 +4630,7 @@ func (x *RemoveSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*RemoveSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RemoveSetAsideResponse) GetRemoved() bool {
@@ -4505,7 +4657,7 @@ type GroupOrigin struct {
 
 func (x *GroupOrigin) Reset() {
 	*x = GroupOrigin{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4517,7 +4669,7 @@ func (x *GroupOrigin) String() string {
 func (*GroupOrigin) ProtoMessage() {}
 
 func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4530,7 +4682,7 @@ func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOrigin.ProtoReflect.Descriptor instead.
 func (*GroupOrigin) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GroupOrigin) GetBackup() string {
@@ -4574,7 +4726,7 @@ type BackupGroupRequest struct {
 
 func (x *BackupGroupRequest) Reset() {
 	*x = BackupGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4586,7 +4738,7 @@ func (x *BackupGroupRequest) String() string {
 func (*BackupGroupRequest) ProtoMessage() {}
 
 func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4599,7 +4751,7 @@ func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupGroupRequest.ProtoReflect.Descriptor instead.
 func (*BackupGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *BackupGroupRequest) GetGroupId() uint32 {
@@ -4637,7 +4789,7 @@ type BackupChunk struct {
 
 func (x *BackupChunk) Reset() {
 	*x = BackupChunk{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4649,7 +4801,7 @@ func (x *BackupChunk) String() string {
 func (*BackupChunk) ProtoMessage() {}
 
 func (x *BackupChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4662,7 +4814,7 @@ func (x *BackupChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
 func (*BackupChunk) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *BackupChunk) GetPart() isBackupChunk_Part {
@@ -4734,7 +4886,7 @@ type BackupHeader struct {
 	DataFormat uint32 `protobuf:"varint,6,opt,name=data_format,json=dataFormat,proto3" json:"data_format,omitempty"`
 	// About how much memory the state takes.
 	MemoryBytes uint64 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	// Only for a shard. It can be restored as the shard of this number in a keyspace of this name.
+	// Only for a shard. It can be restored in a keyspace of this name: as itself, or as a shard that has split from it.
 	Shard         *Shard `protobuf:"bytes,8,opt,name=shard,proto3" json:"shard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4742,7 +4894,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4754,7 +4906,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4767,7 +4919,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -4839,7 +4991,7 @@ type RecordsSum struct {
 
 func (x *RecordsSum) Reset() {
 	*x = RecordsSum{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4851,7 +5003,7 @@ func (x *RecordsSum) String() string {
 func (*RecordsSum) ProtoMessage() {}
 
 func (x *RecordsSum) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4864,7 +5016,7 @@ func (x *RecordsSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsSum.ProtoReflect.Descriptor instead.
 func (*RecordsSum) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RecordsSum) GetRecords() uint64 {
@@ -4899,7 +5051,7 @@ type RestoreGroupRequest struct {
 
 func (x *RestoreGroupRequest) Reset() {
 	*x = RestoreGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4911,7 +5063,7 @@ func (x *RestoreGroupRequest) String() string {
 func (*RestoreGroupRequest) ProtoMessage() {}
 
 func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4924,7 +5076,7 @@ func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RestoreGroupRequest) GetHeader() *RestoreHeader {
@@ -4956,7 +5108,7 @@ type RestoreHeader struct {
 
 func (x *RestoreHeader) Reset() {
 	*x = RestoreHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4968,7 +5120,7 @@ func (x *RestoreHeader) String() string {
 func (*RestoreHeader) ProtoMessage() {}
 
 func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4981,7 +5133,7 @@ func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreHeader.ProtoReflect.Descriptor instead.
 func (*RestoreHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RestoreHeader) GetClusterId() string {
@@ -5028,7 +5180,7 @@ type RestoreGroupResponse struct {
 
 func (x *RestoreGroupResponse) Reset() {
 	*x = RestoreGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5040,7 +5192,7 @@ func (x *RestoreGroupResponse) String() string {
 func (*RestoreGroupResponse) ProtoMessage() {}
 
 func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5053,7 +5205,7 @@ func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RestoreGroupResponse) GetIndex() uint64 {
@@ -5082,7 +5234,7 @@ type ReviveGroupRequest struct {
 
 func (x *ReviveGroupRequest) Reset() {
 	*x = ReviveGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5094,7 +5246,7 @@ func (x *ReviveGroupRequest) String() string {
 func (*ReviveGroupRequest) ProtoMessage() {}
 
 func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5107,7 +5259,7 @@ func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupRequest.ProtoReflect.Descriptor instead.
 func (*ReviveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReviveGroupRequest) GetEpoch() uint64 {
@@ -5175,7 +5327,7 @@ type ReviveGroupResponse struct {
 
 func (x *ReviveGroupResponse) Reset() {
 	*x = ReviveGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5187,7 +5339,7 @@ func (x *ReviveGroupResponse) String() string {
 func (*ReviveGroupResponse) ProtoMessage() {}
 
 func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5200,7 +5352,7 @@ func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupResponse.ProtoReflect.Descriptor instead.
 func (*ReviveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReviveGroupResponse) GetRevived() bool {
@@ -5223,7 +5375,7 @@ type DestroyGenerationRequest struct {
 
 func (x *DestroyGenerationRequest) Reset() {
 	*x = DestroyGenerationRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5235,7 +5387,7 @@ func (x *DestroyGenerationRequest) String() string {
 func (*DestroyGenerationRequest) ProtoMessage() {}
 
 func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5248,7 +5400,7 @@ func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGenerationRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGenerationRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DestroyGenerationRequest) GetEpoch() uint64 {
@@ -5295,7 +5447,7 @@ type BackupHistory struct {
 
 func (x *BackupHistory) Reset() {
 	*x = BackupHistory{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5307,7 +5459,7 @@ func (x *BackupHistory) String() string {
 func (*BackupHistory) ProtoMessage() {}
 
 func (x *BackupHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5320,7 +5472,7 @@ func (x *BackupHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHistory.ProtoReflect.Descriptor instead.
 func (*BackupHistory) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *BackupHistory) GetNewestId() string {
@@ -5365,7 +5517,7 @@ type RestoreState struct {
 
 func (x *RestoreState) Reset() {
 	*x = RestoreState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5377,7 +5529,7 @@ func (x *RestoreState) String() string {
 func (*RestoreState) ProtoMessage() {}
 
 func (x *RestoreState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5390,7 +5542,7 @@ func (x *RestoreState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreState.ProtoReflect.Descriptor instead.
 func (*RestoreState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RestoreState) GetRevision() uint64 {
@@ -5432,7 +5584,7 @@ type UnfinishedRestore struct {
 
 func (x *UnfinishedRestore) Reset() {
 	*x = UnfinishedRestore{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5444,7 +5596,7 @@ func (x *UnfinishedRestore) String() string {
 func (*UnfinishedRestore) ProtoMessage() {}
 
 func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5457,7 +5609,7 @@ func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedRestore.ProtoReflect.Descriptor instead.
 func (*UnfinishedRestore) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *UnfinishedRestore) GetBackup() string {
@@ -5504,7 +5656,7 @@ type ListDestroyedRequest struct {
 
 func (x *ListDestroyedRequest) Reset() {
 	*x = ListDestroyedRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5516,7 +5668,7 @@ func (x *ListDestroyedRequest) String() string {
 func (*ListDestroyedRequest) ProtoMessage() {}
 
 func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5529,7 +5681,7 @@ func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDestroyedRequest.ProtoReflect.Descriptor instead.
 func (*ListDestroyedRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListDestroyedRequest) GetGroupIds() []uint32 {
@@ -5548,7 +5700,7 @@ type ListDestroyedResponse struct {
 
 func (x *ListDestroyedResponse) Reset() {
 	*x = ListDestroyedResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5712,7 @@ func (x *ListDestroyedResponse) String() string {
 func (*ListDestroyedResponse) ProtoMessage() {}
 
 func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5725,7 @@ func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDestroyedResponse.ProtoReflect.Descriptor instead.
 func (*ListDestroyedResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListDestroyedResponse) GetGenerations() []uint64 {
@@ -5594,7 +5746,7 @@ type RecordBackupRequest struct {
 
 func (x *RecordBackupRequest) Reset() {
 	*x = RecordBackupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5606,7 +5758,7 @@ func (x *RecordBackupRequest) String() string {
 func (*RecordBackupRequest) ProtoMessage() {}
 
 func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5619,7 +5771,7 @@ func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackupRequest.ProtoReflect.Descriptor instead.
 func (*RecordBackupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RecordBackupRequest) GetId() string {
@@ -5647,7 +5799,7 @@ type RecordRestoreRequest struct {
 
 func (x *RecordRestoreRequest) Reset() {
 	*x = RecordRestoreRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5659,7 +5811,7 @@ func (x *RecordRestoreRequest) String() string {
 func (*RecordRestoreRequest) ProtoMessage() {}
 
 func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5672,7 +5824,7 @@ func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RecordRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RecordRestoreRequest) GetAtMs() uint64 {
@@ -5714,14 +5866,18 @@ type Keyspace struct {
 	// While it is being restored: the backup. Its shards are never created empty.
 	Backup string `protobuf:"bytes,9,opt,name=backup,proto3" json:"backup,omitempty"`
 	// While it is being created: the index at which its shards begin.
-	FirstIndex    uint64 `protobuf:"varint,10,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
+	FirstIndex uint64 `protobuf:"varint,10,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
+	// Its shards split by themselves until there are this many; 0 = never.
+	MaxShards uint32 `protobuf:"varint,11,opt,name=max_shards,json=maxShards,proto3" json:"max_shards,omitempty"`
+	// Only in ListKeyspaces, and only once the keyspace has split, or should.
+	Growth        *Growth `protobuf:"bytes,12,opt,name=growth,proto3" json:"growth,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5733,7 +5889,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5746,7 +5902,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Keyspace) GetName() string {
@@ -5819,6 +5975,166 @@ func (x *Keyspace) GetFirstIndex() uint64 {
 	return 0
 }
 
+func (x *Keyspace) GetMaxShards() uint32 {
+	if x != nil {
+		return x.MaxShards
+	}
+	return 0
+}
+
+func (x *Keyspace) GetGrowth() *Growth {
+	if x != nil {
+		return x.Growth
+	}
+	return nil
+}
+
+// How a keyspace gets more shards. An administrator adds `split`, and the nodes do the rest.
+type Growth struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The split in progress.
+	Split *Split `protobuf:"bytes,1,opt,name=split,proto3" json:"split,omitempty"`
+	// For people: why the last split began, or why the next one does not.
+	Note string `protobuf:"bytes,2,opt,name=note,proto3" json:"note,omitempty"`
+	// Why the last split was undone; empty if it was not.
+	Failure string `protobuf:"bytes,3,opt,name=failure,proto3" json:"failure,omitempty"`
+	// When the last split ended, in ms since the Unix epoch.
+	EndedAtMs uint64 `protobuf:"varint,4,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
+	// The beginning of the partition that the note is about. Only for callers that may operate.
+	Partition     string `protobuf:"bytes,5,opt,name=partition,proto3" json:"partition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Growth) Reset() {
+	*x = Growth{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Growth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Growth) ProtoMessage() {}
+
+func (x *Growth) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Growth.ProtoReflect.Descriptor instead.
+func (*Growth) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *Growth) GetSplit() *Split {
+	if x != nil {
+		return x.Split
+	}
+	return nil
+}
+
+func (x *Growth) GetNote() string {
+	if x != nil {
+		return x.Note
+	}
+	return ""
+}
+
+func (x *Growth) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+func (x *Growth) GetEndedAtMs() uint64 {
+	if x != nil {
+		return x.EndedAtMs
+	}
+	return 0
+}
+
+func (x *Growth) GetPartition() string {
+	if x != nil {
+		return x.Partition
+	}
+	return ""
+}
+
+// A new shard takes half of the partitions of its parent, whose number lacks the highest bit of its own.
+type Split struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the new shard. It has the partitions once `shards` includes it.
+	Shard uint32 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// Its voters. The first one leads first.
+	Nodes []uint64 `protobuf:"varint,2,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`
+	// From then on: the index at which the parent began the copy that counts.
+	Attempt       uint64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Split) Reset() {
+	*x = Split{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Split) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Split) ProtoMessage() {}
+
+func (x *Split) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Split.ProtoReflect.Descriptor instead.
+func (*Split) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *Split) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *Split) GetNodes() []uint64 {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *Split) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
 type FirstMembers struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first one leads first.
@@ -5829,7 +6145,7 @@ type FirstMembers struct {
 
 func (x *FirstMembers) Reset() {
 	*x = FirstMembers{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5841,7 +6157,7 @@ func (x *FirstMembers) String() string {
 func (*FirstMembers) ProtoMessage() {}
 
 func (x *FirstMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5854,7 +6170,7 @@ func (x *FirstMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstMembers.ProtoReflect.Descriptor instead.
 func (*FirstMembers) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FirstMembers) GetNodes() []uint64 {
@@ -5878,7 +6194,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5890,7 +6206,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5903,7 +6219,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Shard) GetKeyspace() string {
@@ -5945,7 +6261,7 @@ type GetKeyspaceRequest struct {
 
 func (x *GetKeyspaceRequest) Reset() {
 	*x = GetKeyspaceRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5957,7 +6273,7 @@ func (x *GetKeyspaceRequest) String() string {
 func (*GetKeyspaceRequest) ProtoMessage() {}
 
 func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5970,7 +6286,7 @@ func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*GetKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GetKeyspaceRequest) GetName() string {
@@ -5997,7 +6313,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6009,7 +6325,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6022,7 +6338,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ListKeyspacesRequest) GetFresh() bool {
@@ -6046,7 +6362,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6058,7 +6374,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6071,7 +6387,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -6106,7 +6422,7 @@ type DefineShardRequest struct {
 
 func (x *DefineShardRequest) Reset() {
 	*x = DefineShardRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6118,7 +6434,7 @@ func (x *DefineShardRequest) String() string {
 func (*DefineShardRequest) ProtoMessage() {}
 
 func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6131,7 +6447,7 @@ func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardRequest.ProtoReflect.Descriptor instead.
 func (*DefineShardRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DefineShardRequest) GetEpoch() uint64 {
@@ -6163,7 +6479,7 @@ type DefineShardResponse struct {
 
 func (x *DefineShardResponse) Reset() {
 	*x = DefineShardResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6175,7 +6491,7 @@ func (x *DefineShardResponse) String() string {
 func (*DefineShardResponse) ProtoMessage() {}
 
 func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6188,7 +6504,7 @@ func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardResponse.ProtoReflect.Descriptor instead.
 func (*DefineShardResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
@@ -6196,7 +6512,8 @@ var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
 const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13dtkv/v1/admin.proto\x12\adtkv.v1\x1a\x10dtkv/v1/kv.proto\"\x11\n" +
-	"\x0fIdentityRequest\"\xca\t\n" +
+	"\x0fIdentityRequest\"\x85\n" +
+	"\n" +
 	"\x10IdentityResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6234,7 +6551,16 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x0eawaits_restore\x18) \x01(\bR\rawaitsRestore\x126\n" +
 	"\fknown_groups\x18- \x03(\v2\x13.dtkv.v1.KnownGroupR\vknownGroups\x12+\n" +
 	"\x06health\x182 \x01(\v2\x13.dtkv.v1.NodeHealthR\x06health\x12(\n" +
-	"\x10next_first_index\x18< \x01(\x04R\x0enextFirstIndex\"\x94\x03\n" +
+	"\x10next_first_index\x18< \x01(\x04R\x0enextFirstIndex\x12\x12\n" +
+	"\x04zone\x18= \x01(\tR\x04zone\x12%\n" +
+	"\x04load\x18> \x01(\v2\x11.dtkv.v1.NodeLoadR\x04load\"|\n" +
+	"\bNodeLoad\x12+\n" +
+	"\x11processor_percent\x18\x01 \x01(\rR\x10processorPercent\x12\x17\n" +
+	"\abusy_ms\x18\x02 \x01(\x04R\x06busyMs\x12*\n" +
+	"\x06groups\x18\x03 \x03(\v2\x12.dtkv.v1.GroupLoadR\x06groups\"Z\n" +
+	"\tGroupLoad\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x122\n" +
+	"\x15operations_per_second\x18\x02 \x01(\x04R\x13operationsPerSecond\"\x94\x03\n" +
 	"\n" +
 	"NodeHealth\x12\x1a\n" +
 	"\bstopping\x18\x01 \x01(\bR\bstopping\x12 \n" +
@@ -6327,8 +6653,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06groups\x18\x01 \x03(\v2\x14.dtkv.v1.GroupStatusR\x06groups\"I\n" +
 	"\x12GroupStatusRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x18\n" +
-	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xe7\n" +
-	"\n" +
+	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xc1\v\n" +
 	"\vGroupStatus\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12!\n" +
@@ -6378,7 +6703,9 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\tpinned_ms\x18F \x01(\x04R\bpinnedMs\x12$\n" +
 	"\x0ecommit_wait_ms\x182 \x01(\x04R\fcommitWaitMs\x12\x1f\n" +
 	"\vfirst_index\x18< \x01(\x04R\n" +
-	"firstIndex\"\x9e\x01\n" +
+	"firstIndex\x12+\n" +
+	"\x11largest_partition\x18H \x01(\fR\x10largestPartition\x12+\n" +
+	"\x11busiest_partition\x18I \x01(\fR\x10busiestPartition\"\x9e\x01\n" +
 	"\fPeerProgress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vmatch_index\x18\x02 \x01(\x04R\n" +
@@ -6625,7 +6952,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"P\n" +
 	"\x14RecordRestoreRequest\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x04R\x04atMs\x12#\n" +
-	"\rrestored_from\x18\x02 \x01(\tR\frestoredFrom\"\xac\x03\n" +
+	"\rrestored_from\x18\x02 \x01(\tR\frestoredFrom\"\xf4\x03\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12*\n" +
@@ -6639,14 +6966,27 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06backup\x18\t \x01(\tR\x06backup\x12\x1f\n" +
 	"\vfirst_index\x18\n" +
 	" \x01(\x04R\n" +
-	"firstIndex\"\x10\n" +
+	"firstIndex\x12\x1d\n" +
+	"\n" +
+	"max_shards\x18\v \x01(\rR\tmaxShards\x12'\n" +
+	"\x06growth\x18\f \x01(\v2\x0f.dtkv.v1.GrowthR\x06growth\"\x10\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04TREE\x10\x00\"0\n" +
 	"\x05State\x12\f\n" +
 	"\bCREATING\x10\x00\x12\t\n" +
 	"\x05READY\x10\x01\x12\x0e\n" +
 	"\n" +
-	"DESTROYING\x10\x02\"$\n" +
+	"DESTROYING\x10\x02\"\x9a\x01\n" +
+	"\x06Growth\x12$\n" +
+	"\x05split\x18\x01 \x01(\v2\x0e.dtkv.v1.SplitR\x05split\x12\x12\n" +
+	"\x04note\x18\x02 \x01(\tR\x04note\x12\x18\n" +
+	"\afailure\x18\x03 \x01(\tR\afailure\x12\x1e\n" +
+	"\vended_at_ms\x18\x04 \x01(\x04R\tendedAtMs\x12\x1c\n" +
+	"\tpartition\x18\x05 \x01(\tR\tpartition\"M\n" +
+	"\x05Split\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05nodes\x18\x02 \x03(\x04R\x05nodes\x12\x18\n" +
+	"\aattempt\x18\x03 \x01(\x04R\aattempt\"$\n" +
 	"\fFirstMembers\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\x04R\x05nodes\"z\n" +
 	"\x05Shard\x12\x1a\n" +
@@ -6740,7 +7080,7 @@ func file_dtkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_dtkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
+var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
 var file_dtkv_v1_admin_proto_goTypes = []any{
 	(Role)(0),                             // 0: dtkv.v1.Role
 	(Integrity)(0),                        // 1: dtkv.v1.Integrity
@@ -6748,215 +7088,223 @@ var file_dtkv_v1_admin_proto_goTypes = []any{
 	(Keyspace_State)(0),                   // 3: dtkv.v1.Keyspace.State
 	(*IdentityRequest)(nil),               // 4: dtkv.v1.IdentityRequest
 	(*IdentityResponse)(nil),              // 5: dtkv.v1.IdentityResponse
-	(*NodeHealth)(nil),                    // 6: dtkv.v1.NodeHealth
-	(*KeyspaceActivity)(nil),              // 7: dtkv.v1.KeyspaceActivity
-	(*PeerLink)(nil),                      // 8: dtkv.v1.PeerLink
-	(*TlsState)(nil),                      // 9: dtkv.v1.TlsState
-	(*ClientConnections)(nil),             // 10: dtkv.v1.ClientConnections
-	(*AccessState)(nil),                   // 11: dtkv.v1.AccessState
-	(*WhoAmIRequest)(nil),                 // 12: dtkv.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),                // 13: dtkv.v1.WhoAmIResponse
-	(*LimitsRequest)(nil),                 // 14: dtkv.v1.LimitsRequest
-	(*LimitsResponse)(nil),                // 15: dtkv.v1.LimitsResponse
-	(*ListGroupsRequest)(nil),             // 16: dtkv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),            // 17: dtkv.v1.ListGroupsResponse
-	(*GroupStatusRequest)(nil),            // 18: dtkv.v1.GroupStatusRequest
-	(*GroupStatus)(nil),                   // 19: dtkv.v1.GroupStatus
-	(*PeerProgress)(nil),                  // 20: dtkv.v1.PeerProgress
-	(*ListNodesRequest)(nil),              // 21: dtkv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),             // 22: dtkv.v1.ListNodesResponse
-	(*NodeStatus)(nil),                    // 23: dtkv.v1.NodeStatus
-	(*AddNodesRequest)(nil),               // 24: dtkv.v1.AddNodesRequest
-	(*AddNodesResponse)(nil),              // 25: dtkv.v1.AddNodesResponse
-	(*ExternalAddress)(nil),               // 26: dtkv.v1.ExternalAddress
-	(*ListExternalAddressesRequest)(nil),  // 27: dtkv.v1.ListExternalAddressesRequest
-	(*ListExternalAddressesResponse)(nil), // 28: dtkv.v1.ListExternalAddressesResponse
-	(*SetExternalAddressesRequest)(nil),   // 29: dtkv.v1.SetExternalAddressesRequest
-	(*SetExternalAddressesResponse)(nil),  // 30: dtkv.v1.SetExternalAddressesResponse
-	(*JoinClusterRequest)(nil),            // 31: dtkv.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),           // 32: dtkv.v1.JoinClusterResponse
-	(*BootstrapRequest)(nil),              // 33: dtkv.v1.BootstrapRequest
-	(*BootstrapResponse)(nil),             // 34: dtkv.v1.BootstrapResponse
-	(*AddLearnerRequest)(nil),             // 35: dtkv.v1.AddLearnerRequest
-	(*ChangeMembershipRequest)(nil),       // 36: dtkv.v1.ChangeMembershipRequest
-	(*MembershipResponse)(nil),            // 37: dtkv.v1.MembershipResponse
-	(*TransferLeaderRequest)(nil),         // 38: dtkv.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),        // 39: dtkv.v1.TransferLeaderResponse
-	(*SetLeaderEvictionRequest)(nil),      // 40: dtkv.v1.SetLeaderEvictionRequest
-	(*SetLeaderEvictionResponse)(nil),     // 41: dtkv.v1.SetLeaderEvictionResponse
-	(*SetDrainingRequest)(nil),            // 42: dtkv.v1.SetDrainingRequest
-	(*SetDrainingResponse)(nil),           // 43: dtkv.v1.SetDrainingResponse
-	(*DestroyReplicaRequest)(nil),         // 44: dtkv.v1.DestroyReplicaRequest
-	(*DestroyReplicaResponse)(nil),        // 45: dtkv.v1.DestroyReplicaResponse
-	(*DestroyGroupRequest)(nil),           // 46: dtkv.v1.DestroyGroupRequest
-	(*DestroyGroupResponse)(nil),          // 47: dtkv.v1.DestroyGroupResponse
-	(*TombstoneRequest)(nil),              // 48: dtkv.v1.TombstoneRequest
-	(*TombstoneResponse)(nil),             // 49: dtkv.v1.TombstoneResponse
-	(*KnownGroup)(nil),                    // 50: dtkv.v1.KnownGroup
-	(*RecordGroupsRequest)(nil),           // 51: dtkv.v1.RecordGroupsRequest
-	(*RecordGroupsResponse)(nil),          // 52: dtkv.v1.RecordGroupsResponse
-	(*AcceptLossRequest)(nil),             // 53: dtkv.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),            // 54: dtkv.v1.AcceptLossResponse
-	(*TreeDigestRequest)(nil),             // 55: dtkv.v1.TreeDigestRequest
-	(*TreeDigestResponse)(nil),            // 56: dtkv.v1.TreeDigestResponse
-	(*RepairReplicaRequest)(nil),          // 57: dtkv.v1.RepairReplicaRequest
-	(*RepairReplicaResponse)(nil),         // 58: dtkv.v1.RepairReplicaResponse
-	(*SetAside)(nil),                      // 59: dtkv.v1.SetAside
-	(*ListSetAsideRequest)(nil),           // 60: dtkv.v1.ListSetAsideRequest
-	(*ListSetAsideResponse)(nil),          // 61: dtkv.v1.ListSetAsideResponse
-	(*ReadSetAsideRequest)(nil),           // 62: dtkv.v1.ReadSetAsideRequest
-	(*ReadSetAsideResponse)(nil),          // 63: dtkv.v1.ReadSetAsideResponse
-	(*RemoveSetAsideRequest)(nil),         // 64: dtkv.v1.RemoveSetAsideRequest
-	(*RemoveSetAsideResponse)(nil),        // 65: dtkv.v1.RemoveSetAsideResponse
-	(*GroupOrigin)(nil),                   // 66: dtkv.v1.GroupOrigin
-	(*BackupGroupRequest)(nil),            // 67: dtkv.v1.BackupGroupRequest
-	(*BackupChunk)(nil),                   // 68: dtkv.v1.BackupChunk
-	(*BackupHeader)(nil),                  // 69: dtkv.v1.BackupHeader
-	(*RecordsSum)(nil),                    // 70: dtkv.v1.RecordsSum
-	(*RestoreGroupRequest)(nil),           // 71: dtkv.v1.RestoreGroupRequest
-	(*RestoreHeader)(nil),                 // 72: dtkv.v1.RestoreHeader
-	(*RestoreGroupResponse)(nil),          // 73: dtkv.v1.RestoreGroupResponse
-	(*ReviveGroupRequest)(nil),            // 74: dtkv.v1.ReviveGroupRequest
-	(*ReviveGroupResponse)(nil),           // 75: dtkv.v1.ReviveGroupResponse
-	(*DestroyGenerationRequest)(nil),      // 76: dtkv.v1.DestroyGenerationRequest
-	(*BackupHistory)(nil),                 // 77: dtkv.v1.BackupHistory
-	(*RestoreState)(nil),                  // 78: dtkv.v1.RestoreState
-	(*UnfinishedRestore)(nil),             // 79: dtkv.v1.UnfinishedRestore
-	(*ListDestroyedRequest)(nil),          // 80: dtkv.v1.ListDestroyedRequest
-	(*ListDestroyedResponse)(nil),         // 81: dtkv.v1.ListDestroyedResponse
-	(*RecordBackupRequest)(nil),           // 82: dtkv.v1.RecordBackupRequest
-	(*RecordRestoreRequest)(nil),          // 83: dtkv.v1.RecordRestoreRequest
-	(*Keyspace)(nil),                      // 84: dtkv.v1.Keyspace
-	(*FirstMembers)(nil),                  // 85: dtkv.v1.FirstMembers
-	(*Shard)(nil),                         // 86: dtkv.v1.Shard
-	(*GetKeyspaceRequest)(nil),            // 87: dtkv.v1.GetKeyspaceRequest
-	(*ListKeyspacesRequest)(nil),          // 88: dtkv.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),         // 89: dtkv.v1.ListKeyspacesResponse
-	(*DefineShardRequest)(nil),            // 90: dtkv.v1.DefineShardRequest
-	(*DefineShardResponse)(nil),           // 91: dtkv.v1.DefineShardResponse
-	(*NodeAddress)(nil),                   // 92: dtkv.v1.NodeAddress
+	(*NodeLoad)(nil),                      // 6: dtkv.v1.NodeLoad
+	(*GroupLoad)(nil),                     // 7: dtkv.v1.GroupLoad
+	(*NodeHealth)(nil),                    // 8: dtkv.v1.NodeHealth
+	(*KeyspaceActivity)(nil),              // 9: dtkv.v1.KeyspaceActivity
+	(*PeerLink)(nil),                      // 10: dtkv.v1.PeerLink
+	(*TlsState)(nil),                      // 11: dtkv.v1.TlsState
+	(*ClientConnections)(nil),             // 12: dtkv.v1.ClientConnections
+	(*AccessState)(nil),                   // 13: dtkv.v1.AccessState
+	(*WhoAmIRequest)(nil),                 // 14: dtkv.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),                // 15: dtkv.v1.WhoAmIResponse
+	(*LimitsRequest)(nil),                 // 16: dtkv.v1.LimitsRequest
+	(*LimitsResponse)(nil),                // 17: dtkv.v1.LimitsResponse
+	(*ListGroupsRequest)(nil),             // 18: dtkv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),            // 19: dtkv.v1.ListGroupsResponse
+	(*GroupStatusRequest)(nil),            // 20: dtkv.v1.GroupStatusRequest
+	(*GroupStatus)(nil),                   // 21: dtkv.v1.GroupStatus
+	(*PeerProgress)(nil),                  // 22: dtkv.v1.PeerProgress
+	(*ListNodesRequest)(nil),              // 23: dtkv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),             // 24: dtkv.v1.ListNodesResponse
+	(*NodeStatus)(nil),                    // 25: dtkv.v1.NodeStatus
+	(*AddNodesRequest)(nil),               // 26: dtkv.v1.AddNodesRequest
+	(*AddNodesResponse)(nil),              // 27: dtkv.v1.AddNodesResponse
+	(*ExternalAddress)(nil),               // 28: dtkv.v1.ExternalAddress
+	(*ListExternalAddressesRequest)(nil),  // 29: dtkv.v1.ListExternalAddressesRequest
+	(*ListExternalAddressesResponse)(nil), // 30: dtkv.v1.ListExternalAddressesResponse
+	(*SetExternalAddressesRequest)(nil),   // 31: dtkv.v1.SetExternalAddressesRequest
+	(*SetExternalAddressesResponse)(nil),  // 32: dtkv.v1.SetExternalAddressesResponse
+	(*JoinClusterRequest)(nil),            // 33: dtkv.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),           // 34: dtkv.v1.JoinClusterResponse
+	(*BootstrapRequest)(nil),              // 35: dtkv.v1.BootstrapRequest
+	(*BootstrapResponse)(nil),             // 36: dtkv.v1.BootstrapResponse
+	(*AddLearnerRequest)(nil),             // 37: dtkv.v1.AddLearnerRequest
+	(*ChangeMembershipRequest)(nil),       // 38: dtkv.v1.ChangeMembershipRequest
+	(*MembershipResponse)(nil),            // 39: dtkv.v1.MembershipResponse
+	(*TransferLeaderRequest)(nil),         // 40: dtkv.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),        // 41: dtkv.v1.TransferLeaderResponse
+	(*SetLeaderEvictionRequest)(nil),      // 42: dtkv.v1.SetLeaderEvictionRequest
+	(*SetLeaderEvictionResponse)(nil),     // 43: dtkv.v1.SetLeaderEvictionResponse
+	(*SetDrainingRequest)(nil),            // 44: dtkv.v1.SetDrainingRequest
+	(*SetDrainingResponse)(nil),           // 45: dtkv.v1.SetDrainingResponse
+	(*DestroyReplicaRequest)(nil),         // 46: dtkv.v1.DestroyReplicaRequest
+	(*DestroyReplicaResponse)(nil),        // 47: dtkv.v1.DestroyReplicaResponse
+	(*DestroyGroupRequest)(nil),           // 48: dtkv.v1.DestroyGroupRequest
+	(*DestroyGroupResponse)(nil),          // 49: dtkv.v1.DestroyGroupResponse
+	(*TombstoneRequest)(nil),              // 50: dtkv.v1.TombstoneRequest
+	(*TombstoneResponse)(nil),             // 51: dtkv.v1.TombstoneResponse
+	(*KnownGroup)(nil),                    // 52: dtkv.v1.KnownGroup
+	(*RecordGroupsRequest)(nil),           // 53: dtkv.v1.RecordGroupsRequest
+	(*RecordGroupsResponse)(nil),          // 54: dtkv.v1.RecordGroupsResponse
+	(*AcceptLossRequest)(nil),             // 55: dtkv.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),            // 56: dtkv.v1.AcceptLossResponse
+	(*TreeDigestRequest)(nil),             // 57: dtkv.v1.TreeDigestRequest
+	(*TreeDigestResponse)(nil),            // 58: dtkv.v1.TreeDigestResponse
+	(*RepairReplicaRequest)(nil),          // 59: dtkv.v1.RepairReplicaRequest
+	(*RepairReplicaResponse)(nil),         // 60: dtkv.v1.RepairReplicaResponse
+	(*SetAside)(nil),                      // 61: dtkv.v1.SetAside
+	(*ListSetAsideRequest)(nil),           // 62: dtkv.v1.ListSetAsideRequest
+	(*ListSetAsideResponse)(nil),          // 63: dtkv.v1.ListSetAsideResponse
+	(*ReadSetAsideRequest)(nil),           // 64: dtkv.v1.ReadSetAsideRequest
+	(*ReadSetAsideResponse)(nil),          // 65: dtkv.v1.ReadSetAsideResponse
+	(*RemoveSetAsideRequest)(nil),         // 66: dtkv.v1.RemoveSetAsideRequest
+	(*RemoveSetAsideResponse)(nil),        // 67: dtkv.v1.RemoveSetAsideResponse
+	(*GroupOrigin)(nil),                   // 68: dtkv.v1.GroupOrigin
+	(*BackupGroupRequest)(nil),            // 69: dtkv.v1.BackupGroupRequest
+	(*BackupChunk)(nil),                   // 70: dtkv.v1.BackupChunk
+	(*BackupHeader)(nil),                  // 71: dtkv.v1.BackupHeader
+	(*RecordsSum)(nil),                    // 72: dtkv.v1.RecordsSum
+	(*RestoreGroupRequest)(nil),           // 73: dtkv.v1.RestoreGroupRequest
+	(*RestoreHeader)(nil),                 // 74: dtkv.v1.RestoreHeader
+	(*RestoreGroupResponse)(nil),          // 75: dtkv.v1.RestoreGroupResponse
+	(*ReviveGroupRequest)(nil),            // 76: dtkv.v1.ReviveGroupRequest
+	(*ReviveGroupResponse)(nil),           // 77: dtkv.v1.ReviveGroupResponse
+	(*DestroyGenerationRequest)(nil),      // 78: dtkv.v1.DestroyGenerationRequest
+	(*BackupHistory)(nil),                 // 79: dtkv.v1.BackupHistory
+	(*RestoreState)(nil),                  // 80: dtkv.v1.RestoreState
+	(*UnfinishedRestore)(nil),             // 81: dtkv.v1.UnfinishedRestore
+	(*ListDestroyedRequest)(nil),          // 82: dtkv.v1.ListDestroyedRequest
+	(*ListDestroyedResponse)(nil),         // 83: dtkv.v1.ListDestroyedResponse
+	(*RecordBackupRequest)(nil),           // 84: dtkv.v1.RecordBackupRequest
+	(*RecordRestoreRequest)(nil),          // 85: dtkv.v1.RecordRestoreRequest
+	(*Keyspace)(nil),                      // 86: dtkv.v1.Keyspace
+	(*Growth)(nil),                        // 87: dtkv.v1.Growth
+	(*Split)(nil),                         // 88: dtkv.v1.Split
+	(*FirstMembers)(nil),                  // 89: dtkv.v1.FirstMembers
+	(*Shard)(nil),                         // 90: dtkv.v1.Shard
+	(*GetKeyspaceRequest)(nil),            // 91: dtkv.v1.GetKeyspaceRequest
+	(*ListKeyspacesRequest)(nil),          // 92: dtkv.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),         // 93: dtkv.v1.ListKeyspacesResponse
+	(*DefineShardRequest)(nil),            // 94: dtkv.v1.DefineShardRequest
+	(*DefineShardResponse)(nil),           // 95: dtkv.v1.DefineShardResponse
+	(*NodeAddress)(nil),                   // 96: dtkv.v1.NodeAddress
 }
 var file_dtkv_v1_admin_proto_depIdxs = []int32{
-	92, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
-	9,  // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
-	11, // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
-	77, // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
-	78, // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
-	50, // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
-	6,  // 6: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
-	8,  // 7: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
-	7,  // 8: dtkv.v1.NodeHealth.keyspaces:type_name -> dtkv.v1.KeyspaceActivity
-	10, // 9: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
-	10, // 10: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
-	19, // 11: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
-	0,  // 12: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
-	20, // 13: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
-	1,  // 14: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
-	66, // 15: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
-	86, // 16: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
-	23, // 17: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
-	92, // 18: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
-	92, // 19: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	26, // 20: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
-	26, // 21: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
-	92, // 22: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	92, // 23: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
-	50, // 24: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
-	59, // 25: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
-	69, // 26: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
-	70, // 27: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
-	86, // 28: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
-	72, // 29: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
-	66, // 30: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
-	69, // 31: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
-	70, // 32: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
-	79, // 33: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
-	2,  // 34: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
-	3,  // 35: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
-	85, // 36: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
-	84, // 37: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
-	86, // 38: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
-	4,  // 39: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
-	12, // 40: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
-	14, // 41: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
-	16, // 42: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
-	18, // 43: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
-	21, // 44: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
-	24, // 45: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
-	27, // 46: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
-	29, // 47: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
-	31, // 48: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
-	33, // 49: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
-	35, // 50: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
-	36, // 51: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
-	38, // 52: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
-	40, // 53: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
-	42, // 54: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
-	44, // 55: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
-	46, // 56: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
-	48, // 57: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
-	51, // 58: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
-	53, // 59: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
-	55, // 60: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
-	57, // 61: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
-	60, // 62: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
-	62, // 63: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
-	64, // 64: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
-	67, // 65: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
-	71, // 66: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
-	48, // 67: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
-	74, // 68: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
-	76, // 69: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
-	80, // 70: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
-	82, // 71: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
-	83, // 72: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
-	78, // 73: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
-	87, // 74: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
-	88, // 75: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
-	90, // 76: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
-	5,  // 77: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
-	13, // 78: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
-	15, // 79: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
-	17, // 80: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
-	19, // 81: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
-	22, // 82: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
-	25, // 83: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
-	28, // 84: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
-	30, // 85: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
-	32, // 86: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
-	34, // 87: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
-	37, // 88: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
-	37, // 89: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
-	39, // 90: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
-	41, // 91: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
-	43, // 92: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
-	45, // 93: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
-	47, // 94: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
-	49, // 95: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
-	52, // 96: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
-	54, // 97: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
-	56, // 98: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
-	58, // 99: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
-	61, // 100: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
-	63, // 101: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
-	65, // 102: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
-	68, // 103: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
-	73, // 104: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
-	49, // 105: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
-	75, // 106: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
-	47, // 107: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
-	81, // 108: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
-	77, // 109: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
-	77, // 110: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
-	78, // 111: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
-	84, // 112: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
-	89, // 113: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
-	91, // 114: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
-	77, // [77:115] is the sub-list for method output_type
-	39, // [39:77] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	96, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
+	11, // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
+	13, // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
+	79, // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
+	80, // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
+	52, // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
+	8,  // 6: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
+	6,  // 7: dtkv.v1.IdentityResponse.load:type_name -> dtkv.v1.NodeLoad
+	7,  // 8: dtkv.v1.NodeLoad.groups:type_name -> dtkv.v1.GroupLoad
+	10, // 9: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
+	9,  // 10: dtkv.v1.NodeHealth.keyspaces:type_name -> dtkv.v1.KeyspaceActivity
+	12, // 11: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
+	12, // 12: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
+	21, // 13: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
+	0,  // 14: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
+	22, // 15: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
+	1,  // 16: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
+	68, // 17: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
+	90, // 18: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
+	25, // 19: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
+	96, // 20: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
+	96, // 21: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	28, // 22: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
+	28, // 23: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
+	96, // 24: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	96, // 25: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
+	52, // 26: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
+	61, // 27: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
+	71, // 28: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
+	72, // 29: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
+	90, // 30: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
+	74, // 31: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
+	68, // 32: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
+	71, // 33: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
+	72, // 34: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
+	81, // 35: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
+	2,  // 36: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
+	3,  // 37: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
+	89, // 38: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
+	87, // 39: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
+	88, // 40: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
+	86, // 41: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
+	90, // 42: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
+	4,  // 43: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
+	14, // 44: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
+	16, // 45: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
+	18, // 46: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
+	20, // 47: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
+	23, // 48: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
+	26, // 49: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
+	29, // 50: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
+	31, // 51: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
+	33, // 52: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
+	35, // 53: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
+	37, // 54: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
+	38, // 55: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
+	40, // 56: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
+	42, // 57: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
+	44, // 58: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
+	46, // 59: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
+	48, // 60: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
+	50, // 61: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
+	53, // 62: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
+	55, // 63: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
+	57, // 64: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
+	59, // 65: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
+	62, // 66: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
+	64, // 67: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
+	66, // 68: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
+	69, // 69: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
+	73, // 70: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
+	50, // 71: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
+	76, // 72: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
+	78, // 73: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
+	82, // 74: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
+	84, // 75: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
+	85, // 76: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
+	80, // 77: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
+	91, // 78: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
+	92, // 79: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
+	94, // 80: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
+	5,  // 81: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
+	15, // 82: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
+	17, // 83: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
+	19, // 84: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
+	21, // 85: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
+	24, // 86: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
+	27, // 87: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
+	30, // 88: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
+	32, // 89: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
+	34, // 90: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
+	36, // 91: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
+	39, // 92: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
+	39, // 93: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
+	41, // 94: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
+	43, // 95: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
+	45, // 96: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
+	47, // 97: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
+	49, // 98: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
+	51, // 99: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
+	54, // 100: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
+	56, // 101: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
+	58, // 102: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
+	60, // 103: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
+	63, // 104: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
+	65, // 105: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
+	67, // 106: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
+	70, // 107: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
+	75, // 108: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
+	51, // 109: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
+	77, // 110: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
+	49, // 111: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
+	83, // 112: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
+	79, // 113: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
+	79, // 114: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
+	80, // 115: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
+	86, // 116: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
+	93, // 117: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
+	95, // 118: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
+	81, // [81:119] is the sub-list for method output_type
+	43, // [43:81] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_dtkv_v1_admin_proto_init() }
@@ -6965,8 +7313,8 @@ func file_dtkv_v1_admin_proto_init() {
 		return
 	}
 	file_dtkv_v1_kv_proto_init()
-	file_dtkv_v1_admin_proto_msgTypes[31].OneofWrappers = []any{}
-	file_dtkv_v1_admin_proto_msgTypes[64].OneofWrappers = []any{
+	file_dtkv_v1_admin_proto_msgTypes[33].OneofWrappers = []any{}
+	file_dtkv_v1_admin_proto_msgTypes[66].OneofWrappers = []any{
 		(*BackupChunk_Header)(nil),
 		(*BackupChunk_Records)(nil),
 		(*BackupChunk_End)(nil),
@@ -6977,7 +7325,7 @@ func file_dtkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_dtkv_v1_admin_proto_rawDesc), len(file_dtkv_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   88,
+			NumMessages:   92,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

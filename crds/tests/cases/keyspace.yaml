@@ -10,7 +10,7 @@ cases:
 - {name: the limits, new: {metadata: {name: kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk}, spec: {partitionDepth: 8, shards: 64, quota: 1024}}}
 - {name: a long name, new: {metadata: {name: kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk}}, refused: at most 63}
 - {name: shards without a depth, new: {spec: {shards: 2}}, refused: requires spec.partitionDepth}
-- {name: three shards, new: {spec: {partitionDepth: 1, shards: 3}}, refused: "32 or 64"}
+- {name: too many shards, new: {spec: {partitionDepth: 1, shards: 65}}, refused: "64"}
 - {name: a quota of nothing, new: {spec: {quota: 0}}, refused: at least 1Ki}
 - {name: a unit of the command line, new: {spec: {quota: 8GiB}}, refused: like 8Gi}
 - {name: the right to operate, new: {spec: {access: [{serviceAccount: a, verbs: [operate]}]}}, refused: verbs}

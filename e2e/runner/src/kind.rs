@@ -53,7 +53,7 @@ impl Kind {
     pub fn time_max(self) -> Duration {
         Duration::from_secs(match self {
             Kind::Process | Kind::Store => 600,
-            Kind::Kubernetes | Kind::KubernetesAlone => 1_200,
+            Kind::Kubernetes | Kind::KubernetesAlone => 1_500,
         })
     }
 

@@ -15,6 +15,7 @@ mod quiet;
 mod recovery;
 mod registers;
 mod repeats;
+mod splits;
 mod steady;
 mod watches;
 
@@ -249,7 +250,7 @@ pub(crate) async fn read_all(program: Program) {
     while program.records.admin.borrow().is_recovering || program.records.lives.borrow().is_running {
         time::sleep(200).await;
     }
-    while program.records.is_filling.get() {
+    while program.records.is_filling.get() || splits::are_awaited(program.setup()) {
         time::sleep(200).await;
     }
     registers::read_all(&program).await;

@@ -6,6 +6,7 @@ mod setup;
 mod shrink;
 
 pub use additions::Addition;
+pub(crate) use additions::split_time;
 pub use faults::Fault;
 pub(crate) use faults::Kind;
 pub use setup::{Load, Setup};

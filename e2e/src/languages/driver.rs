@@ -16,7 +16,7 @@
 //!
 //! In requests and expected results, `~` stands for the [directory of the language](Driver::key).
 
-use super::{Language, PATIENCE, bundles};
+use super::{Language, PATIENCE};
 use crate::cluster::host;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use parking_lot::Mutex;
@@ -24,6 +24,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -70,12 +71,12 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Starts the driver of a language.
+    /// Starts the driver of a language, from the [`bundles`](super::bundles) of any release.
     ///
     /// # Errors
     /// When it has not been built.
-    pub fn start(language: Language) -> Result<Driver> {
-        let words = language.command(&bundles()?.display().to_string(), "driver");
+    pub fn start(language: Language, bundles: &Path) -> Result<Driver> {
+        let words = language.command(&bundles.display().to_string(), "driver");
         let stderr = NamedTempFile::new()?;
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).env_clear().kill_on_drop(true);

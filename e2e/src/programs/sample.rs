@@ -29,6 +29,9 @@ enum Command {
         /// Number of groups to write to, starting with group 1
         #[arg(long, default_value_t = 1, env = "DTKV_SAMPLE_GROUPS")]
         groups: u32,
+        /// Approximate size of each value
+        #[arg(long, default_value_t = 0)]
+        value_bytes: usize,
         /// Pause between two writes to a group, in ms
         #[arg(long, default_value_t = 20)]
         pause_ms: u64,
@@ -91,12 +94,13 @@ impl Run {
 #[tokio::main(flavor = "current_thread")]
 pub async fn main() -> Result<()> {
     match Arguments::parse().command {
-        Command::Write { run, groups, pause_ms, stall_ms, timeout_ms } => {
+        Command::Write { run, groups, value_bytes, pause_ms, stall_ms, timeout_ms } => {
             let client = run.client()?;
             let options = Options {
                 run: run.name,
                 groups: if run.keyspace.is_some() { vec![0] } else { (1..=groups).collect() },
                 keyspace: run.keyspace,
+                value_bytes,
                 pause: Duration::from_millis(pause_ms),
                 stall: Duration::from_millis(stall_ms),
                 timeout: Duration::from_millis(timeout_ms),

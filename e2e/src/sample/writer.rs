@@ -26,6 +26,8 @@ pub struct Options {
     pub groups: Vec<u32>,
     /// Keyspace to write to instead. It is reported as group 0.
     pub keyspace: Option<String>,
+    /// A value is its key, repeated to about this size.
+    pub value_bytes: usize,
     /// Pause between two writes to a group.
     pub pause: Duration,
     /// Writes that take longer are reported as stalls.
@@ -115,8 +117,9 @@ async fn write_group(shared: Arc<Shared>, group: Group) -> Result<()> {
     let mut next = repeat(&shared, || highest(&group, run)).await?.0 + 1;
     loop {
         let name = key(run, next);
+        let value = name.repeat((shared.options.value_bytes / name.len()).max(1));
         let began = Instant::now();
-        let (_, error) = repeat(&shared, || group.put(&name, &name)).await?;
+        let (_, error) = repeat(&shared, || group.put(&name, &value)).await?;
         shared.acknowledge(group.id(), next, began.elapsed(), error)?;
         next += 1;
         sleep(shared.options.pause).await;

@@ -2,6 +2,9 @@
 
 mod backups;
 mod keyspaces;
+mod long {
+    mod growth;
+}
 mod manual;
 mod quorum;
 

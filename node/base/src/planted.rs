@@ -295,6 +295,8 @@ mistakes! {
     RemovalsNotCopied,
     /// A read checks the level of its shard only before its round.
     LevelCheckedEarly,
+    /// A destroy does not find the shards that splits have created.
+    DestroyMissesChild,
     /// The answers that a keyspace remembers have no limit.
     AnswersUnbounded,
     /// A keyspace may take a whole limit of a node.

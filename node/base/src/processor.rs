@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// The time of all threads since the start; None if the system does not report it.
 pub fn used_time() -> Option<Duration> {
-    let stat = read_to_string("/proc/self/stat").ok()?;
+    let stat = read_to_string("/proc/self/stat").ok().filter(|_| !dtkv_host::is_simulated())?;
     // User and system time are the 14th and 15th field. The second one is the name, which may contain anything.
     let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
     let ticks: u64 = times.map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<_>>()?;

@@ -256,8 +256,8 @@ Examples:
     },
     /// Add running, empty nodes to the cluster
     #[command(after_help = "\
-The new nodes have no replicas yet: see dtkv group grow, or dtkv group add-learner and dtkv group
-change. If a node of the cluster does not answer, repeat the command when it is back.
+The new nodes have no replicas until you run dtkv cluster rebalance. If a node of the cluster does
+not answer, repeat the command when it is back.
 
 Examples:
   dtkv cluster add-nodes 10.0.0.4:9332 10.0.0.5:9332")]

@@ -105,6 +105,9 @@ impl Program {
         if self.setup().has(crate::plan::Addition::Greedy) && !self.setup().holds_format {
             tokio::task::spawn_local(super::greedy::run(self.clone()));
         }
+        if self.setup().has(crate::plan::Addition::Splits) {
+            tokio::task::spawn_local(super::splits::run(self.clone()));
+        }
         if let Some(group) = self.setup().filled_group() {
             self.records.is_filling.set(true);
             tokio::task::spawn_local(filling::run(self.clone(), group));
@@ -140,7 +143,7 @@ impl Program {
             // No seed reaches the quota, but nodes add up the sizes of the shards for it.
             let new = NewKeyspace::new(&keyspace.name)
                 .partition_depth(keyspace.partition_depth)
-                .shards(keyspace.shards)
+                .shards(keyspace.shards - setup.unborn.get())
                 .quota_bytes(pick(&mut rand::rng(), &[0, 1 << 30]));
             self.client.admin().keyspace_create(&new).await?;
             try_join_all(setup.shards().map(|id| self.prepare(id))).await?;

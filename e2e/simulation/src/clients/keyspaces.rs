@@ -2,7 +2,7 @@
 //! nothing of that use the name. Commands are killed at random, and repeated.
 
 use super::{Program, attempt, insist};
-use crate::plan::{FAULTS_END, WORK_END, pick, spread};
+use crate::plan::{Addition, FAULTS_END, WORK_END, pick, spread};
 use crate::time;
 use crate::trace::{self, reach, require};
 use dtkv_client::admin::NewKeyspace;
@@ -36,6 +36,11 @@ pub(super) async fn administer(program: Program) {
             (last, lives.borrow_mut().ready) = (number, Some(number));
             visit(&program).await;
             time::sleep(spread(&mut rand::rng(), 2_000, 30_000)).await;
+            if program.setup().has(Addition::Splits) {
+                // The destroy may meet a split at any step.
+                let patience = time::ms(spread(&mut rand::rng(), 100, 8_000));
+                let _ = tokio::time::timeout(patience, admin.keyspace_set_shards(NAME, 3, |_| ())).await;
+            }
             visit(&program).await;
         }
         let was_ready = lives.borrow_mut().ready.take().is_some();

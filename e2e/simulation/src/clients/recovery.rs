@@ -111,8 +111,12 @@ impl Recovery {
         let backup =
             create::create(&self.admin, &Location::in_memory(), &options, &Progress::default()).await?;
         for (id, index) in acknowledged {
-            let group =
-                backup.manifest.groups_and_shards().find(|group| group.id == id).expect("it was asked for");
+            let group = self
+                .program
+                .setup()
+                .lineage(id)
+                .find_map(|id| backup.manifest.groups_and_shards().find(|group| group.id == id))
+                .expect("it was asked for");
             require!(
                 group.index >= index,
                 "a backup has all earlier writes",

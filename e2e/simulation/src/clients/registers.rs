@@ -65,7 +65,7 @@ pub(super) async fn work(program: Program, client: u32, pause_max: Ms) {
     }
 }
 
-async fn operate(program: &Program, group: &Place, client: u32) {
+pub(super) async fn operate(program: &Program, group: &Place, client: u32) {
     let key = rand::random_range(0..KEYS);
     let (value, expect) = {
         let mut registers = program.records.registers.borrow_mut();

@@ -9,7 +9,7 @@ use dtkv_client::v1::{Code, PutRequest, Session};
 use rand::seq::SliceRandom;
 use std::collections::BTreeMap;
 
-const RULE: &str = "writes happen once";
+pub(super) const RULE: &str = "writes happen once";
 const WRITES_PER_ROUND: u64 = 3;
 
 pub(super) async fn work(program: Program) {
@@ -39,7 +39,7 @@ pub(super) async fn work(program: Program) {
 }
 
 /// The index of the write, if it has succeeded.
-async fn put(program: &Program, group: &Place, session: Session) -> Option<u64> {
+pub(super) async fn put(program: &Program, group: &Place, session: Session) -> Option<u64> {
     let request = |group_id| PutRequest {
         group_id,
         key: group.key("repeated").into(),

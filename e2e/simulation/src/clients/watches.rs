@@ -105,9 +105,12 @@ pub(super) async fn watch_shards(program: Program) {
         let cursor = |watch: &EventWatch| watch.cursor().expect("it has begun");
         let begin_runs = |watch: &EventWatch| {
             let positions = Cursor::read(&cursor(watch)).unwrap_or_default().positions;
-            require!(positions.len() == seen.len(), RULE, "a cursor has the positions {positions:?}");
-            for (at, seen) in positions.iter().zip(&seen) {
-                seen.borrow_mut().runs.push((at.index - u64::from(at.skip == 0), Vec::new()));
+            for (shard, seen) in (0..).zip(&seen) {
+                let own = Vec::from_iter(positions.iter().filter(|at| shard % (1 << at.level) == at.shard));
+                require!(own.len() == 1, RULE, "a cursor has the positions {positions:?}");
+                seen.borrow_mut()
+                    .runs
+                    .extend(own.iter().map(|at| (at.index - u64::from(at.skip == 0), Vec::new())));
             }
         };
         begin_runs(&watch);

@@ -12,6 +12,8 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
         }
         ReserveIgnoresOwed | FollowerFillsDisk => "it needs `--with small-disks`",
         QuotaIgnored | AnswersUnbounded | ShareIgnored => "it needs `--with greedy`",
+        WrongShardRemembered | ChildOpensEarly | SessionsNotCopied | RemovalsNotCopied
+        | LevelCheckedEarly | DestroyMissesChild => "it needs `--with splits`",
         SlowReaderClosed => "it needs `--with bursts`",
         LossIgnored => "it is about the files of RocksDB",
         FreedMemoryIgnored

@@ -40,7 +40,11 @@ impl<'a> Strike<'a> {
         moment: Option<ProcessId>,
     ) -> Self {
         let (mut rng, setup) = (SmallRng::seed_from_u64(fault.seed), &cluster.records.setup);
-        let group = if rng.random() { setup.first_group() } else { pick_group(&mut rng, setup.groups()) };
+        let group = if rng.random() {
+            setup.home_of(setup.first_group())
+        } else {
+            pick_group(&mut rng, setup.groups())
+        };
         let any = rng.random_range(1..=setup.configs.len());
         let (moment, leader) = (moment.filter(|_| rng.random_bool(0.7)), replicas.leader(group));
         let node = moment.or(leader.filter(|_| rng.random_bool(0.5))).unwrap_or(any);

@@ -1,10 +1,11 @@
 //! What `--with` adds to a seed. All of it is drawn from numbers of its own, so a seed without additions keeps its course.
 
+use super::setup::lasting_keyspace;
 use super::{FAULTS_BEGIN, FAULTS_FREEZE, Fault, Kind, Setup, pick, spread};
 use crate::machine::disk::Volume;
 use crate::machine::network::Links;
 use crate::time::Ms;
-use crate::trace::NODES_MAX;
+use crate::trace::{NODES_MAX, reach};
 use dtkv_node_base::config::{ByteSize, Config};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -18,6 +19,8 @@ const QUEUE_BYTES_MIN: ByteSize = ByteSize::mib(8);
 const FEW_WATCHES: u32 = 200;
 /// The slowest clock loses so many millionths. The product asks for "nearly the same rate".
 const DRIFT_MAX: u64 = 10_000;
+const GROWN_SHARDS: u32 = 8;
+const SPLIT_INTERVAL: Ms = 38_000;
 
 /// A condition that seeds have only on request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -40,6 +43,8 @@ pub enum Addition {
     SmallDisks,
     /// A keyspace whose clients ask for more keys, answers, watches and calls than it may have
     Greedy,
+    /// A keyspace that grows from one shard to eight, with faults at each step of a split
+    Splits,
 }
 
 impl Addition {
@@ -64,6 +69,7 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
             Addition::Bursts => fit_bursts(setup),
             Addition::SmallDisks => shrink_disks(setup, rng),
             Addition::Greedy => fit_greedy(setup),
+            Addition::Splits => let_grow(setup),
             Addition::NoDial => {}
         }
     }
@@ -129,6 +135,40 @@ fn fit_greedy(setup: &mut Setup) {
     }
 }
 
+/// Replaces all groups but one with a keyspace that begins with one shard.
+fn let_grow(setup: &mut Setup) {
+    setup.holds_format = false;
+    setup.has_passing_keyspace |= setup.seed.is_multiple_of(4);
+    setup.layout.truncate(1);
+    setup.keyspace = Some(lasting_keyspace(GROWN_SHARDS));
+    setup.unborn.set(GROWN_SHARDS - 1);
+}
+
+/// When the split that creates this shard is asked for, at the earliest.
+pub(crate) fn split_time(shard: u32) -> Ms {
+    Ms::from(shard) * SPLIT_INTERVAL
+}
+
+/// Copies of some faults, which wait for the steps of the splits.
+fn faults_in_splits(setup: &Setup, faults: &[Fault]) -> Vec<Fault> {
+    let (mut rng, mut added) = (Addition::Splits.rng(setup.seed), Vec::new());
+    for shard in (1..GROWN_SHARDS).filter(|_| setup.has(Addition::Splits)) {
+        for _ in 0..pick(&mut rng, &[0, 0, 1, 1, 2, 3]) {
+            let awaits = Some(pick(&mut rng, &reach::SPLIT_STEPS).0);
+            let Fault { kind, lasts, .. } = faults[rng.random_range(0..faults.len())];
+            added.push(Fault {
+                number: 0,
+                kind,
+                begins: split_time(shard),
+                lasts,
+                awaits,
+                seed: rng.random(),
+            });
+        }
+    }
+    added
+}
+
 /// Adds the faults of the additions. Most seeds also lose many others, because the new rules need calm times.
 pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
     if setup.additions.is_empty() {
@@ -136,7 +176,9 @@ pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
     }
     let mut rng = SmallRng::seed_from_u64(setup.seed ^ STREAM);
     let kept = pick(&mut rng, &[0.05, 0.2, 1.0]);
+    let in_splits = faults_in_splits(setup, faults);
     faults.retain(|_| rng.random_bool(kept));
+    faults.extend(in_splits);
     // The only voter of a group cannot recover from an older copy.
     faults.retain(|fault| fault.kind != Kind::OlderCopy || setup.lone_group().is_none());
     let added = [

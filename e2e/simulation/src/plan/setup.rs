@@ -12,6 +12,7 @@ use dtkv_node_base::config::{ByteSize, Config};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
+use std::cell::Cell;
 use std::fmt;
 
 /// How much the clients do.
@@ -37,6 +38,8 @@ pub struct Setup {
     pub(crate) layout: Vec<Vec<u64>>,
     /// A keyspace that exists from the start. Its shards take the place of numbered groups.
     pub(crate) keyspace: Option<Keyspace>,
+    /// How many of its shards have yet to come from splits.
+    pub(crate) unborn: Cell<u32>,
     /// Whether a further keyspace is created and destroyed. Without the first one, the catalog is created under faults.
     pub(crate) has_passing_keyspace: bool,
     /// Whether the nodes stay on the first data format until a fault releases them.
@@ -103,6 +106,7 @@ impl Setup {
             drifts: Vec::new(),
             volumes: Vec::new(),
             keyspace: None,
+            unborn: Cell::default(),
             has_passing_keyspace: matches!(seed % 8, 1 | 2),
             layout: (0..groups).map(voters).collect(),
             tick: pick(rng, if load == Load::Light { &[10, 20, 20, 25] } else { &[2, 5, 10, 10] }),
@@ -123,13 +127,7 @@ impl Setup {
         if seed % 4 == 1 && !holds_format {
             let shards = if setup.layout.len() < 4 { 2 } else { 4 };
             setup.layout.truncate(setup.layout.len().saturating_sub(shards as usize + 1));
-            setup.keyspace = Some(Keyspace {
-                name: "lasting".into(),
-                number: 1,
-                partition_depth: 2,
-                shards,
-                ..Keyspace::default()
-            });
+            setup.keyspace = Some(lasting_keyspace(shards));
         }
         setup
     }
@@ -190,9 +188,36 @@ impl Setup {
         self.keyspace.iter().flat_map(Keyspace::group_ids)
     }
 
-    /// The groups that clients use.
+    /// The groups that clients use, including unborn shards. With splits, the keys of the first ones move most often.
     pub(crate) fn used(&self) -> impl Iterator<Item = u32> + Clone {
-        self.shards().chain(1..=self.layout.len() as u32)
+        let mut shards = Vec::from_iter(self.shards());
+        if self.has(Addition::Splits) {
+            shards.reverse();
+        }
+        shards.into_iter().chain(1..=self.layout.len() as u32)
+    }
+
+    /// The group itself, and then the shards that have had its keys before it.
+    pub(crate) fn lineage(&self, group: u32) -> impl Iterator<Item = u32> {
+        std::iter::successors(Some(group), |id| {
+            let keyspace = self.keyspace.as_ref().filter(|keyspace| keyspace.group_ids().contains(id))?;
+            Some(keyspace.group_id(keyspace.parent_of(id - keyspace.group_id(0))?.number))
+        })
+    }
+
+    fn is_born(&self, group: u32) -> bool {
+        !self
+            .keyspace
+            .iter()
+            .flat_map(Keyspace::group_ids)
+            .rev()
+            .take(self.unborn.get() as usize)
+            .any(|id| id == group)
+    }
+
+    /// The group that has the keys of this one now.
+    pub(crate) fn home_of(&self, group: u32) -> u32 {
+        self.lineage(group).find(|id| self.is_born(*id)).expect("the first shard exists")
     }
 
     /// The one with the lock, the repeated writes and the ballast.
@@ -200,10 +225,14 @@ impl Setup {
         self.used().next().expect("every seed has one")
     }
 
-    /// The groups that exist throughout the run.
+    /// The groups that exist now, and to the end of the run.
     pub(crate) fn groups(&self) -> impl Iterator<Item = u32> + Clone {
-        self.used().chain(self.keyspace.is_some().then_some(CATALOG_GROUP))
+        self.used().filter(|id| self.is_born(*id)).chain(self.keyspace.is_some().then_some(CATALOG_GROUP))
     }
+}
+
+pub(super) fn lasting_keyspace(shards: u32) -> Keyspace {
+    Keyspace { name: "lasting".into(), number: 1, partition_depth: 2, shards, ..Keyspace::default() }
 }
 
 fn limits(rng: &mut SmallRng) -> Config {

@@ -1,6 +1,6 @@
 //! Puts the log of the nodes, and their panics, into the timeline.
 
-use super::reach::LOGGED;
+use super::reach::{LOGGED, SPLIT_STEPS};
 use std::fmt::{Debug, Write};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
@@ -58,7 +58,11 @@ impl Subscriber for Log {
             };
         });
         super::event(&line);
-        LOGGED.iter().filter(|(_, text)| line.contains(text)).for_each(|(path, _)| super::reach(path));
+        LOGGED
+            .iter()
+            .chain(&SPLIT_STEPS)
+            .filter(|(_, text)| line.contains(text))
+            .for_each(|(path, _)| super::reach(path));
         if line.contains(RESIGNATION) {
             super::with(|trace| trace.resignations.push((super::running(), line.clone())));
         }

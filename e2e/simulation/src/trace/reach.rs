@@ -105,3 +105,10 @@ const OBSERVED: [&str; 34] = [
 pub fn all() -> impl Iterator<Item = &'static str> {
     LOGGED.iter().map(|(path, _)| *path).chain(OBSERVED)
 }
+
+/// Like [`LOGGED`], but only seeds with splits take them.
+pub(crate) const SPLIT_STEPS: [(&str, &str); 3] = [
+    ("split begun", "copying to a new shard"),
+    ("split about to switch", "holding writes back for a switch"),
+    ("split switched", "switched to a new shard"),
+];

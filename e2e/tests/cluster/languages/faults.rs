@@ -4,6 +4,7 @@ use super::scenario::{self, App, PARTS, each, stored};
 use super::watches::{wait_cached, wait_seen};
 use super::workload::Workload;
 use anyhow::{Context, Result, bail, ensure};
+use dtkv_client::Group;
 use dtkv_client::v1::WatchEventsRequest;
 use dtkv_e2e::checker::events::{Event, Seen};
 use dtkv_e2e::checker::wait::wait_until;
@@ -11,10 +12,10 @@ use dtkv_e2e::checker::{self, locks};
 use dtkv_e2e::cluster::{Cluster, LeaderFault};
 use dtkv_e2e::languages::{Balancer, Network, Object, PATIENCE};
 use futures::future::try_join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// The clients of one language.
-struct Clients<'a> {
+pub struct Clients<'a> {
     app: &'a App,
     /// Leads only to the node without a replica of the group.
     outsider: Balancer,
@@ -27,11 +28,18 @@ struct Clients<'a> {
 }
 
 impl<'a> Clients<'a> {
-    async fn connect(app: &'a App, outsider: String) -> Result<Clients<'a>> {
+    pub async fn connect(app: &'a App, outsider: String, store: &Group) -> Result<Clients<'a>> {
+        let connect = async |mut options: Value| {
+            match store.keyspace_name() {
+                Some(name) => options["keyspace"] = json!(name),
+                None => options["group"] = json!(store.id()),
+            }
+            app.connect(options).await
+        };
         let outsider = Balancer::start(vec![outsider]).await?;
-        let group = app.connect(json!({ "group": 1 })).await?;
-        let forwarded = app.connect(json!({ "group": 1, "addresses": [outsider.address()] })).await?;
-        let asynchronous = app.connect(json!({ "group": 1, "async": true })).await?;
+        let group = connect(json!({})).await?;
+        let forwarded = connect(json!({ "addresses": [outsider.address()] })).await?;
+        let asynchronous = connect(json!({ "async": true })).await?;
         let parts = app.connect(json!({ "keyspace": PARTS })).await?;
         group.call("mkdir", json!({ "key": "shop.log" })).await?;
         let mut watches = Vec::new();
@@ -45,7 +53,7 @@ impl<'a> Clients<'a> {
     }
 
     /// Several loops share a client, so that its numbered writes overlap.
-    async fn work(&self, number: u32, load: &Workload) -> Result<()> {
+    pub async fn work(&self, number: u32, load: &Workload) -> Result<()> {
         let name = |text| self.app.driver.key(text);
         let result = tokio::try_join!(
             load.repeat(name("~ keys"), 100, async || load.contend(number, &self.group).await),
@@ -56,6 +64,12 @@ impl<'a> Clients<'a> {
             load.repeat(name("~ lock"), 200, async || load.increment(&self.group).await),
         );
         result.map(drop).with_context(|| self.app.driver.describe())
+    }
+
+    pub async fn close(self) -> Result<()> {
+        try_join_all([&self.group, &self.forwarded, &self.asynchronous, &self.parts].map(Object::close))
+            .await
+            .map(drop)
     }
 
     /// Waits until the watches have reached the writes so far.
@@ -86,7 +100,7 @@ fn seen(watch: &Object<'_>) -> Result<Seen> {
     Ok(seen)
 }
 
-async fn progress(all: &[Clients<'_>], load: &Workload, when: &str) -> Result<()> {
+pub async fn progress(all: &[Clients<'_>], load: &Workload, when: &str) -> Result<()> {
     load.progress(when).await?;
     try_join_all(all.iter().map(|clients| clients.wait_watched(load))).await.map(drop)
 }
@@ -103,6 +117,10 @@ async fn break_connections(all: &[Clients<'_>], load: &Workload) -> Result<()> {
     progress(all, load, "after lost responses").await?;
     balancers().for_each(Balancer::silence_open_connections);
     progress(all, load, "after silent connections").await?;
+    check_no_gaps(all)
+}
+
+pub fn check_no_gaps(all: &[Clients<'_>]) -> Result<()> {
     for clients in all {
         for watch in &clients.watches {
             let has_resumed = seen(watch)?.gaps.is_empty();
@@ -129,9 +147,9 @@ async fn inject_faults(cluster: &mut Cluster, all: &[Clients<'_>], load: &Worklo
     Ok(())
 }
 
-async fn verify(cluster: &Cluster, all: &[Clients<'_>], load: &Workload) -> Result<()> {
+pub async fn verify(cluster: &Cluster, store: &Group, all: &[Clients<'_>], load: &Workload) -> Result<()> {
     println!("{}", checker::check(&load.history.borrow())?);
-    let count = stored(&cluster.client().group(1).with_timeout(PATIENCE), "shop.count").await?;
+    let count = stored(store, "shop.count").await?;
     locks::verify_increments(load.increments.take(), count.context("no count")?.parse()?)?;
     // Several writes can share an index, so only a later one shows that all of their events have arrived.
     load.announce(0, &all[0].group).await?;
@@ -159,15 +177,15 @@ async fn nothing_is_lost_repeated_or_reordered_while_connections_and_leaders_fai
         let request = WatchEventsRequest { group_id: 1, keys: vec!["idle".into()], ..Default::default() };
         idle_watches.push(cluster.kv(node).await?.watch_events(request).await?);
     }
+    let store = cluster.client().group(1).with_timeout(PATIENCE);
     let all =
-        each(&apps, async |app| Clients::connect(app, cluster.node(outsider).client_address()).await).await?;
+        each(&apps, async |app| Clients::connect(app, cluster.node(outsider).client_address(), &store).await)
+            .await?;
 
     let load = Workload::new();
     let work = try_join_all(all.iter().zip(0..).map(|(clients, number)| clients.work(number, &load)));
     tokio::try_join!(work, inject_faults(&mut cluster, &all, &load))?;
-    verify(&cluster, &all, &load).await?;
-    for it in all {
-        try_join_all([&it.group, &it.forwarded, &it.asynchronous, &it.parts].map(Object::close)).await?;
-    }
+    verify(&cluster, &store, &all, &load).await?;
+    try_join_all(all.into_iter().map(Clients::close)).await?;
     scenario::finish(apps, cluster).await
 }

@@ -5,10 +5,10 @@ use dtkv_client::Group;
 use dtkv_client::admin::NewKeyspace;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
-use dtkv_e2e::languages::{Balancer, Driver, Language, Object, PATIENCE};
+use dtkv_e2e::languages::{Balancer, Driver, Language, Object, PATIENCE, bundles};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// A keyspace that is one tree.
 pub const TREE: &str = "tree";
@@ -50,9 +50,14 @@ pub struct App {
 
 impl App {
     pub async fn start_all(cluster: &Cluster) -> Result<Vec<App>> {
+        App::start_from(cluster, &bundles()?).await
+    }
+
+    pub async fn start_from(cluster: &Cluster, bundles: &Path) -> Result<Vec<App>> {
         let mut apps = Vec::new();
         for language in Language::selected()? {
-            let (driver, balancer) = (Driver::start(language)?, Balancer::start(cluster.endpoints()).await?);
+            let (driver, balancer) =
+                (Driver::start(language, bundles)?, Balancer::start(cluster.endpoints()).await?);
             let credentials = cluster.credentials().map(|_| cluster.keys().path("shop"));
             apps.push(App { driver, balancer, credentials });
         }

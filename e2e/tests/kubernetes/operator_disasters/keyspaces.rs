@@ -104,7 +104,11 @@ impl Teams {
         namespace.kubectl(&["create", "namespace", namespace.name()]).await?;
         namespace.wait_for::<ServiceAccount>("default", LONG, |_| true).await?;
         self.apply(&self.bank, &[SERVICE]).await?;
-        self.bank.more_writes(20).await?;
+        self.bank.more_writes(5).await?;
+        edit(&self.bank, json!({"shards": 2}), "Serving").await?;
+        let has_split = |it: &DtKvKeyspace| it.status.as_ref().is_some_and(|status| status.shards == Some(2));
+        namespace.wait_for("carts", LONG, has_split).await?;
+        self.bank.more_writes(15).await?;
         self.each_reads_only_its_own().await
     }
 
@@ -202,7 +206,7 @@ async fn teams_get_keyspaces_with_one_manifest_and_keep_their_data() -> Result<(
     let teams = Teams::create("keyspaces", 3).await?;
     let Teams { store, shop, bank } = &teams;
     // Each key of the service is a partition.
-    teams.apply(shop, &[SERVICE, ("Depth: 2", "Depth: 3"), ("shards: 2", "shards: 16")]).await?;
+    teams.apply(shop, &[SERVICE, ("Depth: 2", "Depth: 3"), ("maxShards: 64", "shards: 16")]).await?;
     teams.apply(bank, &[]).await?;
     shop.more_writes(5).await?;
 

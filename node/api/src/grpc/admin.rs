@@ -14,7 +14,9 @@ use dtkv_contract::v1::{self};
 use dtkv_credentials::names::cluster_label;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_net::audit::{Line, shortened};
+
 use dtkv_node_raft::store::Store;
 use futures::stream::BoxStream;
 use futures::{FutureExt, TryFutureExt};
@@ -53,6 +55,15 @@ impl Admin for Service {
         self.ask_store("ListGroups", request, |store, _| async move {
             let mut groups = store.between_destructions(statuses).await;
             groups.retain(|status| has_shards || !status.of_keyspaces);
+            if planted::has(Mistake::DestroyMissesChild) {
+                let is_child =
+                    |id| store.group(GroupId(id)).is_ok_and(|it| it.client_generation() != it.generation());
+                let catalog = store.catalog();
+                let is_ready = |id| {
+                    catalog.of_group(id).is_some_and(|entry| entry.state() == v1::keyspace::State::Ready)
+                };
+                groups.retain(|status| is_ready(status.group_id) || !is_child(status.group_id));
+            }
             Ok(v1::ListGroupsResponse { groups })
         })
         .await

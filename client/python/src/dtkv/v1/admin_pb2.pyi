@@ -38,7 +38,7 @@ class IdentityRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class IdentityResponse(_message.Message):
-    __slots__ = ("cluster_id", "node_id", "incarnation", "version", "disk_format_version", "operator_epoch", "draining", "evicting_leaders", "durability", "address", "uptime_ms", "groups", "leaders", "disk_free_bytes", "disk_reserve_bytes", "disk_low", "memory_bytes", "problems", "memory_limit_bytes", "memory_low", "tls", "access", "states_set_aside", "resigned_recently", "backups", "knows_catalog", "unoptimized", "restore", "awaits_restore", "known_groups", "health", "next_first_index")
+    __slots__ = ("cluster_id", "node_id", "incarnation", "version", "disk_format_version", "operator_epoch", "draining", "evicting_leaders", "durability", "address", "uptime_ms", "groups", "leaders", "disk_free_bytes", "disk_reserve_bytes", "disk_low", "memory_bytes", "problems", "memory_limit_bytes", "memory_low", "tls", "access", "states_set_aside", "resigned_recently", "backups", "knows_catalog", "unoptimized", "restore", "awaits_restore", "known_groups", "health", "next_first_index", "zone", "load")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
@@ -71,6 +71,8 @@ class IdentityResponse(_message.Message):
     KNOWN_GROUPS_FIELD_NUMBER: _ClassVar[int]
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     NEXT_FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
+    ZONE_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     node_id: int
     incarnation: str
@@ -103,7 +105,27 @@ class IdentityResponse(_message.Message):
     known_groups: _containers.RepeatedCompositeFieldContainer[KnownGroup]
     health: NodeHealth
     next_first_index: int
-    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: bool = ..., evicting_leaders: bool = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: bool = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: bool = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: bool = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: bool = ..., unoptimized: bool = ..., restore: _Optional[_Union[RestoreState, _Mapping]] = ..., awaits_restore: bool = ..., known_groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., next_first_index: _Optional[int] = ...) -> None: ...
+    zone: str
+    load: NodeLoad
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: bool = ..., evicting_leaders: bool = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: bool = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: bool = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: bool = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: bool = ..., unoptimized: bool = ..., restore: _Optional[_Union[RestoreState, _Mapping]] = ..., awaits_restore: bool = ..., known_groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., next_first_index: _Optional[int] = ..., zone: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping]] = ...) -> None: ...
+
+class NodeLoad(_message.Message):
+    __slots__ = ("processor_percent", "busy_ms", "groups")
+    PROCESSOR_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    BUSY_MS_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    processor_percent: int
+    busy_ms: int
+    groups: _containers.RepeatedCompositeFieldContainer[GroupLoad]
+    def __init__(self, processor_percent: _Optional[int] = ..., busy_ms: _Optional[int] = ..., groups: _Optional[_Iterable[_Union[GroupLoad, _Mapping]]] = ...) -> None: ...
+
+class GroupLoad(_message.Message):
+    __slots__ = ("group_id", "operations_per_second")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    OPERATIONS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    group_id: int
+    operations_per_second: int
+    def __init__(self, group_id: _Optional[int] = ..., operations_per_second: _Optional[int] = ...) -> None: ...
 
 class NodeHealth(_message.Message):
     __slots__ = ("stopping", "disk_wait_ms", "disk_stalled", "replicas_gone_back", "overload", "certificate_problem", "rules_problem", "links", "rules_warning", "keyspaces")
@@ -298,7 +320,7 @@ class GroupStatusRequest(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., confirm: bool = ...) -> None: ...
 
 class GroupStatus(_message.Message):
-    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "answers_bytes", "pinned_ms", "commit_wait_ms", "first_index")
+    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "answers_bytes", "pinned_ms", "commit_wait_ms", "first_index", "largest_partition", "busiest_partition")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -340,6 +362,8 @@ class GroupStatus(_message.Message):
     PINNED_MS_FIELD_NUMBER: _ClassVar[int]
     COMMIT_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
+    LARGEST_PARTITION_FIELD_NUMBER: _ClassVar[int]
+    BUSIEST_PARTITION_FIELD_NUMBER: _ClassVar[int]
     group_id: int
     node_id: int
     role: Role
@@ -381,7 +405,9 @@ class GroupStatus(_message.Message):
     pinned_ms: int
     commit_wait_ms: int
     first_index: int
-    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ...) -> None: ...
+    largest_partition: bytes
+    busiest_partition: bytes
+    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ..., largest_partition: _Optional[bytes] = ..., busiest_partition: _Optional[bytes] = ...) -> None: ...
 
 class PeerProgress(_message.Message):
     __slots__ = ("node_id", "match_index", "last_contact_ms", "snapshot_in_flight")
@@ -944,7 +970,7 @@ class RecordRestoreRequest(_message.Message):
     def __init__(self, at_ms: _Optional[int] = ..., restored_from: _Optional[str] = ...) -> None: ...
 
 class Keyspace(_message.Message):
-    __slots__ = ("name", "number", "kind", "partition_depth", "shards", "quota_bytes", "state", "first_members", "backup", "first_index")
+    __slots__ = ("name", "number", "kind", "partition_depth", "shards", "quota_bytes", "state", "first_members", "backup", "first_index", "max_shards", "growth")
     class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         TREE: _ClassVar[Keyspace.Kind]
@@ -967,6 +993,8 @@ class Keyspace(_message.Message):
     FIRST_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     BACKUP_FIELD_NUMBER: _ClassVar[int]
     FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
+    MAX_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    GROWTH_FIELD_NUMBER: _ClassVar[int]
     name: str
     number: int
     kind: Keyspace.Kind
@@ -977,7 +1005,33 @@ class Keyspace(_message.Message):
     first_members: _containers.RepeatedCompositeFieldContainer[FirstMembers]
     backup: str
     first_index: int
-    def __init__(self, name: _Optional[str] = ..., number: _Optional[int] = ..., kind: _Optional[_Union[Keyspace.Kind, str]] = ..., partition_depth: _Optional[int] = ..., shards: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., state: _Optional[_Union[Keyspace.State, str]] = ..., first_members: _Optional[_Iterable[_Union[FirstMembers, _Mapping]]] = ..., backup: _Optional[str] = ..., first_index: _Optional[int] = ...) -> None: ...
+    max_shards: int
+    growth: Growth
+    def __init__(self, name: _Optional[str] = ..., number: _Optional[int] = ..., kind: _Optional[_Union[Keyspace.Kind, str]] = ..., partition_depth: _Optional[int] = ..., shards: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., state: _Optional[_Union[Keyspace.State, str]] = ..., first_members: _Optional[_Iterable[_Union[FirstMembers, _Mapping]]] = ..., backup: _Optional[str] = ..., first_index: _Optional[int] = ..., max_shards: _Optional[int] = ..., growth: _Optional[_Union[Growth, _Mapping]] = ...) -> None: ...
+
+class Growth(_message.Message):
+    __slots__ = ("split", "note", "failure", "ended_at_ms", "partition")
+    SPLIT_FIELD_NUMBER: _ClassVar[int]
+    NOTE_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    ENDED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    split: Split
+    note: str
+    failure: str
+    ended_at_ms: int
+    partition: str
+    def __init__(self, split: _Optional[_Union[Split, _Mapping]] = ..., note: _Optional[str] = ..., failure: _Optional[str] = ..., ended_at_ms: _Optional[int] = ..., partition: _Optional[str] = ...) -> None: ...
+
+class Split(_message.Message):
+    __slots__ = ("shard", "nodes", "attempt")
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    shard: int
+    nodes: _containers.RepeatedScalarFieldContainer[int]
+    attempt: int
+    def __init__(self, shard: _Optional[int] = ..., nodes: _Optional[_Iterable[int]] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class FirstMembers(_message.Message):
     __slots__ = ("nodes",)

@@ -60,8 +60,8 @@ fn voters(shard: &Value) -> Vec<u64> {
 async fn a_team_has_no_failed_call_while_another_floods_and_loses_a_shard() -> Result<()> {
     let teams = Teams::create("isolation", 4).await?;
     let Teams { store, shop, bank } = &teams;
-    teams.apply(shop, &[SERVICE, ("shards: 2", "shards: 1")]).await?;
-    teams.apply(bank, &[SERVICE, ("shards: 2", "shards: 4"), ("quota: 1Gi", "quota: 4Mi")]).await?;
+    teams.apply(shop, &[SERVICE]).await?;
+    teams.apply(bank, &[SERVICE, ("maxShards: 64", "shards: 4"), ("quota: 1Gi", "quota: 4Mi")]).await?;
     tokio::try_join!(shop.more_writes(5), bank.more_writes(5))?;
     store.wait_settled().await?;
     // It has started before its rights were in force.

@@ -129,6 +129,7 @@ impl Attempt<'_> {
     /// The freeze ends in time, whatever the child does. The piece on its way must still arrive.
     async fn freeze_and_switch(&mut self) -> Result<bool, Failure> {
         let until = clock::now() + (self.piece_time * FREEZE_PIECES).clamp(FREEZE_TIME, FREEZE_TIME_MAX);
+        tracing::debug!(group = %self.leader.group.id(), "holding writes back for a switch");
         let freeze = self.leader.group.freeze();
         let mut switch = pin!(self.switch(until));
         let in_time = timeout_at(until.into(), &mut switch).await;

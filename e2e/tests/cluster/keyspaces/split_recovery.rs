@@ -1,0 +1,78 @@
+//! Backups, restores and revivals of keyspaces that have split.
+
+use super::admin::{admin, wait_healthy};
+use crate::cluster::backups::command::{Shell, finish};
+use anyhow::{Context, Result, ensure};
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+
+const FILL: &str = "dtkv keyspace create carts --partition-depth 2
+    seq 3000 | sed 's/.*/put cart.&.book &/' | dtkv -K carts batch -pq";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_during_splits_are_whole_and_an_earlier_one_restores_a_lost_child() -> Result<()> {
+    let cluster =
+        Cluster::start("split-backups", "the test destroys a shard", ClusterOptions::new(1, 1)).await?;
+    let shell = Shell::new(&cluster)?;
+    shell.run(&format!("{FILL}; dtkv backup create before -K carts")).await?;
+    let keys = shell.run("dtkv -K carts ls -r").await?;
+
+    let (mut splits, mut backups) = (shell.start("dtkv keyspace set carts --shards 6")?, 0);
+    while splits.try_wait()?.is_none() && backups < 8 {
+        // Slowly, so that shards split between their streams.
+        let backup =
+            shell.json(&format!("dtkv backup create during{backups} -K carts --rate 256KiB")).await?;
+        promise!(backup["keyspaces"] == 1, "{backup}");
+        backups += 1;
+    }
+    finish(splits).await?.success()?;
+    for name in (0..backups).map(|number| format!("during{number}")) {
+        shell.run(&format!("dtkv backup restore {name}/*/* -K carts --as {name}")).await?;
+        promise!(shell.run(&format!("dtkv -K {name} ls -r")).await? == keys, "the keys of {name} differ");
+    }
+
+    let (entry, carts) =
+        (admin(&cluster).keyspace_set_shards("carts", 6, |_| ()).await?, cluster.client().keyspace("carts"));
+    let key_in = |shard| {
+        (0..100)
+            .map(|n| format!("new.{n}"))
+            .find(|key| entry.shard_of(key.as_bytes()) == Some(shard))
+            .context("a key")
+    };
+    carts.put(key_in(1)?, "kept").await?;
+    let lost = carts.put(key_in(5)?, "lost").await?;
+    cluster.admin(1).destroy_group(entry.group_id(5), cluster.cluster_id()).await?;
+    ensure!(shell.json("dtkv backup restore before/*/* -K carts").await?["restored_shards"] == 1);
+    promise!(carts.remove(key_in(1)?).await?.existed, "the parent went back to the backup");
+    promise!(shell.run("dtkv -K carts ls -r").await? == keys, "the keys differ");
+    promise!(carts.put(key_in(5)?, "new").await?.index > lost.index, "an index was used again");
+    wait_healthy(&shell).await?;
+
+    shell.run("dtkv keyspace destroy carts -y").await?;
+    let left = admin(&cluster).groups().await?.groups;
+    promise!(
+        left.iter().all(|group| !entry.reserved_group_ids().contains(&group.group_id)),
+        "a shard is left"
+    );
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revived_shards_keep_their_keys_and_split_again() -> Result<()> {
+    let mut cluster =
+        Cluster::start("split-revival", "the test loses nodes", ClusterOptions::new(3, 1)).await?;
+    let shell = Shell::new(&cluster)?;
+    shell.run(&format!("{FILL}; dtkv keyspace set carts --shards 3")).await?;
+    let keys = shell.run("dtkv -K carts ls -r").await?;
+    for group in admin(&cluster).groups().await?.groups {
+        cluster.same_digest(group.group_id, &group.voters).await?;
+    }
+    cluster.kill_all()?;
+    cluster.restart(1).await?;
+    let proposal = shell.fails("dtkv group revive --lost 2,3", 1, "--approve").await?;
+    let (_, hash) = proposal.split_once("--approve ").context("a hash")?;
+    shell.run(&format!("dtkv group revive --lost 2,3 --approve {hash}")).await?;
+    shell.run("dtkv keyspace set carts --shards 4").await?;
+    promise!(shell.run("dtkv -K carts ls -r").await? == keys, "the keys differ");
+    cluster.finish()
+}

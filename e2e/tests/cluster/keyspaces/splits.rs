@@ -1,0 +1,223 @@
+//! Shards split while they serve: on request, under faults, and by themselves.
+
+use super::admin::{admin, shards, wait_healthy};
+use crate::cluster::backups::command::{Shell, fill};
+use anyhow::{Result, bail, ensure};
+use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::{
+    CasOutcome, Change, Error, EventWatch, Expect, Group, ListOptions, New, PutOptions, RemoveOptions,
+};
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use futures::TryStreamExt;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+use std::cell::Cell;
+use std::time::Duration;
+
+const PARTITIONS: usize = 24;
+/// It has the only replica of the catalog, and no other.
+const CATALOG_NODE: u64 = 5;
+const COPY: &str = "copying to a new shard";
+const SWITCH: &str = "switched to a new shard";
+const PAUSE: Duration = Duration::from_millis(5);
+
+#[derive(Clone, Copy, Debug)]
+enum Victim {
+    OnlyTheDriver,
+    ParentLeader,
+    ChildLeader,
+    Catalog,
+}
+
+/// What is killed in each split, with the driver, and at which line of the log.
+const KILLS: [(Victim, &str); 7] = [
+    (Victim::OnlyTheDriver, COPY),
+    (Victim::ParentLeader, COPY),
+    (Victim::Catalog, COPY),
+    (Victim::ChildLeader, COPY),
+    (Victim::ParentLeader, SWITCH),
+    (Victim::ChildLeader, SWITCH),
+    (Victim::Catalog, SWITCH),
+];
+
+fn with_parents() -> PutOptions {
+    PutOptions { create_parents: true, ..PutOptions::default() }
+}
+
+/// The result of the operation that a number chooses, without its indexes.
+async fn operate(store: &Group, number: u64) -> Result<String, Error> {
+    let mut rng = SmallRng::seed_from_u64(number);
+    let partition = format!("cart.{}", rng.random_range(0..PARTITIONS));
+    let (key, value) = (format!("{partition}.{}", rng.random_range(0..3)), number.to_string());
+    Ok(match rng.random_range(0..12) {
+        0..4 => store.put_with(key, value, with_parents()).await?.created.to_string(),
+        4 => store.put_temp(key, value, Duration::from_secs(3_600)).await?.created.to_string(),
+        5 | 6 => store.remove(key).await?.existed.to_string(),
+        7 => store
+            .remove_with(partition, RemoveOptions { recursive: true, ..Default::default() })
+            .await?
+            .existed
+            .to_string(),
+        8 => {
+            let outcome = store.compare_and_set(key, Expect::Absent, New::Value(value.as_bytes())).await?;
+            matches!(outcome, CasOutcome::Swapped { .. }).to_string()
+        }
+        9 | 10 => format!("{:?}", store.get(key).await?.map(|node| node.value)),
+        _ => {
+            let nodes =
+                store.list_all("cart", ListOptions { recursive: true, limit: 30, ..Default::default() });
+            format!(
+                "{:?}",
+                nodes.map_ok(|node| (node.key, node.value, node.temp)).try_collect::<Vec<_>>().await?
+            )
+        }
+    })
+}
+
+/// Gives both stores the same operations, and in the end a last key in each partition.
+async fn compare(stores: &[Group; 2], done: &Cell<u64>, is_grown: &Cell<bool>) -> Result<()> {
+    let answer = async |store| {
+        operate(store, done.get())
+            .await
+            .or_else(|error| error.code().map(|code| format!("{code:?}")).ok_or(error))
+    };
+    while !is_grown.get() {
+        let (grown, single) = tokio::try_join!(answer(&stores[0]), answer(&stores[1]))?;
+        promise!(grown == single, "operation {}: {grown}, but on one shard {single}", done.get());
+        done.update(|count| count + 1);
+        tokio::time::sleep(PAUSE).await;
+    }
+    for partition in 0..PARTITIONS {
+        for store in stores {
+            store.put_with(format!("cart.{partition}.last"), "v", with_parents()).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The events of each partition, up to its last key.
+async fn events(mut watch: EventWatch) -> Result<Vec<Vec<String>>> {
+    let (mut events, mut ended) = (vec![Vec::new(); PARTITIONS], 0);
+    while ended < PARTITIONS {
+        let Change::Event(event) = tokio::time::timeout(2 * PATIENCE, watch.next()).await?? else {
+            bail!("a watch has skipped events")
+        };
+        let key = String::from_utf8_lossy(&event.key);
+        if let Some(partition) = key.split('.').nth(1) {
+            events[partition.parse::<usize>()?].push(format!("{:?} {key} {:?}", event.kind, event.value));
+        }
+        ended += usize::from(key.ends_with("last"));
+    }
+    Ok(events)
+}
+
+/// Waits for a step in the creation of a shard. Returns the node that has logged it, and the line.
+async fn logged(cluster: &Cluster, step: &str, shard: u32) -> Result<(u64, String)> {
+    let is_it = |line: &&str| line.contains(step) && line.contains(&format!(" shard={shard} "));
+    let find = |node| Some((node, cluster.node(node).log().lines().find(is_it)?.to_owned()));
+    wait_until(step, PATIENCE, async || Ok(cluster.running().find_map(find))).await
+}
+
+async fn grow(cluster: &mut Cluster, shell: &Shell, done: &Cell<u64>) -> Result<()> {
+    for (shard, (victim, step)) in (1..).zip(KILLS) {
+        let command = format!("exec dtkv keyspace set grown --shards {}", shard + 1);
+        let mut driver = shell.start(&command)?;
+        let (parent_leader, line) = logged(cluster, COPY, shard).await?;
+        logged(cluster, step, shard).await?;
+        let node = match victim {
+            Victim::OnlyTheDriver => None,
+            Victim::ParentLeader => Some(parent_leader),
+            Victim::ChildLeader => cluster.running().find(|node| line.contains(&format!("nodes=[{node},"))),
+            Victim::Catalog => Some(CATALOG_NODE),
+        };
+        node.map(|node| cluster.node_mut(node).kill()).transpose()?;
+        driver.kill().await?;
+        if matches!(victim, Victim::OnlyTheDriver | Victim::Catalog) {
+            logged(cluster, SWITCH, shard).await?;
+        }
+        let before = done.get();
+        wait_until(
+            &format!("operations without {victim:?}"),
+            PATIENCE,
+            async || Ok(done.get() > before + 50),
+        )
+        .await?;
+        cluster.restart_all().await?;
+        // On a slow machine, the nodes may have undone it.
+        wait_until("the split", PATIENCE, async || Ok(Some(shell.run(&command).await?))).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keyspace_that_splits_under_faults_behaves_like_one_shard() -> Result<()> {
+    let mut cluster = Cluster::start("splits", "the test kills nodes", ClusterOptions::new(4, 1)).await?;
+    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    shell
+        .run("for name in grown single; do dtkv keyspace create $name --partition-depth 2 --quota 1GiB; done")
+        .await?;
+    // So that a copy takes several pieces.
+    shell.run("seq 20000 | sed 's/.*/put ballast.& &/' | dtkv -K grown batch -q").await?;
+    cluster.add_node(CATALOG_NODE).await?;
+    let index = admin.add_learner(CATALOG_GROUP, cluster.address(CATALOG_NODE), None, true).await?;
+    admin.change_membership(CATALOG_GROUP, index, vec![CATALOG_NODE], Vec::new()).await?;
+    cluster.admin(CATALOG_NODE).set_draining(true).await?;
+
+    let stores = ["grown", "single"].map(|name| cluster.client().keyspace(name).with_timeout(PATIENCE));
+    let [mut of_grown, mut of_single] = stores.each_ref().map(|store| store.watch_events("cart").start());
+    tokio::try_join!(of_grown.begun(), of_single.begun())?;
+    let (done, is_grown) = (Cell::new(0), Cell::new(false));
+    let growth = async { grow(&mut cluster, &shell, &done).await.map(|()| is_grown.set(true)) };
+    let (grown, single, ..) =
+        tokio::try_join!(events(of_grown), events(of_single), compare(&stores, &done, &is_grown), growth)?;
+    for (grown, single) in grown.iter().zip(&single) {
+        promise!(grown == single, "the events {grown:?}, but on one shard {single:?}");
+    }
+
+    cluster.kill_all()?;
+    cluster.restart_all().await?;
+    let list = async |name| shell.run(&format!("dtkv --timeout 30s -K {name} ls -rk cart")).await;
+    promise!(list("grown").await? == list("single").await?, "the keys differ after a restart");
+    let mut stored = 0;
+    for shard in shards(&cluster, &admin.keyspace_set_shards("grown", 8, |_| ()).await?).await? {
+        cluster.same_digest(shard.group_id, &shard.voters).await?;
+        stored += cluster.status(shard.voters[0], shard.group_id).await?.tree_nodes;
+    }
+    promise!((20_000..20_200).contains(&stored), "the shards store {stored} nodes");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn shards_split_by_themselves_or_say_why_not() -> Result<()> {
+    let mut cluster =
+        Cluster::start("follow", "the test limits its memory", ClusterOptions::new(1, 1)).await?;
+    let shell = Shell::new(&cluster)?;
+    shell.run("for name in even skewed fixed; do dtkv keyspace create $name --partition-depth 1 --max-shards 3; done").await?;
+    shell.run("dtkv keyspace set fixed --max-shards none; dtkv keyspace create flat").await?;
+    shell.run("seq 30000 | sed 's/.*/put k& &/' | dtkv -K even batch -q").await?;
+    shell.run("seq 10000 | sed 's/.*/put huge.& &/' | dtkv -K skewed batch -pq").await?;
+    fill(&cluster.client().keyspace("fixed"), 48).await?;
+
+    let mut service = shell.start("exec dtkv cluster rebalance --follow --split-size 1MiB")?;
+    for (name, words) in [("even", "has reached its maximum"), ("skewed", "it is \"huge\"")] {
+        let show = async || shell.run(&format!("dtkv keyspace show {name}")).await;
+        wait_until(words, PATIENCE, async || Ok(show().await?.contains(words))).await?;
+    }
+    service.kill().await?;
+    for (name, shards) in [("even", 3), ("skewed", 1), ("fixed", 1)] {
+        ensure!(shell.json(&format!("dtkv keyspace show {name}")).await?["shards"] == shards, "{name}");
+    }
+    shell.run("dtkv keyspace create even --partition-depth 1 --max-shards 3").await?;
+    shell.fails("dtkv keyspace set even --shards 2", 1, "never merge").await?;
+    shell.fails("dtkv keyspace set even --shards 65", 2, "64").await?;
+    shell.fails("dtkv keyspace set flat --shards 2", 2, "depth 0").await?;
+    wait_healthy(&shell).await?;
+
+    cluster.node_mut(1).terminate(PATIENCE).await?;
+    cluster.node(1).set("node.memory_bytes", "150MiB")?;
+    cluster.restart(1).await?;
+    shell.fails("dtkv keyspace set fixed --shards 2", 1, "free memory").await?;
+    cluster.finish()
+}
