@@ -122,7 +122,7 @@ use std::collections::BTreeMap;
     validation = rules::groups_grow(),
     validation = rules::size_grows()
 )]
-#[x_kube(validation = rules::enough_nodes())]
+#[x_kube(validation = rules::enough_nodes(), validation = growth::autoscale_balances())]
 #[serde(rename_all = "camelCase")]
 pub struct DtKvClusterSpec {
     /// DtKV version to run, as MAJOR.MINOR.PATCH; usually that of the operator. Also the image tag, unless `image` has a

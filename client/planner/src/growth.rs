@@ -243,10 +243,10 @@ impl Situation {
 
     /// Why not all nodes can take part in a split, or keep its settings in their copies of the catalog.
     pub fn outdated_node(&self) -> Option<String> {
-        let (id, _) = self.nodes.iter().find(|(_, node)| node.data_format < SPLIT_DATA_FORMAT)?;
-        Some(format!(
-            "n{id} does not write data format {SPLIT_DATA_FORMAT} yet; upgrade all nodes to 0.25.0 or later, and start them"
-        ))
+        // The others wait for it with the new format, so this does not show which one it is.
+        self.nodes.values().any(|node| node.data_format < SPLIT_DATA_FORMAT).then(|| format!(
+"the nodes do not write data format {SPLIT_DATA_FORMAT} yet; upgrade all of them to 0.25.0 or later, and start them"
+))
     }
 
     fn next_parent(&self, entry: &Keyspace) -> Option<(GroupId, &Placed)> {

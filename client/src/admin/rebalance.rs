@@ -39,10 +39,19 @@ pub struct Step {
 pub struct Plan {
     /// In their order.
     pub steps: Vec<Step>,
-    /// The groups that would still lack voters or be on a node that leaves, each with the reason.
+    /// The groups that would still lack voters or be on a node that leaves, each with the reason. If nodes were
+    /// named as leaving, only their groups count.
     pub obstacles: Vec<(GroupInfo, String)>,
     replicas: Option<usize>,
+    leaving: Vec<u64>,
     census: Census,
+}
+
+impl Plan {
+    /// The nodes that are silent or empty. They keep their places in groups unless they are leaving.
+    pub fn absent_nodes(&self) -> impl Iterator<Item = &u64> {
+        self.census.silent.iter().chain(&self.census.empty)
+    }
 }
 
 /// A group that was given more voters by hand keeps them.
@@ -123,7 +132,18 @@ impl Admin {
             change,
         };
         let steps = changes.into_iter().chain(planned).map(step).collect();
-        Ok(Plan { steps, obstacles, replicas, census })
+        let has_leaving =
+            |group: &GroupInfo| group.replicas.iter().any(|it| leaving.iter().any(|node| names(it, *node)));
+        obstacles.retain(|(group, _)| leaving.is_empty() || has_leaving(group));
+        Ok(Plan { steps, obstacles, replicas, leaving: leaving.to_vec(), census })
+    }
+
+    /// Plans what is left to do for the same goal.
+    ///
+    /// # Errors
+    /// As [`Admin::plan_rebalance`].
+    pub async fn plan_again(&self, plan: &Plan) -> Result<Plan, Error> {
+        self.plan_rebalance(&plan.leaving, plan.replicas).await
     }
 
     /// Carries out a plan, and calls `done` after each step. It takes as long as the groups are large.

@@ -61,6 +61,8 @@ pub struct Survivor {
     pub changed_at_ms: u64,
     /// False if it is empty or damaged, has failed, or does not fit into memory.
     pub is_usable: bool,
+    /// Whether it is of a shard that it has not seen serve, as while a split creates that.
+    pub is_unfinished: bool,
 }
 
 impl From<&GroupStatus> for Survivor {
@@ -74,6 +76,9 @@ impl From<&GroupStatus> for Survivor {
             last_index,
             uncommitted: last_index.saturating_sub(status.commit_index.max(status.applied_index)),
             changed_at_ms: status.changed_at_ms,
+            is_unfinished: status.of_keyspaces
+                && status.group_id != crate::keyspace::CATALOG_GROUP
+                && status.shard.is_none(),
             is_usable: !status.voters.is_empty()
                 && status.failure.is_empty()
                 && status.integrity() != Integrity::Damaged,
@@ -101,6 +106,9 @@ impl Revival {
             said += &format!(
                 " The last {entries} may have writes that were never acknowledged, in place of others."
             );
+        }
+        if self.source.is_unfinished {
+            said += " The shard was still being created there; if that was by a split, it may lack earlier writes too.";
         }
         for other in &self.others {
             let kind = if other.is_usable { "replica" } else { "unusable replica" };

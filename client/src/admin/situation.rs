@@ -73,12 +73,11 @@ pub(super) fn unhealthy_voters(group: &GroupInfo) -> impl Iterator<Item = u64> {
 
 /// Why the members of a group must not change now.
 pub(super) fn obstacle(group: &GroupInfo) -> Option<&'static str> {
+    if !group.is_numbered() && numbers_of(group.group_id).is_some() && group.shard().is_none() {
+        return Some("is still being created, as by a split; try again when dtkv keyspace show lists it");
+    }
     let Some(leader) = leader_of(group) else { return Some("has no leader; see dtkv status") };
     let differs =
         |it: &GroupStatus| it.integrity() == Integrity::Disputed || it.generation != leader.generation;
-    if group.replicas.iter().any(differs) {
-        return Some("has replicas that differ; see dtkv status");
-    }
-    (!group.is_numbered() && numbers_of(group.group_id).is_some() && leader.shard.is_none())
-        .then_some("is still being created")
+    group.replicas.iter().any(differs).then_some("has replicas that differ; see dtkv status")
 }

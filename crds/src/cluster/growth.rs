@@ -1,6 +1,7 @@
 //! When a cluster gets more shards and more nodes by itself.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::core::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -34,4 +35,10 @@ impl Default for Splits {
     fn default() -> Splits {
         Splits { size: Quantity("1Gi".into()), memory_percent: 25, busy_seconds: 600 }
     }
+}
+
+pub(super) fn autoscale_balances() -> Rule {
+    Rule::new("!has(self.autoscale) || self.rebalance.mode == 'Automatic'")
+.message("spec.autoscale requires spec.rebalance.mode Automatic, because replicas must move to the new nodes")
+.field_path(".autoscale")
 }

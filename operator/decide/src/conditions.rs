@@ -206,7 +206,10 @@ fn node_needed(draft: &Draft) -> Condition {
         Some(most) if draft.facts.staying().count() >= most as usize => {
             ("MaxNodesReached", "raise spec.autoscale.maxNodes")
         }
-        Some(_) => ("AddingNode", "the operator adds one once all nodes serve"),
+        Some(_) => (
+            "AddingNode",
+            "the operator adds one once all nodes serve; if a new one finds no machine, add one, or lower maxNodes",
+        ),
     };
     condition("NodeNeeded", Truth::True, reason, format!("{why}; {advice}"))
 }

@@ -176,6 +176,9 @@ Examples:
         /// Ids of the nodes
         #[arg(required = true, value_delimiter = ',', value_name = "ID")]
         ids: Vec<u64>,
+        /// Ids of the groups that may be lost with it; unknown: those that no other node has a record of
+        #[arg(long, value_delimiter = ',', value_name = "GROUP")]
+        give_up: Vec<GiveUp>,
         #[command(flatten)]
         plan: super::PlanArgs,
     },

@@ -1,9 +1,11 @@
 //! Backups, restores and revivals of keyspaces that have split.
 
 use super::admin::{admin, wait_healthy};
+use super::splits::{COPY, SWITCH, logged};
 use crate::cluster::backups::command::{Shell, finish};
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 const FILL: &str = "dtkv keyspace create carts --partition-depth 2
@@ -58,20 +60,36 @@ async fn backups_during_splits_are_whole_and_an_earlier_one_restores_a_lost_chil
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn revived_shards_keep_their_keys_and_split_again() -> Result<()> {
+async fn a_revived_parent_that_has_missed_its_switch_leaves_the_child_its_keys() -> Result<()> {
     let mut cluster =
         Cluster::start("split-revival", "the test loses nodes", ClusterOptions::new(3, 1)).await?;
-    let shell = Shell::new(&cluster)?;
-    shell.run(&format!("{FILL}; dtkv keyspace set carts --shards 3")).await?;
+    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    shell.run(FILL).await?;
     let keys = shell.run("dtkv -K carts ls -r").await?;
-    for group in admin(&cluster).groups().await?.groups {
-        cluster.same_digest(group.group_id, &group.voters).await?;
+    let parent = admin.keyspaces(true).await?.keyspaces[0].group_id(0);
+    cluster.same_digest(parent, &[1, 2, 3]).await?;
+    admin.transfer_leader(parent, Some(1)).await?;
+    for node in 4..=6 {
+        cluster.add_node(node).await?;
     }
-    cluster.kill_all()?;
-    cluster.restart(1).await?;
-    let proposal = shell.fails("dtkv group revive --lost 2,3", 1, "--approve").await?;
+    // The child goes to the empty nodes. n3 stops during the copy.
+    let split = shell.start("exec dtkv keyspace set carts --shards 2")?;
+    logged(&cluster, COPY, 1).await?;
+    cluster.node_mut(3).kill()?;
+    logged(&cluster, SWITCH, 1).await?;
+    finish(split).await?.success()?;
+    cluster.node_mut(1).kill()?;
+    cluster.node_mut(2).kill()?;
+    cluster.restart(3).await?;
+
+    // Without the catalog, only the child shows that there was a split.
+    admin.revive(&admin.propose_revival(&[1, 2], &[parent]).await?).await?;
+    let shard =
+        wait_until("the parent", PATIENCE, async || Ok(cluster.status(3, parent).await?.shard)).await?;
+    promise!(shard.level == 1, "the parent serves the keys of its child");
+    let proposal = shell.fails("dtkv group revive --lost 1,2", 1, "--approve").await?;
     let (_, hash) = proposal.split_once("--approve ").context("a hash")?;
-    shell.run(&format!("dtkv group revive --lost 2,3 --approve {hash}")).await?;
+    shell.run(&format!("dtkv group revive --lost 1,2 --approve {hash}")).await?;
     shell.run("dtkv keyspace set carts --shards 4").await?;
     promise!(shell.run("dtkv -K carts ls -r").await? == keys, "the keys differ");
     cluster.finish()

@@ -19,8 +19,8 @@ use std::time::Duration;
 const PARTITIONS: usize = 24;
 /// It has the only replica of the catalog, and no other.
 const CATALOG_NODE: u64 = 5;
-const COPY: &str = "copying to a new shard";
-const SWITCH: &str = "switched to a new shard";
+pub const COPY: &str = "copying to a new shard";
+pub const SWITCH: &str = "switched to a new shard";
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Copy, Debug)]
@@ -114,7 +114,7 @@ async fn events(mut watch: EventWatch) -> Result<Vec<Vec<String>>> {
 }
 
 /// Waits for a step in the creation of a shard. Returns the node that has logged it, and the line.
-async fn logged(cluster: &Cluster, step: &str, shard: u32) -> Result<(u64, String)> {
+pub async fn logged(cluster: &Cluster, step: &str, shard: u32) -> Result<(u64, String)> {
     let is_it = |line: &&str| line.contains(step) && line.contains(&format!(" shard={shard} "));
     let find = |node| Some((node, cluster.node(node).log().lines().find(is_it)?.to_owned()));
     wait_until(step, PATIENCE, async || Ok(cluster.running().find_map(find))).await
@@ -219,5 +219,38 @@ async fn shards_split_by_themselves_or_say_why_not() -> Result<()> {
     cluster.node(1).set("node.memory_bytes", "150MiB")?;
     cluster.restart(1).await?;
     shell.fails("dtkv keyspace set fixed --shards 2", 1, "free memory").await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn quiet_watches_outlast_the_split_of_a_busy_shard_and_answers_count_once() -> Result<()> {
+    let options = ClusterOptions::new(1, 1)
+        .with("watch.history_group_bytes_max", 256 << 10)
+        .with("watch.progress_interval_ms", 60_000);
+    let cluster = Cluster::start("split-history", "it has a short history", options).await?;
+    let (shell, store) = (Shell::new(&cluster)?, cluster.client().keyspace("busy").with_timeout(PATIENCE));
+    shell.run("dtkv keyspace create busy --partition-depth 2").await?;
+    let mut watches = Vec::new();
+    for key in ["cart", "cart.0", "cart.1", "cart.2", "cart.3"] {
+        let mut watch = store.watch_events(key).start();
+        watch.begun().await?;
+        watches.push(watch);
+    }
+    for _ in 0..100 {
+        store.put("other.key", vec![b'v'; 8 << 10]).await?;
+    }
+    let answers = async || anyhow::Ok(shell.json("dtkv keyspace show busy").await?["answers_bytes"].as_u64());
+    let before = answers().await?;
+    shell.run("dtkv keyspace set busy --shards 4").await?;
+    promise!(
+        before > Some(0) && answers().await? == before,
+        "the copies of {before:?} bytes of answers count"
+    );
+
+    shell.run("printf 'put cart.%s v\\n' {0..3} | dtkv -K busy batch").await?;
+    for mut watch in watches {
+        let change = tokio::time::timeout(PATIENCE, watch.next()).await??;
+        promise!(matches!(change, Change::Event(_)), "a watch has started over");
+    }
     cluster.finish()
 }

@@ -340,11 +340,11 @@ impl Admin for Service {
         &self,
         request: Request<v1::ReviveGroupRequest>,
     ) -> CallResult<v1::ReviveGroupResponse> {
-        self.ask_store(
-            "ReviveGroup",
-            request,
-            |store, request| async move { store.revive_group(request).await },
-        )
+        let service = self.clone();
+        self.ask_store("ReviveGroup", request, |store, request| async move {
+            let open_shards = service.open_shards(GroupId(request.group_id)).await?;
+            store.revive_group(request, open_shards).await
+        })
         .await
     }
 

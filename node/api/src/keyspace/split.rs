@@ -80,12 +80,23 @@ impl Service {
             }
             round = (round + 1) % ROUNDS_FOR_ALL;
             for group in if round == 0 { self.0.store.groups() } else { self.splitting_shards() } {
+                self.note_switch_of(&group);
                 if (group.pending_attempt().is_some() || self.duty_of(&group).is_some())
                     && busy.insert(group.id())
                 {
                     tasks.spawn(self.clone().attend_to(group));
                 }
             }
+        }
+    }
+
+    /// A node that restarts has forgotten the announcements.
+    fn note_switch_of(&self, group: &Group) {
+        if let Some((own, entry)) = group.shard().zip(self.0.store.catalog().of_group(group.id().0))
+            && own.shard.keyspace == entry.name
+            && own.shard.implied_shards() > entry.shards
+        {
+            self.0.store.note_shards(entry.number, own.shard.implied_shards());
         }
     }
 
@@ -107,7 +118,7 @@ impl Service {
 
     async fn attend_to(self, group: Group) -> GroupId {
         let outcome = match (group.pending_attempt(), self.duty_of(&group)) {
-            (Some(attempt), _) => self.discard_if_abandoned(group.id(), attempt).await,
+            (Some(attempt), _) => self.settle_child(&group, attempt).await,
             (_, Some((leader, duty))) => leader.carry_out(duty).await,
             (None, None) => Ok(()),
         };
@@ -118,7 +129,8 @@ impl Service {
     }
 
     /// Only the parent knows whether its child will ever serve.
-    async fn discard_if_abandoned(&self, id: GroupId, attempt: u64) -> Result<(), Failure> {
+    async fn settle_child(&self, child: &Group, attempt: u64) -> Result<(), Failure> {
+        let id = child.id();
         let Some((number, shard @ 1..)) = numbers_of(id.0) else { return Ok(()) };
         let level = shard.ilog2();
         let is_abandoned = match self
@@ -132,7 +144,14 @@ impl Service {
             }
             answer => answer? == u64::from(true),
         };
-        if is_abandoned { self.0.store.discard_child(id, |found| found == attempt).await } else { Ok(()) }
+        if is_abandoned {
+            return self.0.store.discard_child(id, |found| found == attempt).await;
+        }
+        // It was open before, and has lost that entry in a revival or with older disks.
+        if child.is_leader() && shard < self.fresh_entry(id).await?.shards {
+            child.commit_step(Step::Open(attempt)).await?;
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use dtkv_contract::v1::Shard;
 use dtkv_node_base::peer_v1::split_step::Step;
 use dtkv_node_base::peer_v1::{
-    Attempt, Closed, CopiedHistory, Piece, Shedding, SplitState, Switch, Switched,
+    Attempt, Closed, CopiedHistory, Opened, Piece, Shedding, SplitState, Switch, Switched,
 };
 use dtkv_node_base::planted::{self, Mistake};
 use prost::Message;
@@ -37,6 +37,23 @@ impl Machine {
             _ if self.is_closed() => 0,
             Some(Shedding { kept_bytes: kept @ 1.., .. }) => self.tree.bytes().min(*kept),
             _ => self.tree.bytes(),
+        }
+    }
+
+    /// Likewise for the sessions. Those from its parent count there, until the last of them is used again or dropped.
+    #[inline]
+    pub fn answers_bytes(&self) -> u64 {
+        let copies = self.split.opened.filter(|opened| self.sessions.has_unused_since(opened.index));
+        let own =
+            self.sessions.memory_bytes().saturating_sub(copies.map_or(0, |opened| opened.answers_bytes));
+        if self.is_closed() { 0 } else { own }
+    }
+
+    /// Gives up the half of each child whose bit is set, because it has missed those switches.
+    pub fn yield_to(&mut self, open_shards: u64) {
+        let next_child = |machine: &Machine| machine.child_at(machine.tree.shard()?.level);
+        while next_child(self).is_some_and(|child| open_shards & (1 << child.number) != 0) {
+            self.raise_level(0);
         }
     }
 
@@ -100,7 +117,10 @@ impl Machine {
             }
             Step::Copy(piece) => self.apply_piece(at, piece)?,
             Step::Open(attempt) => {
-                self.split.closed.take_if(|closed| closed.attempt == attempt);
+                if self.split.closed.take_if(|closed| closed.attempt == attempt).is_some() {
+                    self.split.opened =
+                        Some(Opened { index: at.index, answers_bytes: self.sessions.memory_bytes() });
+                }
                 self.tree.shard().filter(|_| !self.is_closed())?;
             }
         }
@@ -115,10 +135,10 @@ impl Machine {
     }
 
     fn apply_piece(&mut self, at: ApplyContext, piece: Piece) -> Option<()> {
-        let Piece { attempt, number, clock_ms, last_token, last_ticket, .. } = piece;
+        let Piece { attempt, number, clock_ms, last_token, last_ticket, expiry_delay_ms, .. } = piece;
         if self.tree.shard().is_none() && number == 0 {
             self.tree.define(record::read_shard(&piece.definition)?);
-            self.split.closed = Some(Closed { attempt, pieces: 0 });
+            self.split.closed = Some(Closed { attempt, pieces: 0, expiry_delay_ms });
         }
         let closed =
             self.split.closed.filter(|closed| closed.attempt == attempt && number <= closed.pieces)?;
@@ -131,7 +151,7 @@ impl Machine {
         }
         self.tree.restore_counters(Counters { clock_ms, last_token, last_ticket });
         self.sessions.set_suspect_until_ms(piece.suspect_until_ms);
-        self.split.closed = Some(Closed { attempt, pieces: number + 1 });
+        self.split.closed = Some(Closed { attempt, pieces: number + 1, expiry_delay_ms });
         self.inherited = piece.history;
         Some(())
     }

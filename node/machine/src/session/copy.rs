@@ -17,6 +17,14 @@ impl Sessions {
         }
     }
 
+    /// Whether a session was last used before this index.
+    pub(crate) fn has_unused_since(&self, index: u64) -> bool {
+        self.uses
+            .oldest()
+            .and_then(|(id, _)| self.clients.get(&id))
+            .is_some_and(|client| client.used.index < index)
+    }
+
     /// Takes records until they have used up the room.
     pub(crate) fn copy_out(&mut self, room: &mut usize) -> Vec<CopiedRecord> {
         let mut records = Vec::new();

@@ -143,6 +143,15 @@ impl Hub {
         self.end_watches(&failure);
     }
 
+    /// Lets all streams report how far they have come. A watch of a quiet key that ends next would otherwise resume from its
+    /// last regular mark, which the history of a busy group may not reach.
+    pub fn mark_progress(&self) {
+        while self.dispatch() {}
+        let registry = self.registry.lock();
+        let streams: FxHashMap<_, _> = registry.by_key.values().flatten().collect();
+        streams.values().for_each(|subscriber| subscriber.outbox.mark_progress(self));
+    }
+
     /// Ends all watches.
     pub fn end_watches(&self, failure: &Failure) {
         let mut registry = self.registry.lock();

@@ -91,6 +91,8 @@ struct State {
     catching_up: FxHashMap<GroupId, CatchUp>,
     created: VecDeque<v1::WatchCreated>,
     ended: VecDeque<v1::WatchEnded>,
+    /// They go out alone, before any news.
+    marks: Vec<v1::WatchProgress>,
     /// Requests for an id that is in use.
     refused: VecDeque<v1::WatchEnded>,
     /// Watches that have ended here, but are still registered at their hub.
@@ -412,6 +414,13 @@ impl Outbox {
                 Poll::Pending
             }
         }
+    }
+
+    /// See [`Hub::mark_progress`].
+    pub(super) fn mark_progress(&self, hub: &Hub) {
+        let mut state = self.state.lock();
+        let mark = state.mark_for(hub.group());
+        state.marks.extend(mark);
     }
 
     /// Offers an event to these watches.

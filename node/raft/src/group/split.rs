@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A child takes no piece while one of its voters lacks more entries. So none needs a snapshot, or is empty at the switch.
-const LAG_MAX: u64 = 4;
+pub const LAG_MAX: u64 = 4;
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Where the child of a split comes from. It is kept as the layout hash, which leaders pass on to new replicas.
@@ -62,6 +62,7 @@ impl Copier {
             taken.filter(|_| !replica.is_disputed()).ok_or_else(|| self.group.cannot_copy())?;
         piece.number = self.pieces;
         piece.clock_ms = piece.clock_ms.max(replica.expired_ms());
+        piece.expiry_delay_ms = self.group.expiry_delay().as_millis() as u64;
         self.pieces += 1;
         if room == 0 {
             return Ok((piece, None));

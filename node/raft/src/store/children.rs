@@ -5,7 +5,7 @@ use super::recovery::origin;
 use super::{Store, records};
 use crate::group::Group;
 use crate::group::split::Birth;
-use dtkv_contract::keyspace::numbers_of;
+use dtkv_contract::keyspace::{SHARDS_MAX, numbers_of};
 use dtkv_contract::v1;
 use dtkv_node_base::disk_format::FORMAT_SPLITS;
 use dtkv_node_base::failure::Failure;
@@ -64,6 +64,14 @@ impl Store {
             self.destroy(&descriptor, 0, true).await?;
         }
         Ok(())
+    }
+
+    /// A bit for each shard of a group's keyspace that has an open replica here.
+    pub fn open_shards(&self, id: GroupId) -> u64 {
+        let Some((_, own)) = numbers_of(id.0) else { return 0 };
+        let is_open =
+            |shard: &u32| self.group(GroupId(id.0 - own + shard)).is_ok_and(|group| group.shard().is_some());
+        (0..SHARDS_MAX).filter(is_open).map(|shard| 1 << shard).sum()
     }
 
     /// A revived shard may be from before a switch, and must not serve the half of its child.

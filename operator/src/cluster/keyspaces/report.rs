@@ -148,7 +148,8 @@ impl Report<'_> {
                     waiting("ChangingQuota")
                 }
                 0 if entry.shards < object.spec.shards => {
-                    entry.growth_note().map_or_else(|| waiting("Splitting"), |note| ("Splitting", note))
+                    let reason = if entry.split().is_some() { "Splitting" } else { "SplitPending" };
+                    entry.growth_note().map_or_else(|| waiting(reason), |note| (reason, note))
                 }
                 0 => return Ok(()),
                 lost => (

@@ -15,7 +15,9 @@ use std::time::Duration;
 pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, CommandError> {
     let admin = context.admin().with_shards();
     let outcome = match command {
-        NodeCommand::Remove { ids, plan } => return super::rebalance::remove(context, ids, &plan).await,
+        NodeCommand::Remove { ids, give_up, plan } => {
+            return super::rebalance::remove(context, ids, &give_up, &plan).await;
+        }
         NodeCommand::Drain { id } => draining(&admin, id, true).await?,
         NodeCommand::Undrain { id } => draining(&admin, id, false).await?,
         NodeCommand::EvictLeaders { id, time, stop } => {
@@ -60,7 +62,7 @@ async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Confirmation
     Ok(Confirmation::new(text, json))
 }
 
-pub(super) fn is_member(group: &GroupInfo, id: u64) -> bool {
+fn is_member(group: &GroupInfo, id: u64) -> bool {
     let current = group.replicas.iter().filter(|it| group.leader.is_none_or(|leader| leader == it.node_id));
     let outgoing = current.flat_map(|replica| &replica.outgoing_voters);
     group.voters.iter().chain(&group.learners).chain(outgoing).any(|member| *member == id)

@@ -2,7 +2,7 @@
 
 use super::confirm::confirm;
 use super::keyspace::explained;
-use super::node::{is_member, tombstone};
+use super::node::tombstone;
 use super::patient;
 use super::report::Confirmation;
 use crate::args::{PlanArgs, RebalanceArgs};
@@ -11,8 +11,8 @@ use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
-use dtkv_client::admin::Admin;
 use dtkv_client::admin::rebalance::{Cause, Plan, SplitRule, Step};
+use dtkv_client::admin::{Admin, GiveUp};
 use dtkv_client::text::size;
 use dtkv_client::v1::failure::Reason;
 use serde_json::{Value, json};
@@ -22,6 +22,8 @@ use std::time::Duration;
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(2);
 /// A service plans again after so many steps, so that a long plan holds up no split.
 const FOLLOW_STEPS: usize = 16;
+/// A plan fails if that service, or an election, comes between its steps.
+const PLANS_MAX: u32 = 5;
 
 pub async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result<Exit, CommandError> {
     let admin = patient(context);
@@ -29,6 +31,9 @@ pub async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result<Exit, 
         return follow(context, &admin, args).await;
     }
     let plan = admin.plan_rebalance(&[], args.plan.replicas.map(usize::from)).await.map_err(explained)?;
+    for id in plan.absent_nodes() {
+        eprintln!("n{id} does not answer, or is empty; if it is gone for good, run dtkv node remove {id}");
+    }
     if args.plan.dry_run {
         return report(context, &plan, describe(&plan), &[]);
     }
@@ -42,7 +47,12 @@ pub async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result<Exit, 
     report(context, &plan, text, &[])
 }
 
-pub async fn remove(context: &Context, mut ids: Vec<u64>, args: &PlanArgs) -> Result<Exit, CommandError> {
+pub async fn remove(
+    context: &Context,
+    mut ids: Vec<u64>,
+    given_up: &[GiveUp],
+    args: &PlanArgs,
+) -> Result<Exit, CommandError> {
     ids.sort_unstable();
     ids.dedup();
     let admin = patient(context);
@@ -57,8 +67,13 @@ pub async fn remove(context: &Context, mut ids: Vec<u64>, args: &PlanArgs) -> Re
     if staying.is_empty() {
         return Err(CommandError::refused("no node would remain; see dtkv cluster add-nodes"));
     }
-    let mut plan = admin.plan_rebalance(&ids, args.replicas.map(usize::from)).await.map_err(explained)?;
-    plan.obstacles.retain(|(group, _)| ids.iter().any(|id| is_member(group, *id)));
+    let lost =
+        Vec::from_iter(leaving.iter().filter(|node| node.identity.is_err()).map(|node| node.address.node_id));
+    if !lost.is_empty() {
+        admin.endangered_by(&lost).await?.check(&lost, given_up).map_err(CommandError::refused)?;
+    }
+    let plan = admin.plan_rebalance(&ids, args.replicas.map(usize::from)).await.map_err(explained)?;
+
     if !plan.obstacles.is_empty() {
         return Err(CommandError::refused(format!(
             "cannot remove {}; nothing was changed\n{}",
@@ -76,27 +91,44 @@ pub async fn remove(context: &Context, mut ids: Vec<u64>, args: &PlanArgs) -> Re
     }
     carry_out(&admin, &plan).await?;
     for id in &ids {
-        tombstone(&admin, *id, &[], &ids).await?;
+        tombstone(&admin, *id, given_up, &ids).await?;
     }
-    report(context, &plan, format!("{} removed for good", nodes(&ids)), &ids)
+    report(
+        context,
+        &plan,
+        format!(
+            "{} removed for good; stop any that still run, and take them out of the endpoints of clients",
+            nodes(&ids)
+        ),
+        &ids,
+    )
 }
 
 async fn carry_out(admin: &Admin, plan: &Plan) -> Result<(), CommandError> {
+    let mut outcome = take_steps(admin, plan).await;
+    for _ in 1..PLANS_MAX {
+        let Err(error) = &outcome else { break };
+        eprintln!("{}; planning again", error.message());
+        tokio::time::sleep(FOLLOW_INTERVAL).await;
+        if let Some(rest) =
+            admin.plan_again(plan).await.ok().filter(|rest| rest.obstacles.len() <= plan.obstacles.len())
+        {
+            outcome = take_steps(admin, &rest).await;
+        }
+    }
+    admin.share_groups().await;
+    outcome
+        .map_err(|error| CommandError::unfinished(error.message()).then("It is safe to repeat the command."))
+}
+
+async fn take_steps(admin: &Admin, plan: &Plan) -> Result<(), Error> {
     let (mut done, all) = (0, plan.steps.len());
     let progress = |step: &Step| {
         done += 1;
         eprintln!("{done} of {all}: {}", line(step));
     };
     let outcome = admin.rebalance(plan, progress).await;
-    admin.share_groups().await;
-    outcome.map_err(|error| {
-        CommandError::unfinished(format!(
-            "stopped after {done} of {}: {}",
-            count(all, "step"),
-            error.message()
-        ))
-        .then("It is safe to repeat the command.")
-    })
+    outcome.map_err(|error| error.context(format!("stopped after {done} of {}", count(all, "step"))))
 }
 
 /// Prints each step, and each note or failure when it is new.

@@ -14,7 +14,7 @@ use dtkv_node_base::peer_v1::split_call::Call;
 use dtkv_node_base::peer_v1::split_step::Step;
 use dtkv_node_base::peer_v1::{CreateChild, Switch};
 use dtkv_node_base::planted::{self, Mistake};
-use dtkv_node_raft::group::split::Copier;
+use dtkv_node_raft::group::split::{Copier, LAG_MAX};
 use std::pin::pin;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout_at};
@@ -32,8 +32,6 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 /// Writes have at least this long between two freezes.
 const THAW_TIME: Duration = Duration::from_millis(300);
 const FREEZES_MAX: u32 = 60;
-/// A longer delay of expiries follows an outage. The child would not know of it.
-const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(5);
 /// How long a call may keep failing. Enough for an election, or the restart of a node.
 const PATIENCE: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -89,11 +87,15 @@ impl Attempt<'_> {
             self.send_piece().await?;
         }
         self.catch_up(clock::now() + CATCH_UP_TIME).await?;
+        // Then every voter has all earlier keys, so a revival from any of them loses only recent writes.
+        for _ in 0..=LAG_MAX {
+            self.send_piece().await?;
+        }
         if planted::has(Mistake::ChildOpensEarly) {
             return self.leader.open(self.child, self.index).await;
         }
         for _ in 0..FREEZES_MAX {
-            if self.leader.group.expiry_delay() <= EXPIRY_DELAY_MAX && self.freeze_and_switch().await? {
+            if self.freeze_and_switch().await? {
                 return Ok(());
             }
             let thawed_until = clock::now() + THAW_TIME;

@@ -71,6 +71,20 @@ impl Service {
         let _ = tokio::time::timeout(ANNOUNCE_TIMEOUT, join_all(calls)).await;
     }
 
+    /// The open shards of a group's keyspace on all nodes that this one reaches. The catalog may have lost some.
+    pub(crate) async fn open_shards(&self, group: GroupId) -> Result<u64, Failure> {
+        let mut open = self.0.store.open_shards(group);
+        let is_asked = |peer: &NodeId| numbers_of(group.0).is_some() && self.0.transport.is_connected(*peer);
+        for peer in Vec::from_iter(self.peers().filter(is_asked)) {
+            match self.call_node(peer, group, Call::OpenShards(true)).await {
+                // It is of a release without splits.
+                Err(failure) if failure.reason == Reason::Precondition => {}
+                answer => open |= answer?,
+            }
+        }
+        Ok(open)
+    }
+
     /// The entry for the keyspace of a shard, as the catalog has it now.
     pub(super) async fn fresh_entry(&self, shard: GroupId) -> Result<Arc<Keyspace>, Failure> {
         self.refresh_catalog(clock::now() + TIMEOUT).await?;
@@ -115,6 +129,7 @@ impl Service {
         match call {
             Call::Create(create) => store.create_child(id, create).await?,
             Call::Step(step) => return self.commit_in_child(id, step).await,
+            Call::OpenShards(_) => return Ok(store.open_shards(id)),
             Call::CheckOpen(_) => drop(store.group(id)?.check_stamp(0, false)?),
             Call::IsAbandoned(attempt) => {
                 let parent = store.group(id)?;

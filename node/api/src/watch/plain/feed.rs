@@ -85,7 +85,8 @@ impl Feed {
             let packed = packed.ok_or_else(|| Failure::stopping("the watch"))?;
             self.outbox.acknowledge(u64::MAX);
             let changes = self.unpack(&packed)?;
-            if is_due || !changes.deliveries.is_empty() || changes.end.is_some() {
+            let is_last_mark = packed.opened.is_none() && changes.progress.is_some();
+            if is_due || is_last_mark || !changes.deliveries.is_empty() || changes.end.is_some() {
                 return Ok(request.response(changes));
             }
         }

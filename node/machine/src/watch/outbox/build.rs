@@ -1,7 +1,7 @@
 //! Builds the next response of a stream from its outbox.
 
 use super::catch_up::CatchUp;
-use super::{Mode, OutboxOptions, State};
+use super::{Mode, OutboxOptions, State, Watch};
 use crate::watch::history::EntryEvents;
 use crate::watch::pack::{pack_event, pack_state};
 use dtkv_contract::v1;
@@ -40,6 +40,10 @@ impl State {
     /// The response, or None if there is nothing to send. The flag is true if there is more history to read.
     pub(super) fn build(&mut self, options: &OutboxOptions) -> (Option<v1::WatchResponse>, bool) {
         let mut response = v1::WatchResponse::default();
+        if !self.marks.is_empty() {
+            response.progress = std::mem::take(&mut self.marks);
+            return (Some(response), false);
+        }
         let mut is_due = std::mem::take(&mut self.is_progress_due);
         if !self.is_opened {
             self.is_opened = true;
@@ -129,15 +133,31 @@ impl State {
         }
         let mut groups: FxHashMap<GroupId, v1::WatchProgress> = FxHashMap::default();
         for watch in self.watches.values() {
-            let group = watch.hub.group();
-            groups.entry(group).or_insert_with(|| {
-                let read_through = self.catching_up.get(&group).map_or(u64::MAX, CatchUp::read_through);
-                let index = read_through.min(watch.hub.completed());
-                let lag_ms = u64::try_from(watch.source.lag().as_millis()).unwrap_or(u64::MAX);
-                v1::WatchProgress { group_id: group.0, index, lag_ms }
-            });
+            groups.entry(watch.hub.group()).or_insert_with(|| self.progress_of(watch));
         }
         groups.into_values().collect()
+    }
+
+    /// The progress of a watch's group, apart from the queue.
+    fn progress_of(&self, watch: &Watch) -> v1::WatchProgress {
+        let group = watch.hub.group();
+        let read_through = self.catching_up.get(&group).map_or(u64::MAX, CatchUp::read_through);
+        let index = read_through.min(watch.hub.completed());
+        let lag_ms = u64::try_from(watch.source.lag().as_millis()).unwrap_or(u64::MAX);
+        v1::WatchProgress { group_id: group.0, index, lag_ms }
+    }
+
+    /// The progress of one group, even while events are queued.
+    pub(super) fn mark_for(&self, group: GroupId) -> Option<v1::WatchProgress> {
+        let is_of_group = |watch: &&Watch| watch.hub.group() == group;
+        let watch =
+            self.watches.values().find(is_of_group).filter(|_| self.is_opened && self.ended.is_empty())?;
+        let progress = self.progress_of(watch);
+        let queued = self.queue.first_index(|id| self.watches.get(&id).filter(is_of_group).is_some());
+        Some(v1::WatchProgress {
+            index: queued.map_or(progress.index, |index| progress.index.min(index - 1)),
+            ..progress
+        })
     }
 }
 

@@ -36,6 +36,11 @@ impl Queue {
         self.events.is_empty()
     }
 
+    /// The index of the next event for one of these watches.
+    pub fn first_index(&self, is_chosen: impl Fn(u32) -> bool) -> Option<u64> {
+        self.events.iter().find(|event| is_chosen(event.id)).map(|event| event.batch.index)
+    }
+
     /// Removes the next event if it is the same event for another watch, and returns this watch.
     pub fn pop_same(&mut self, event: &Queued) -> Option<u32> {
         let next = self.events.front()?;

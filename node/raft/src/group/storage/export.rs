@@ -75,7 +75,12 @@ impl Group {
     ///
     /// # Errors
     /// When the log ends elsewhere, the replica is damaged, or memory or the engine fails.
-    pub async fn store_final_state(&self, end: LogId, epoch: u64) -> Result<Tally, Failure> {
+    pub async fn store_final_state(
+        &self,
+        end: LogId,
+        epoch: u64,
+        open_shards: u64,
+    ) -> Result<Tally, Failure> {
         self.0.is_reviving.store(true, Ordering::SeqCst);
         self.shutdown().await;
         let (replica, log) = (self.0.replica.clone(), self.0.log.clone());
@@ -83,7 +88,8 @@ impl Group {
         replica.settle().await.and(log.settle().await).map_err(internal)?;
         self.check_log_end(end)?;
         let stored = dtkv_host::thread::spawn_blocking(move || {
-            let machine = replica.final_machine(&log)?;
+            let mut machine = replica.final_machine(&log)?;
+            machine.yield_to(open_shards);
             let mut inheritance = Inheritance::new(log.engine().format(), machine.tree.counters().clock_ms);
             let records = machine.records().map(|(key, record)| {
                 let record = inheritance.pass_on(&key, &record).unwrap_or(record);

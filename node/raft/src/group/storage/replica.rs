@@ -355,7 +355,7 @@ impl Replica {
     /// Likewise for the sessions.
     pub fn answers_bytes(&self) -> u64 {
         if let Some(state) = self.state.try_read().filter(|state| !state.is_dropped) {
-            self.answers_bytes.store(state.machine.sessions().memory_bytes(), Ordering::Relaxed);
+            self.answers_bytes.store(state.machine.answers_bytes(), Ordering::Relaxed);
         }
         self.answers_bytes.load(Ordering::Relaxed)
     }
@@ -520,7 +520,7 @@ impl Replica {
             tokio::spawn(self.clone().write_checkpoint());
         }
         let bytes = state.machine.bytes();
-        self.answers_bytes.store(state.machine.sessions().memory_bytes(), Ordering::Relaxed);
+        self.answers_bytes.store(state.machine.answers_bytes(), Ordering::Relaxed);
         self.used_bytes.store(state.machine.used_bytes(), Ordering::Relaxed);
         self.known_shard.update(&state.machine);
         let tree = &mut state.machine.tree;
@@ -537,7 +537,7 @@ impl Replica {
         } else {
             self.hub.publish(index, commands.map_or(0, |commands| commands.time_ms), events);
         }
-        self.end_outdated_watches();
+        self.hand_watches_over();
         let ended = clock::now();
         self.expiry_pace.note(expired, ended - began);
         self.metrics.apply_seconds.observe((ended - called).as_secs_f64());

@@ -1,5 +1,6 @@
 //! Revives a group that has lost its quorum, and ends what is left of its old generation.
 
+use crate::group::split::Birth;
 use crate::store::admin::io_failure;
 use crate::store::{Store, records};
 use dtkv_contract::v1;
@@ -11,13 +12,15 @@ use dtkv_node_base::peer_v1::LogId;
 const PROPOSAL_BYTES_MAX: usize = 64;
 
 impl Store {
-    /// Replaces a replica by a new generation that has everything in its log. It must run to its end.
+    /// Replaces a replica by a new generation that has everything in its log. It must run to its end. A shard gives up
+    /// the keys of its children among the [`open_shards`](Store::open_shards) of all nodes.
     ///
     /// # Errors
     /// PRECONDITION when the group may still have a quorum, or the replica is not as the request describes it.
     pub async fn revive_group(
         &self,
         request: v1::ReviveGroupRequest,
+        open_shards: u64,
     ) -> Result<v1::ReviveGroupResponse, Failure> {
         self.check_epoch(request.epoch).await?;
         self.check_cluster(&request.cluster_id)?;
@@ -44,12 +47,19 @@ impl Store {
         let old = old.ok_or_else(|| Failure::group_not_found(id))?;
         let epoch = self.begin_seed(id).await?;
         let seed = async {
-            self.check_seed((id, epoch), group.store_final_state(end, epoch).await?, end.index).await
+            self.check_seed((id, epoch), group.store_final_state(end, epoch, open_shards).await?, end.index)
+                .await
         };
         let seed = seed.await;
         if seed.is_err() {
             self.abandon_seed(id, epoch).await;
             self.replace_group(&old).await.map_err(io_failure)?;
+        }
+        if matches!(seed, Ok((_, None))) && Birth::of(&old.layout_hash).is_some() {
+            // A child that has got nothing yet would stay empty, and keep its id from a later split or a restore.
+            self.abandon_seed(id, epoch).await;
+            self.destroy(&old, 0, true).await?;
+            return Ok(v1::ReviveGroupResponse { revived: false });
         }
         let origin = v1::GroupOrigin {
             backup: String::new(),

@@ -161,8 +161,9 @@ async fn a_revival_applies_the_rest_of_the_log_once_and_only_as_proposed() {
             proposal,
         }
     };
-    let refusal =
-        async |cluster: &Cluster, request| cluster.store(1).revive_group(request).await.unwrap_err().message;
+    let refusal = async |cluster: &Cluster, request| {
+        cluster.store(1).revive_group(request, 0).await.unwrap_err().message
+    };
     assert!(refusal(&cluster, request(&cluster)).await.contains("n2 responds"));
     for node in [2, 3, 1] {
         cluster.kill(node).await;
@@ -179,7 +180,7 @@ async fn a_revival_applies_the_rest_of_the_log_once_and_only_as_proposed() {
             .contains("another generation")
     );
 
-    assert!(cluster.store(1).revive_group(right.clone()).await.unwrap().revived);
+    assert!(cluster.store(1).revive_group(right.clone(), 0).await.unwrap().revived);
     assert_eq!(value(&cluster, 1).await.unwrap(), "in the log");
     let renewed = cluster.write(1, 1, owned(Op::new(Kind::KeepAlive, b"", b""))).await.unwrap();
     assert_eq!(renewed.results[..], [0; 5], "the lock is inherited");
@@ -192,7 +193,7 @@ async fn a_revival_applies_the_rest_of_the_log_once_and_only_as_proposed() {
         generation: right.generation,
     };
     assert!(!cluster.store(1).destroy_generation(late).await.unwrap().destroyed);
-    assert!(!cluster.store(1).revive_group(right).await.unwrap().revived);
+    assert!(!cluster.store(1).revive_group(right, 0).await.unwrap().revived);
     assert_eq!(value(&cluster, 1).await.unwrap(), "new");
     cluster.stop().await;
 }

@@ -80,6 +80,15 @@ impl Replica {
         }
     }
 
+    /// The same after the entry of a switch, from which the watches then resume.
+    #[inline]
+    pub(super) fn hand_watches_over(&self) {
+        if self.known_shard.has_changed.load(SeqCst) {
+            self.hub.mark_progress();
+            self.end_outdated_watches();
+        }
+    }
+
     pub(super) fn apply_split_step(
         &self,
         machine: &mut Machine,
@@ -87,16 +96,17 @@ impl Replica {
         step: &Commands,
         outcome: &mut EntryResult,
     ) {
-        let was_closed = machine.is_closed();
+        let before = machine.split().closed;
         apply_commands(self.id, machine, index, step, outcome);
         if let Some(history) = machine.take_inherited() {
             self.hub.copy_in(history);
         }
-        if was_closed && !machine.is_closed() {
+        if let Some(closed) = before.filter(|_| !machine.is_closed()) {
             // The time since the last piece does not count, so TTLs expire late, and never early.
             self.clock.restart(machine.tree.counters().clock_ms, clock::now());
             if machine.next_deadline().is_some() {
                 self.outages.note_ttl(Duration::ZERO, clock::now());
+                self.outages.note_slow_commit(Duration::from_millis(closed.expiry_delay_ms), clock::now());
             }
         }
     }
