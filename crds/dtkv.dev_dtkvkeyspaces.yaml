@@ -115,6 +115,15 @@ spec:
                   it afterwards creates an empty one.
                 maxLength: 253
                 type: string
+              maxShards:
+                description: >-
+                  Lets the operator split shards that are too large or too busy, until there are
+                  this many. Only the shards that exist count against the allowance. Requires
+                  partitionDepth.
+                format: int32
+                maximum: 64
+                minimum: 1
+                type: integer
               partitionDepth:
                 default: 0
                 description: >-
@@ -136,21 +145,25 @@ spec:
                 x-kubernetes-int-or-string: true
               shards:
                 default: 1
-                description: "Number of Raft groups that share the partitions: 1, 2, 4, 8, 16, 32 or 64. More than one requires partitionDepth. It cannot be changed for now."
+                description: >-
+                  Least number of Raft groups that share the partitions. More than one requires
+                  partitionDepth. If it is raised, shards split while they serve. They never merge.
                 format: int32
+                maximum: 64
+                minimum: 1
                 type: integer
-                x-kubernetes-validations:
-                - message: spec.shards must be 1, 2, 4, 8, 16, 32 or 64
-                  rule: self in [1, 2, 4, 8, 16, 32, 64]
-                - message: spec.shards is fixed for now; create another keyspace and copy the keys
-                  rule: self == oldSelf
             required:
             - clusterRef
             type: object
             x-kubernetes-validations:
             - fieldPath: .partitionDepth
               message: "more than one shard requires spec.partitionDepth: the number of leading segments that keep keys together, like 2 for cart.alice.book and cart.alice.pen"
-              rule: self.shards <= 1 || self.partitionDepth > 0
+              rule: >-
+                (self.shards <= 1 && (!has(self.maxShards) || self.maxShards <= 1)) ||
+                self.partitionDepth > 0
+            - fieldPath: .maxShards
+              message: spec.maxShards must be at least spec.shards
+              rule: "!has(self.maxShards) || self.maxShards >= self.shards"
             - fieldPath: .quota
               message: spec.quota must be a quantity of at least 1Ki, like 8Gi
               rule: "!has(self.quota) || (isQuantity(string(self.quota)) && quantity(string(self.quota)).compareTo(quantity('1Ki')) >= 0)"
@@ -219,6 +232,9 @@ spec:
                   Whether the cluster enforces access rules. If not, all its clients can read and
                   write this keyspace.
                 type: boolean
+              growth:
+                description: Why the keyspace is splitting or has last split, or why it does not.
+                type: string
               keyspace:
                 description: Name of the keyspace in the store.
                 type: string

@@ -81,6 +81,23 @@ spec:
                     - Enforce
                     type: string
                 type: object
+              autoscale:
+                description: >-
+                  Lets the operator add a node before memory or disk is full. spec.nodes is then
+                  the least number, and is never written. The operator removes no node by itself;
+                  without this field, the cluster returns to spec.nodes.
+                properties:
+                  maxNodes:
+                    description: >-
+                      The operator adds no node beyond this number. Lower it to remove nodes. A
+                      higher spec.nodes overrules it.
+                    format: int32
+                    maximum: 256
+                    minimum: 1
+                    type: integer
+                required:
+                - maxNodes
+                type: object
               bootstrap:
                 description: >-
                   The first data of a new cluster; without it, the cluster begins empty. It has
@@ -1574,6 +1591,31 @@ spec:
                   rule: >-
                     self.all(name, !name.startsWith('listen.') && !name.startsWith('cluster.') &&
                     !(name in ['node.id', 'node.data_dir']))
+              splits:
+                description: When the shards of a keyspace with maxShards split.
+                properties:
+                  busySeconds:
+                    default: 600
+                    description: >-
+                      It also splits when its leader has been short of processor time for this long,
+                      while another node is idle.
+                    format: int32
+                    maximum: 3600
+                    minimum: 10
+                    type: integer
+                  memoryPercent:
+                    default: 25
+                    description: It also splits above this part of the data that its smallest node can hold.
+                    format: int32
+                    maximum: 100
+                    minimum: 1
+                    type: integer
+                  size:
+                    default: 1Gi
+                    description: A shard splits above this size, which is at least 1Mi.
+                    maxLength: 32
+                    x-kubernetes-int-or-string: true
+                type: object
               storage:
                 default:
                   size: 10Gi
@@ -1753,6 +1795,11 @@ spec:
             - fieldPath: .nodes
               message: spec.nodes must be at least spec.groups.replicas
               rule: self.nodes >= self.groups.replicas
+            - fieldPath: .autoscale
+              message: >-
+                spec.autoscale requires spec.rebalance.mode Automatic, because replicas must
+                move to the new nodes
+              rule: "!has(self.autoscale) || self.rebalance.mode == 'Automatic'"
           status:
             default:
               observedGeneration: -1
@@ -1767,7 +1814,7 @@ spec:
                 maxLength: 64
                 type: string
               conditions:
-                description: "Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped, Intact, Valid, TlsReady, AccessReady."
+                description: "Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped, NodeNeeded, Intact, Valid, TlsReady, AccessReady."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -1813,7 +1860,7 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 16
+                maxItems: 20
                 type: array
                 x-kubernetes-list-map-keys:
                 - type

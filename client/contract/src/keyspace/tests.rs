@@ -54,9 +54,9 @@ fn names_and_shapes_are_checked_at_their_limits() {
             "{name}"
         );
     }
-    assert!([(0, 1), (1, 1), (8, 64)].into_iter().all(|(depth, shards)| check_shape(depth, shards).is_ok()));
+    assert!([(0, 1), (1, 3), (8, 64)].into_iter().all(|(depth, shards)| check_shape(depth, shards).is_ok()));
     assert!(
-        [(0, 2), (1, 0), (1, 3), (1, 128), (9, 1)]
+        [(0, 2), (1, 0), (1, 65), (1, 128), (9, 1)]
             .into_iter()
             .all(|(depth, shards)| check_shape(depth, shards).is_err())
     );

@@ -164,7 +164,7 @@ async fn commands_show_keyspaces_and_explain_what_they_refuse() -> Result<()> {
         ("create a --replicas 3", 2, "3 replicas need 3 nodes"),
         ("create a --quota 0", 2, "or none"),
         ("create carts", 1, "exists already, with 2 shards"),
-        ("set carts --shards 4", 2, "are fixed"),
+        ("set carts --partition-depth 4", 2, "is fixed"),
         ("set a --quota 1MiB", 1, "does not exist"),
         ("show a", 1, "not found"),
         ("destroy a --yes", 1, "not found"),
