@@ -162,6 +162,7 @@ async fn a_keyspace_that_splits_under_faults_behaves_like_one_shard() -> Result<
     shell.run("seq 20000 | sed 's/.*/put ballast.& &/' | dtkv -K grown batch -q").await?;
     cluster.add_node(CATALOG_NODE).await?;
     let index = admin.add_learner(CATALOG_GROUP, cluster.address(CATALOG_NODE), None, true).await?;
+    let index = admin.change_membership(CATALOG_GROUP, index, vec![1, 2, CATALOG_NODE], Vec::new()).await?;
     admin.change_membership(CATALOG_GROUP, index, vec![CATALOG_NODE], Vec::new()).await?;
     cluster.admin(CATALOG_NODE).set_draining(true).await?;
 

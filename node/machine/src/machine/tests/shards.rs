@@ -26,11 +26,11 @@ pub(super) fn nodes(machine: &Machine) -> Vec<Node> {
     page.nodes.into_iter().map(|node| without_ticket(node.into_message(0))).collect()
 }
 
-pub(super) fn events<'m>(machines: impl IntoIterator<Item = &'m mut Machine>) -> Vec<Event> {
+pub(super) fn events<'m>(machines: impl IntoIterator<Item = &'m mut Machine>, depth: u32) -> Vec<Event> {
     let all = machines.into_iter().flat_map(|machine| machine.tree.take_events());
     let mut all: Vec<Event> =
         all.map(|event| Event { value: event.value.filter(|_| !event.lock), ..event }).collect();
-    all.sort_by_key(|event| partition::of(&event.key, 2).map(<[u8]>::to_vec));
+    all.sort_by_key(|event| partition::of(&event.key, depth).map(<[u8]>::to_vec));
     all
 }
 
@@ -76,7 +76,7 @@ fn behave_like_one_tree((steps, count): (Vec<Step>, u32)) -> Result<(), TestCase
                 "{code}: {step:?}"
             );
         }
-        prop_assert_eq!(events(&mut shards), events([&mut one]), "{:?}", step);
+        prop_assert_eq!(events(&mut shards, 2), events([&mut one], 2), "{:?}", step);
     }
     for (number, shard) in (0..).zip(&shards) {
         let (own, implicit): (Vec<_>, Vec<_>) =

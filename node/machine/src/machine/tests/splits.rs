@@ -135,7 +135,7 @@ fn behave_like_one_shard((steps, dice, depth): (Vec<Step>, Vec<u8>, u32)) -> Res
             let codes = Vec::from_iter(growing.shards.iter_mut().map(|shard| play(shard, index, &step)));
             prop_assert!(codes.contains(&expected), "{codes:?}, not {expected}: {step:?}");
         }
-        prop_assert_eq!(events(&mut growing.shards), events([&mut one]), "{:?}", step);
+        prop_assert_eq!(events(&mut growing.shards, depth), events([&mut one], depth), "{:?}", step);
         growing.advance(index + 5, dice);
         prop_assert_eq!(merged(&growing.shards, depth), merged(std::slice::from_ref(&one), depth));
     }

@@ -21,7 +21,7 @@ fn outcomes(existing: &[Existing<'_>], objects: &[(&str, Value)]) -> Vec<&'stati
     }
     let object = |(name, mut spec): (&str, Value)| {
         spec["clusterRef"] = json!({"name": "orders"});
-        spec["partitionDepth"] = json!(1);
+        spec["partitionDepth"] = json!(spec["partitionDepth"].as_u64().unwrap_or(1));
         serde_json::from_value(json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec}))
             .expect("valid")
     };
