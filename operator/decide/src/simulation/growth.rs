@@ -116,7 +116,7 @@ fn a_cluster_grows_with_its_data_and_keeps_its_nodes() {
 fn a_condition_asks_for_a_node_that_the_operator_may_not_add() {
     for (max_nodes, advice) in [(None, "raise spec.nodes"), (Some(3), "raise spec.autoscale.maxNodes")] {
         let (mut world, mut operator) = with_carts(64, max_nodes);
-        write(&mut world, &mut operator, 440);
+        write(&mut world, &mut operator, 520);
         assert_eq!(world.objects.len(), 3);
         assert!(message(&operator.decide(&mut world), "NodeNeeded").contains(advice));
     }
@@ -127,7 +127,7 @@ fn no_node_is_added_for_a_shard_that_may_not_split() {
     for (max_shards, is_allowance_spent, why) in [(1, false, "maximum"), (64, true, "allowance")] {
         let (mut world, mut operator) = with_carts(max_shards, Some(9));
         world.keyspaces.wanted.get_mut("carts").unwrap().is_allowance_spent = is_allowance_spent;
-        write(&mut world, &mut operator, 480);
+        write(&mut world, &mut operator, 520);
         assert_eq!((world.objects.len(), world.keyspaces.entries["carts"].shards), (3, 1));
         assert!(note(&world).contains(why), "{}", note(&world));
     }

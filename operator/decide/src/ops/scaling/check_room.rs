@@ -13,8 +13,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
     situation.picture.groups.values_mut().for_each(|group| group.movable = true);
     situation.picture.sites.values_mut().for_each(|site| site.open = site.keeps);
     draft.lacks_node = match needs_relief(&situation.picture) {
-        Some(node) => {
-            Some(format!("the memory or the disk of node {node} is getting full, and no other node has room"))
+        // The fullest node changes with the writes, and the status should not.
+        Some(_) => {
+            Some("the memory or the disk of a node is getting full, and no other node has room".to_owned())
         }
         None => split_without_room(draft, &situation)
             .map(|name| format!("keyspace {name} has no room for another shard")),
