@@ -129,7 +129,7 @@ fn nodes_are_drained_and_removed() {
     assert_eq!(
         user.done("node drain 1"),
         "n1 accepts no new replicas; it has 2 replicas\n  g1: voters n1, the only copy\n  g2: voters n1, the only copy\n\
-         move these before you stop the node; see dtkv node drain --help\n"
+         move these with dtkv cluster rebalance before you stop the node\n"
     );
     assert_eq!(user.done("node undrain 1"), "n1 accepts new replicas again; it has 2 replicas\n");
     let evicted = user.done("node evict-leaders 1 --for 2m");
