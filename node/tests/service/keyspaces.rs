@@ -275,7 +275,8 @@ async fn heartbeats_for_empty_shards_need_no_ration_of_sessions() -> Result<(), 
     let node = Running::start().await;
     let (place, admin) = (Place::new(&node, 2).await, node.client().await.admin());
     admin.keyspace_set_quota("of-2", 1 << 20).await.expect("a quota");
-    call!(place, put, PutRequest { key: "a.b".into(), value: vec![1; 3_900].into() })?;
+    // Small answers are never dropped, so they add up on a slow machine too.
+    call!(place, put, PutRequest { key: "a.b".into(), value: vec![1; 580].into() })?;
     let get = TxnOp { op: Some(txn_op::Op::Get(GetRequest { key: "a.b".into(), ..Default::default() })) };
     let session = |client: u128| {
         Some(Session { client_id: client.to_be_bytes().to_vec().into(), sequence: 1, ..Default::default() })
@@ -283,10 +284,10 @@ async fn heartbeats_for_empty_shards_need_no_ration_of_sessions() -> Result<(), 
     let read = async |client| {
         call!(place, txn, TxnRequest { then_ops: vec![get.clone()], session: session(client) })
     };
-    let reads = futures::stream::iter(1..20_000).map(read).buffer_unordered(100);
+    let reads = futures::stream::iter(1..40_000).map(read).buffer_unordered(100);
     let refusal = reads.try_for_each(async |_| Ok(())).await.expect_err("the ration ends");
     assert!(refusal.message().contains("only slowly"), "{refusal}");
-    for client in 20_000..20_050 {
+    for client in 40_000..40_050 {
         call!(place, keep_alive, KeepAliveRequest { session: session(client) })?;
     }
     Ok(())
