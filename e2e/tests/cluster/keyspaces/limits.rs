@@ -32,7 +32,7 @@ async fn the_last_keyspace_and_shard_fit_and_concurrent_creates_exceed_no_limit(
     let (admin, longest) = (admin(&cluster), "a.-0".repeat(32));
     let names =
         ["", "A", "a_b", "a/b", "a b", "-a", "a.", "*", "é", &format!("{longest}a")].map(NewKeyspace::new);
-    let shapes = [(1, 0), (1, 3), (1, 128), (9, 1), (0, 2)]
+    let shapes = [(1, 0), (1, 65), (1, 128), (9, 1), (0, 2)]
         .map(|(depth, shards)| NewKeyspace::new("a").partition_depth(depth).shards(shards));
     for new in names.iter().chain(&shapes) {
         promise!(
