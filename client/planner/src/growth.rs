@@ -47,6 +47,8 @@ pub struct NodeUsage {
     pub memory_limit: u64,
     /// The data format that it writes.
     pub data_format: u32,
+    /// Its release has splits, so it reaches their format a moment after all nodes have one.
+    pub knows_splits: bool,
     /// `None` while unknown.
     pub processor_percent: Option<u32>,
     /// For how long it has been short of processor time.
@@ -61,6 +63,8 @@ impl From<&IdentityResponse> for NodeUsage {
         NodeUsage {
             memory_limit: node.memory_limit_bytes,
             data_format: node.disk_format_version,
+            // Releases up to 0.24.0 report none.
+            knows_splits: node.next_first_index > 0,
             processor_percent: load.map(|load| load.processor_percent),
             busy_ms: load.map_or(0, |load| load.busy_ms),
             operations: load
@@ -205,7 +209,9 @@ impl Situation {
     /// Plans the next split of a keyspace that is ready, and has none in progress.
     pub fn plan_split(&self, entry: &Keyspace, why: String) -> Verdict {
         if let Some(obstacle) = self.outdated_node() {
-            return Verdict::Refuse(format!("{why}, but {obstacle}"));
+            let why = format!("{why}, but {obstacle}");
+            let will_pass = self.nodes.values().all(|node| node.knows_splits);
+            return if will_pass { Verdict::Wait(why) } else { Verdict::Refuse(why) };
         }
         if self.entries.iter().map(Keyspace::shards_with_split).sum::<u32>() >= CLUSTER_SHARDS_MAX {
             return Verdict::Refuse(format!(
@@ -243,10 +249,17 @@ impl Situation {
 
     /// Why not all nodes can take part in a split, or keep its settings in their copies of the catalog.
     pub fn outdated_node(&self) -> Option<String> {
-        // The others wait for it with the new format, so this does not show which one it is.
-        self.nodes.values().any(|node| node.data_format < SPLIT_DATA_FORMAT).then(|| format!(
-"the nodes do not write data format {SPLIT_DATA_FORMAT} yet; upgrade all of them to 0.25.0 or later, and start them"
-))
+        if self.nodes.values().all(|node| node.data_format >= SPLIT_DATA_FORMAT) {
+            return None;
+        }
+        Some(match self.nodes.iter().find(|(_, node)| !node.knows_splits) {
+            Some((id, _)) => {
+                format!("the release of n{id} cannot split; upgrade all nodes to 0.25.0 or later")
+            }
+            None => format!(
+                "not every node has confirmed data format {SPLIT_DATA_FORMAT} yet; start and upgrade all nodes"
+            ),
+        })
     }
 
     fn next_parent(&self, entry: &Keyspace) -> Option<(GroupId, &Placed)> {

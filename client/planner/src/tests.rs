@@ -41,6 +41,7 @@ fn cluster(nodes: u64, voters: &[u64], sizes: &[u64]) -> Situation {
             NodeUsage {
                 memory_limit: LIMIT,
                 data_format: SPLIT_DATA_FORMAT,
+                knows_splits: true,
                 processor_percent: Some(5),
                 ..NodeUsage::default()
             },
@@ -135,6 +136,17 @@ fn each_obstacle_to_a_split_is_named() {
         assert!(noted.split().is_none() && noted.growth_note().unwrap().contains(expected), "{noted:?}");
         assert_eq!(Verdict::Stay.applied_to(&noted).unwrap().growth.unwrap().note, "");
     }
+}
+
+#[test]
+fn a_split_waits_for_the_format_of_a_new_node_but_not_for_an_upgrade() {
+    let verdict = |knows_splits| {
+        let mut cluster = cluster(4, &[1, 2, 3], &[1]);
+        cluster.nodes.insert(4, NodeUsage { data_format: 5, knows_splits, ..NodeUsage::default() });
+        cluster.judge(&entry(1), 2)
+    };
+    assert!(matches!(verdict(true), Verdict::Wait(_)));
+    assert!(matches!(verdict(false), Verdict::Refuse(why) if why.contains("n4")));
 }
 
 #[test]

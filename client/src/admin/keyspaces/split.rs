@@ -8,7 +8,7 @@ use crate::keyspace::{check_name, check_shape};
 use crate::v1::Keyspace;
 use crate::v1::failure::Reason;
 use crate::v1::keyspace::State;
-use dtkv_planner::growth::{Situation, SplitRule, Verdict};
+use dtkv_planner::growth::{NodeUsage, Situation, SplitRule, Verdict};
 use tokio::time::Instant;
 
 impl Admin {
@@ -176,8 +176,7 @@ impl Catalog {
 
     /// A node of an earlier release would leave the maximum out of its copy of the entry.
     pub(super) fn check_max_shards(&self, entry: &Keyspace) -> Result<(), Error> {
-        // A new node reaches the format within a moment, but one up to 0.24.0 reports no index.
-        match self.nodes.iter().find(|node| entry.max_shards > 0 && node.next_first_index == 0) {
+        match self.nodes.iter().find(|node| entry.max_shards > 0 && !NodeUsage::from(*node).knows_splits) {
             Some(node) => Err(refused(format!(
                 "n{} runs {}; shards split only with 0.25.0 or later on every node",
                 node.node_id, node.version

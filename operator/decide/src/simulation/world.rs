@@ -313,6 +313,7 @@ impl World {
                 usage: NodeUsage {
                     memory_limit: self.footprint(id).limit.unwrap_or(0),
                     data_format: dtkv_client::keyspace::SPLIT_DATA_FORMAT,
+                    knows_splits: true,
                     ..NodeUsage::default()
                 },
                 memory_low: self.is_full(id),
