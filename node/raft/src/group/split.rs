@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A child takes no piece while one of its voters lacks more entries. So none needs a snapshot, or is empty at the switch.
 pub const LAG_MAX: u64 = 4;
+/// The walk locks the machine for this much of a piece at a time.
+const SLICE_BYTES: usize = 128 << 10;
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Where the child of a split comes from. It is kept as the layout hash, which leaders pass on to new replicas.
@@ -55,21 +57,47 @@ impl Copier {
     /// # Errors
     /// When the attempt has ended, or the state may be wrong.
     pub fn next_piece(&mut self, mut room: usize) -> Result<(Piece, Option<u64>), Failure> {
+        let (mut piece, index) = self.take(&mut room)?;
+        self.pieces += 1;
+        if room == 0 {
+            return Ok((piece, None));
+        }
+        let history = self.group.0.replica.hub().copy_out(&self.child, self.events_through, room);
+        self.events_through = piece.history.insert(history).through;
+        Ok((piece, (self.events_through >= index).then_some(index)))
+    }
+
+    /// The next piece while it [is walking](Self::is_walking). Other calls run between its slices, which have the same
+    /// effect in one piece as in several.
+    ///
+    /// # Errors
+    /// Those of [`Self::next_piece`].
+    pub async fn next_piece_of_walk(&mut self, mut room: usize) -> Result<Piece, Failure> {
+        let mut nodes = Vec::new();
+        loop {
+            let (mut slice, _) = self.take(&mut room.min(SLICE_BYTES))?;
+            room = room.saturating_sub(slice.encoded_len().max(SLICE_BYTES));
+            nodes.append(&mut slice.nodes);
+            // Only the slice that ends the walk has sessions.
+            if room == 0 || !self.is_walking() {
+                self.pieces += 1;
+                return Ok(Piece { nodes, ..slice });
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Takes records out of the machine, and returns them with the index of its state.
+    fn take(&self, room: &mut usize) -> Result<(Piece, u64), Failure> {
         let replica = &self.group.0.replica;
         let taken =
-            replica.with_copy(|machine, index| Some((machine.next_piece(self.attempt, &mut room)?, index)));
+            replica.with_copy(|machine, index| Some((machine.next_piece(self.attempt, room)?, index)));
         let (mut piece, index) =
             taken.filter(|_| !replica.is_disputed()).ok_or_else(|| self.group.cannot_copy())?;
         piece.number = self.pieces;
         piece.clock_ms = piece.clock_ms.max(replica.expired_ms());
         piece.expiry_delay_ms = self.group.expiry_delay().as_millis() as u64;
-        self.pieces += 1;
-        if room == 0 {
-            return Ok((piece, None));
-        }
-        let history = replica.hub().copy_out(&self.child, self.events_through, room);
-        self.events_through = piece.history.insert(history).through;
-        Ok((piece, (self.events_through >= index).then_some(index)))
+        Ok((piece, index))
     }
 
     /// Whether some nodes have yet to be sent for the first time.

@@ -12,7 +12,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::split_call::Call;
 use dtkv_node_base::peer_v1::split_step::Step;
-use dtkv_node_base::peer_v1::{CreateChild, Switch};
+use dtkv_node_base::peer_v1::{CreateChild, Piece, Switch};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_raft::group::split::{Copier, LAG_MAX};
 use std::pin::pin;
@@ -21,8 +21,10 @@ use tokio::time::{sleep, timeout_at};
 
 /// Pieces begin small, and double while they take less than `PIECE_TIME`. So they also fit a narrow link.
 const PIECE_BYTES_MIN: usize = 1 << 10;
-const PIECE_BYTES_MAX: usize = 512 << 10;
+const PIECE_BYTES_MAX: usize = 2 << 20;
 const PIECE_TIME: Duration = Duration::from_secs(1);
+/// A piece after the walk is taken in one step, and may delay a switch.
+const CHANGES_BYTES_MAX: usize = 512 << 10;
 /// Writes wait for at most this long at a time, unless a few pieces take longer.
 const FREEZE_TIME: Duration = Duration::from_millis(600);
 const FREEZE_PIECES: u32 = 4;
@@ -84,12 +86,13 @@ pub(super) async fn run(leader: &Leader, split: &Split) -> Result<(), Failure> {
 impl Attempt<'_> {
     async fn copy_and_switch(&mut self) -> Result<(), Failure> {
         while self.copier.is_walking() {
-            self.send_piece().await?;
+            let piece = self.copier.next_piece_of_walk(self.piece_bytes).await?;
+            self.send(piece).await?;
         }
         self.catch_up(clock::now() + CATCH_UP_TIME).await?;
         // Then every voter has all earlier keys, so a revival from any of them loses only recent writes.
         for _ in 0..=LAG_MAX {
-            self.send_piece().await?;
+            self.send_changes().await?;
         }
         if planted::has(Mistake::ChildOpensEarly) {
             return self.leader.open(self.child, self.index).await;
@@ -107,21 +110,26 @@ impl Attempt<'_> {
     }
 
     /// Returns the index of the parent's state if the child has all of it then.
-    async fn send_piece(&mut self) -> Result<Option<u64>, Failure> {
+    async fn send_changes(&mut self) -> Result<Option<u64>, Failure> {
+        let (piece, complete_at) = self.copier.next_piece(self.piece_bytes.min(CHANGES_BYTES_MAX))?;
+        self.send(piece).await?;
+        Ok(complete_at)
+    }
+
+    async fn send(&mut self, piece: Piece) -> Result<(), Failure> {
         let (leader, began) = (self.leader, clock::now());
-        let (piece, complete_at) = self.copier.next_piece(self.piece_bytes)?;
         let (child, call) = (leader.id_of(self.child), child_step(self.index, Step::Copy(piece)));
         self.child_bytes = patiently(leader, || leader.service.call_leader(child, call.clone())).await?;
         self.piece_time = began.elapsed();
         let bytes = if self.piece_time < PIECE_TIME { 2 * self.piece_bytes } else { self.piece_bytes / 2 };
         self.piece_bytes = bytes.clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX);
-        Ok(complete_at)
+        Ok(())
     }
 
     /// Sends pieces until the child has a whole state, or the time is over.
     async fn catch_up(&mut self, until: Instant) -> Result<Option<u64>, Failure> {
         while clock::now() < until {
-            if let Some(index) = self.send_piece().await? {
+            if let Some(index) = self.send_changes().await? {
                 return Ok(Some(index));
             }
         }
@@ -131,7 +139,7 @@ impl Attempt<'_> {
     /// The freeze ends in time, whatever the child does. The piece on its way must still arrive.
     async fn freeze_and_switch(&mut self) -> Result<bool, Failure> {
         let until = clock::now() + (self.piece_time * FREEZE_PIECES).clamp(FREEZE_TIME, FREEZE_TIME_MAX);
-        tracing::debug!(group = %self.leader.group.id(), "holding writes back for a switch");
+        tracing::info!(group = %self.leader.group.id(), "holding writes back for a switch");
         let freeze = self.leader.group.freeze();
         let mut switch = pin!(self.switch(until));
         let in_time = timeout_at(until.into(), &mut switch).await;
