@@ -25,6 +25,7 @@ use std::time::Duration;
 /// To that, 0.22.0 has added two keyspaces, and was killed right after it had made the second one.
 /// 0.23.0 has added an empty value before a checkpoint and one after it, and was killed.
 /// The ninth also has a restored group with an inherited lock and temporary node, and was killed after a keep-alive of both.
+/// Just before that, one of its keyspaces has split from two shards to five.
 const FORMATS: [&[u8]; 9] = [
     include_bytes!("../data/format-1.tar.gz"),
     include_bytes!("../data/format-2.tar.gz"),
@@ -66,6 +67,8 @@ async fn opens_whole_and_moves_on(format: &[u8]) -> Result<()> {
         }
         if FORMATS[8..].contains(&format) {
             has_inherited_lock(&node).await?;
+            let shards = client.keyspace("carts").keyspace().await?.map(|entry| entry.shards);
+            promise!(shards == Some(5), "the keyspace that has split has {shards:?} shards");
         }
         for key in ["empty.stored", "empty.logged"] {
             let found = client.group(2).get(key).await?.and_then(|node| node.value);

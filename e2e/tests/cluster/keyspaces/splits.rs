@@ -14,7 +14,7 @@ use futures::TryStreamExt;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::cell::Cell;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const PARTITIONS: usize = 24;
 /// It has the only replica of the catalog, and no other.
@@ -253,5 +253,27 @@ async fn quiet_watches_outlast_the_split_of_a_busy_shard_and_answers_count_once(
         let change = tokio::time::timeout(PATIENCE, watch.next()).await??;
         promise!(matches!(change, Change::Event(_)), "a watch has started over");
     }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outage_before_a_split_counts_against_the_ttls_of_neither_half() -> Result<()> {
+    const TTL: Duration = Duration::from_secs(4);
+    let mut cluster =
+        Cluster::start("split-outage", "the test pauses its node", ClusterOptions::new(1, 1)).await?;
+    Shell::new(&cluster)?.run("dtkv keyspace create sessions --partition-depth 1").await?;
+    let (store, began) = (cluster.client().keyspace("sessions").with_timeout(PATIENCE), Instant::now());
+    for partition in 0..PARTITIONS {
+        store.put_temp(partition.to_string(), "v", TTL).await?;
+    }
+    cluster.node_mut(1).pause()?;
+    tokio::time::sleep(TTL).await;
+    cluster.node_mut(1).resume()?;
+    // It moves the clock of the group past the deadlines.
+    store.put("permanent", "v").await?;
+
+    admin(&cluster).keyspace_set_shards("sessions", 2, |_| ()).await?;
+    let (renewed, worked) = (store.keep_alive().await?.count as usize, began.elapsed() - TTL);
+    promise!(renewed == PARTITIONS || worked >= TTL, "only {renewed} keys are left after {worked:?}");
     cluster.finish()
 }
