@@ -13,6 +13,7 @@
 mod ahead;
 mod allowance;
 mod apply;
+mod compact;
 mod copy;
 mod detached;
 mod digest;

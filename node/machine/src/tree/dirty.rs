@@ -163,7 +163,7 @@ impl Tree {
         }
     }
 
-    /// Drains about `limit` frozen nodes; true when none are left.
+    /// Drains about `limit` frozen nodes, and after the last one fills the slots that they have left. True when that is done.
     pub fn drain_frozen(&mut self, limit: usize, into: &mut Dirty) -> bool {
         into.append(std::mem::take(&mut self.changes.aside));
         let kept = self.changes.frozen.len().saturating_sub(limit);
@@ -177,10 +177,11 @@ impl Tree {
                 self.drain_node(slot, into);
             }
         }
-        if self.changes.frozen.is_empty() {
-            self.changes.frozen.shrink_to_fit();
+        if !self.changes.frozen.is_empty() {
+            return false;
         }
-        self.changes.frozen.is_empty()
+        self.changes.frozen.shrink_to_fit();
+        self.compact(limit)
     }
 
     /// The tally of the records on disk. Valid after loading, and whenever a frozen set has been drained to its end.
@@ -192,6 +193,13 @@ impl Tree {
         let node = &mut self.slab[slot];
         let checksum = Checksum::of(&node.key, record);
         self.changes.tally.replace(node.checksum.replace(checksum), Some(checksum));
+    }
+
+    /// Keeps a node among the changes in its new slot. The old one is skipped, as is every clean one.
+    pub(super) fn note_moved(&mut self, to: Slot) {
+        if self.slab[to].mark != Mark::CLEAN {
+            self.changes.dirty.push(to);
+        }
     }
 
     /// Upper bound for the number of nodes still to be drained.

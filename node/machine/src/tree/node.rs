@@ -120,6 +120,22 @@ impl Node {
         self.ttl.as_ref().is_some_and(|ttl| Some(ttl.owner) != caller)
     }
 
+    /// Leaves what a node is after its removal has been drained.
+    pub(super) fn take(&mut self) -> Node {
+        let (key, body) = (Arc::default(), Body::Value(Arc::default()));
+        let removed = Node {
+            key,
+            body,
+            mark: Mark::CLEAN,
+            checksum: None,
+            live: false,
+            lock: false,
+            ttl: None,
+            ..*self
+        };
+        std::mem::replace(self, removed)
+    }
+
     /// Approximate heap usage, in bytes.
     pub(super) fn heap_bytes(&self) -> u64 {
         let ttl = self.ttl.as_ref().map_or(0, |ttl| TTL_BYTES + ttl.label_len() as u64);

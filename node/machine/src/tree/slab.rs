@@ -22,6 +22,8 @@ impl Slot {
 
 /// Nodes in a chunk. The small trees of tests must free chunks too.
 const CHUNK: usize = if cfg!(test) { 2 } else { 1024 };
+/// A compaction begins when new holes make up this fraction of all slots, and more than a chunk.
+const HOLES_PART: usize = 8;
 
 /// Nodes in chunks. A growing slab never moves a full chunk, so it causes no pause and no doubled peak. A chunk gives
 /// its memory back with its last node.
@@ -30,6 +32,10 @@ pub(super) struct Slab {
     chunks: Vec<Chunk>,
     /// The chunks with room. New nodes go to the first, so that the later ones can become empty.
     open: BTreeSet<usize>,
+    /// A compaction has yet to look at the slots below this one; 0 without one.
+    unvisited: usize,
+    /// The fewest holes since the last compaction, which could not fill them.
+    lasting_holes: usize,
 }
 
 #[derive(Default)]
@@ -85,6 +91,38 @@ impl Slab {
         if chunk.free.len() == chunk.nodes.len() {
             *chunk = Chunk::default();
         }
+    }
+
+    /// The free slots that take memory.
+    pub(super) fn holes(&self) -> usize {
+        self.chunks.iter().map(|chunk| chunk.free.len()).sum()
+    }
+
+    /// The next slot of a compaction, from the end on. None if none is needed, or it has reached the first chunk with room.
+    pub(super) fn next_to_move(&mut self) -> Option<Slot> {
+        if self.unvisited == 0 {
+            let (holes, slots) =
+                (self.holes(), self.chunks.iter().map(|chunk| chunk.nodes.len()).sum::<usize>());
+            self.lasting_holes = self.lasting_holes.min(holes);
+            if holes - self.lasting_holes <= CHUNK.max(slots / HOLES_PART) {
+                return None;
+            }
+            self.unvisited = CHUNK * (self.chunks.iter().rposition(|chunk| !chunk.nodes.is_empty())? + 1);
+        }
+        self.unvisited -= 1;
+        if self.open.first().is_some_and(|first| *first < self.unvisited / CHUNK) {
+            return Some(Slot(self.unvisited as u32));
+        }
+        (self.unvisited, self.lasting_holes) = (0, self.holes());
+        None
+    }
+
+    /// Moves a node to the first chunk with room, and returns its new slot.
+    pub(super) fn move_forward(&mut self, from: Slot) -> Slot {
+        let node = self[from].take();
+        let to = self.insert(node);
+        self.release(from);
+        to
     }
 
     /// About this many nodes, from all over the slab.

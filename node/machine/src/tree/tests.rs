@@ -1,6 +1,7 @@
 //! Fixtures and helpers that the tests of the tree share.
 
 mod annotations;
+mod compact;
 pub(crate) mod cost;
 mod detached;
 mod events;

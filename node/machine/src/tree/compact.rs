@@ -1,0 +1,50 @@
+//! Moves nodes from the end of the slab into its holes, so that whole chunks become free. A split removes every other node,
+//! and no other group could use those slots.
+
+use super::Tree;
+use super::node::Body;
+use super::slab::Slot;
+
+/// A larger directory stays, because each of its children names its slot.
+const CHILDREN_MAX: usize = 4_096;
+
+impl Tree {
+    /// Looks at about `limit` nodes; true when nothing is left to do. No node may be frozen.
+    pub(super) fn compact(&mut self, mut limit: usize) -> bool {
+        // A detached node has no parent that could name its new slot.
+        if self.has_detached() {
+            return true;
+        }
+        while let Some(slot) = self.slab.next_to_move() {
+            let node = self.slab.get(slot).filter(|node| node.live && node.child_count() <= CHILDREN_MAX);
+            limit = limit.saturating_sub(1 + node.map_or(0, |node| node.child_count()));
+            if node.is_some() {
+                self.move_node(slot);
+            }
+            if limit == 0 {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn move_node(&mut self, from: Slot) {
+        let (key, parent) = (self.slab[from].key.clone(), self.slab[from].parent);
+        self.withdraw(from);
+        self.index.remove(&key, from);
+        let to = self.slab.move_forward(from);
+        self.index.insert(self.index.hash(&key), to);
+        self.enroll(to);
+        self.note_moved(to);
+        if let Body::Dir(siblings) = &mut self.slab[parent].body {
+            siblings.insert(&key, to);
+        }
+        for child in Vec::from_iter(self.slab[to].children().into_iter().flat_map(|children| children.iter()))
+        {
+            // The queue of a lock names the slot of its directory.
+            self.withdraw(child);
+            self.slab[child].parent = to;
+            self.enroll(child);
+        }
+    }
+}
