@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 
 /// A node below this use of its processors can take load.
 const IDLE_PERCENT: u32 = 50;
+/// It must also have at most this part of the operations that the busy node has.
+const HELPER_PERCENT: u64 = 66;
 /// The pause after a split that was undone.
 const RETRY_AFTER_MS: u64 = 60_000;
 /// After a split, the load is judged again when this part of the busy time has passed.
@@ -287,15 +289,22 @@ impl Situation {
         let leader = group
             .leader
             .filter(|node| self.nodes.get(node).is_some_and(|it| it.busy_ms >= busy_ms && !is_idle(it)))?;
+        let operations =
+            |id: &GroupId| self.nodes.values().filter_map(|node| node.operations.get(id)).sum::<u64>();
+        let operations_on = |node: &NodeId| {
+            let hosted = self.picture.groups.iter().filter(|(_, group)| group.voters.contains(node));
+            hosted.map(|(id, _)| operations(id)).sum::<u64>()
+        };
+        let on_leader = operations_on(&leader);
+        // A node that is idle with as much work is only faster. It would get no more shards than the others.
         let can_help = |node: &NodeId| {
-            !group.voters.contains(node) && self.picture.sites.get(node).is_some_and(|site| site.open)
+            !group.voters.contains(node)
+                && self.picture.sites.get(node).is_some_and(|site| site.open)
+                && 100 * operations_on(node) <= HELPER_PERCENT * on_leader
         };
         self.nodes.iter().find(|(node, usage)| is_idle(usage) && can_help(node))?;
 
-        let operations =
-            |id: &GroupId| self.nodes.values().filter_map(|node| node.operations.get(id)).sum::<u64>();
-        let hosted = self.picture.groups.iter().filter(|(_, group)| group.voters.contains(&leader));
-        let is_cause = CAUSE_PART * operations(&id) > hosted.map(|(id, _)| operations(id)).sum();
+        let is_cause = CAUSE_PART * operations(&id) > on_leader;
         let has_settled = entry
             .growth
             .as_ref()

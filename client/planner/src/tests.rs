@@ -150,6 +150,17 @@ fn a_split_waits_for_the_format_of_a_new_node_but_not_for_an_upgrade() {
 }
 
 #[test]
+fn load_that_is_spread_evenly_splits_no_shard_of_a_slow_node() {
+    let mut cluster = cluster(6, &[1, 2, 3], &[1, 1]);
+    (1..=3).for_each(|node| cluster.picture.apply(entry(2).group_id(1), Some(node), Some(node + 3)));
+    cluster.picture.groups.entry(entry(2).group_id(1)).or_default().leader = Some(4);
+    let slow = cluster.nodes.entry(1).or_default();
+    (slow.processor_percent, slow.busy_ms) = (Some(95), 600_000);
+    slow.operations.extend(entry(2).group_ids().map(|id| (id, 5_000)));
+    assert_eq!(cluster.judge(&entry(2), 1), Verdict::Stay);
+}
+
+#[test]
 fn load_splits_a_shard_only_if_it_lasts_and_another_node_is_idle() {
     let splits = |nodes, busy_ms, operations| {
         let mut cluster = cluster(nodes, &[1, 2, 3], &[1]);
