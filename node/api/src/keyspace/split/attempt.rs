@@ -15,11 +15,14 @@ use dtkv_node_base::peer_v1::split_step::Step;
 use dtkv_node_base::peer_v1::{CreateChild, Piece, Switch};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_raft::group::split::{Copier, LAG_MAX};
+use prost::Message;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout_at};
 
-/// Pieces begin small, and double while they take less than `PIECE_TIME`. So they also fit a narrow link.
+/// Pieces begin small, and double while they take less than `PIECE_TIME`. So they also fit a narrow link. They may be
+/// nearly empty, so beyond `UNTRIED_BYTES_MAX` they grow only as far as the link has shown its rate.
+const UNTRIED_BYTES_MAX: usize = 128 << 10;
 const PIECE_BYTES_MIN: usize = 1 << 10;
 const PIECE_BYTES_MAX: usize = 2 << 20;
 const PIECE_TIME: Duration = Duration::from_secs(1);
@@ -117,12 +120,13 @@ impl Attempt<'_> {
     }
 
     async fn send(&mut self, piece: Piece) -> Result<(), Failure> {
-        let (leader, began) = (self.leader, clock::now());
+        let (leader, began, sent_bytes) = (self.leader, clock::now(), piece.encoded_len());
         let (child, call) = (leader.id_of(self.child), child_step(self.index, Step::Copy(piece)));
         self.child_bytes = patiently(leader, || leader.service.call_leader(child, call.clone())).await?;
         self.piece_time = began.elapsed();
         let bytes = if self.piece_time < PIECE_TIME { 2 * self.piece_bytes } else { self.piece_bytes / 2 };
-        self.piece_bytes = bytes.clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX);
+        let by_rate = (sent_bytes as f64 * PIECE_TIME.div_duration_f64(self.piece_time)) as usize;
+        self.piece_bytes = bytes.clamp(PIECE_BYTES_MIN, by_rate.clamp(UNTRIED_BYTES_MAX, PIECE_BYTES_MAX));
         Ok(())
     }
 
