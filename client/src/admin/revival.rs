@@ -77,7 +77,7 @@ impl From<&GroupStatus> for Survivor {
             uncommitted: last_index.saturating_sub(status.commit_index.max(status.applied_index)),
             changed_at_ms: status.changed_at_ms,
             is_unfinished: status.of_keyspaces
-                && status.group_id != crate::keyspace::CATALOG_GROUP
+                && crate::keyspace::numbers_of(status.group_id).is_some_and(|(_, shard)| shard > 0)
                 && status.shard.is_none(),
             is_usable: !status.voters.is_empty()
                 && status.failure.is_empty()
@@ -108,7 +108,8 @@ impl Revival {
             );
         }
         if self.source.is_unfinished {
-            said += " The shard was still being created there; if that was by a split, it may lack earlier writes too.";
+            said += " A split may still have been creating the shard there. It may then lack earlier writes too, or be dropped \
+                     if its parent still has the keys.";
         }
         for other in &self.others {
             let kind = if other.is_usable { "replica" } else { "unusable replica" };

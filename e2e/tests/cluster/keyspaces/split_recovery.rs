@@ -65,7 +65,6 @@ async fn a_revived_parent_that_has_missed_its_switch_leaves_the_child_its_keys()
         Cluster::start("split-revival", "the test loses nodes", ClusterOptions::new(3, 1)).await?;
     let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
     shell.run(FILL).await?;
-    let keys = shell.run("dtkv -K carts ls -r").await?;
     let parent = admin.keyspaces(true).await?.keyspaces[0].group_id(0);
     cluster.same_digest(parent, &[1, 2, 3]).await?;
     admin.transfer_leader(parent, Some(1)).await?;
@@ -78,18 +77,30 @@ async fn a_revived_parent_that_has_missed_its_switch_leaves_the_child_its_keys()
     cluster.node_mut(3).kill()?;
     logged(&cluster, SWITCH, 1).await?;
     finish(split).await?.success()?;
-    cluster.node_mut(1).kill()?;
-    cluster.node_mut(2).kill()?;
+    let entry = admin.keyspaces(true).await?.keyspaces.remove(0);
+    let of_child = (0..100).map(|n| format!("new.{n}")).find(|key| entry.shard_of(key.as_bytes()) == Some(1));
+    let written = cluster
+        .client()
+        .keyspace("carts")
+        .with_timeout(PATIENCE)
+        .put(of_child.context("a key")?, "v")
+        .await?;
+    let keys = shell.run("dtkv -K carts ls -r").await?;
+    let has_write = async || Ok(cluster.status(6, entry.group_id(1)).await?.applied_index >= written.index);
+    wait_until("the write on n6", PATIENCE, has_write).await?;
+    // n6 has made no checkpoint yet, so only its log shows that the child has opened.
+    cluster.kill_all()?;
     cluster.restart(3).await?;
+    cluster.restart(6).await?;
 
     // Without the catalog, only the child shows that there was a split.
-    admin.revive(&admin.propose_revival(&[1, 2], &[parent]).await?).await?;
+    admin.revive(&admin.propose_revival(&[1, 2, 4, 5], &[parent]).await?).await?;
     let shard =
         wait_until("the parent", PATIENCE, async || Ok(cluster.status(3, parent).await?.shard)).await?;
     promise!(shard.level == 1, "the parent serves the keys of its child");
-    let proposal = shell.fails("dtkv group revive --lost 1,2", 1, "--approve").await?;
+    let proposal = shell.fails("dtkv group revive --lost 1,2,4,5", 1, "--approve").await?;
     let (_, hash) = proposal.split_once("--approve ").context("a hash")?;
-    shell.run(&format!("dtkv group revive --lost 1,2 --approve {hash}")).await?;
+    shell.run(&format!("dtkv group revive --lost 1,2,4,5 --approve {hash}")).await?;
     shell.run("dtkv keyspace set carts --shards 4").await?;
     promise!(shell.run("dtkv -K carts ls -r").await? == keys, "the keys differ");
     cluster.finish()

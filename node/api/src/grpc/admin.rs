@@ -342,7 +342,7 @@ impl Admin for Service {
     ) -> CallResult<v1::ReviveGroupResponse> {
         let service = self.clone();
         self.ask_store("ReviveGroup", request, |store, request| async move {
-            let open_shards = service.open_shards(GroupId(request.group_id)).await?;
+            let open_shards = service.open_shards(GroupId(request.group_id), &request.lost_nodes).await?;
             store.revive_group(request, open_shards).await
         })
         .await

@@ -2,6 +2,7 @@
 //! leaders of both groups commit steps. `node/docs/design/splits.md` describes the whole.
 
 use super::Group;
+use super::storage::replica::unpack_step;
 use bytes::Bytes;
 use dtkv_contract::first_index::beginning_at;
 use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
@@ -13,7 +14,9 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::split_step::Step;
 use dtkv_node_base::peer_v1::{Attempt, Piece, ShardNote, SplitState, SplitStep};
+use openraft::EntryPayload;
 use prost::Message;
+use std::io;
 use std::time::{Duration, Instant};
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -168,6 +171,28 @@ impl Group {
             return None;
         }
         self.0.birth.map(|birth| birth.attempt).or_else(|| Some(self.split_state().closed?.attempt))
+    }
+
+    /// Whether it is a shard that has served. After a restart without a quorum, only the log of a child may show that: its
+    /// last entry for the shard is then no piece. Nobody proposes such an entry before the switch. May block the thread.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn has_opened(&self) -> io::Result<bool> {
+        if self.pending_attempt().is_none() {
+            return Ok(self.shard().is_some());
+        }
+        for index in (0..=self.last_index()).rev() {
+            let Some(entry) = self.0.log.entry_at(index)? else { break };
+            if let EntryPayload::Normal(commands) = entry.payload
+                && commands.shard.is_some()
+            {
+                return Ok(
+                    !commands.is_split_step() || matches!(unpack_step(&commands.ops), Some(Step::Open(_)))
+                );
+            }
+        }
+        Ok(false)
     }
 
     /// Whether this replica knows that an attempt can never switch.

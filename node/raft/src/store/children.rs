@@ -57,7 +57,9 @@ impl Store {
         is_abandoned: impl Fn(u64) -> bool,
     ) -> Result<(), Failure> {
         let _changing = self.0.changing.lock().await;
-        if self.group(id).is_ok_and(|group| group.pending_attempt().is_some_and(is_abandoned))
+        if let Ok(group) = self.group(id)
+            && group.pending_attempt().is_some_and(is_abandoned)
+            && !group.has_opened().map_err(io_failure)?
             && let Some(descriptor) = records::descriptor(&self.0.engine, id).map_err(io_failure)?
         {
             tracing::info!(group = %id, "destroying the copy of a split that was undone");
@@ -67,11 +69,20 @@ impl Store {
     }
 
     /// A bit for each shard of a group's keyspace that has an open replica here.
-    pub fn open_shards(&self, id: GroupId) -> u64 {
-        let Some((_, own)) = numbers_of(id.0) else { return 0 };
-        let is_open =
-            |shard: &u32| self.group(GroupId(id.0 - own + shard)).is_ok_and(|group| group.shard().is_some());
-        (0..SHARDS_MAX).filter(is_open).map(|shard| 1 << shard).sum()
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn open_shards(&self, id: GroupId) -> Result<u64, Failure> {
+        let Some((_, own)) = numbers_of(id.0) else { return Ok(0) };
+        let mut open = 0;
+        for shard in 0..SHARDS_MAX {
+            if let Ok(group) = self.group(GroupId(id.0 - own + shard))
+                && group.has_opened().map_err(io_failure)?
+            {
+                open |= 1 << shard;
+            }
+        }
+        Ok(open)
     }
 
     /// A revived shard may be from before a switch, and must not serve the half of its child.

@@ -16,11 +16,13 @@ use dtkv_client::admin::revival::{Proposal, Revival};
 use dtkv_client::admin::{Admin, Endangered, GroupInfo};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::digest;
-use dtkv_client::v1::{GroupOrigin, Keyspace, NodeAddress};
+use dtkv_client::v1::{GroupOrigin, GroupStatus, Keyspace, NodeAddress};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+const DROP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const INCOMPLETE: &str = "This list may be incomplete: the lost nodes may have the last copy of groups that the others \
                           have no record of.";
 
@@ -169,7 +171,14 @@ async fn carry_out(context: &Context, proposal: &Proposal, lines: &mut Vec<Strin
             let in_turn = left.iter().cycle().skip(id as usize % left.len().max(1)).take(left.len());
             let new = in_turn.map(|node| node.address.clone()).filter(|node| !voters.contains(&node.node_id));
             let new: Vec<NodeAddress> = new.take(lacking).collect();
-            admin.add_voters(id, &new).await?;
+            let is_closed = !group.is_numbered() && id != CATALOG_GROUP && group.shard().is_none();
+            tokio::select! {
+                added = admin.add_voters(id, &new) => added?,
+                () = dropped(&admin, &group.replicas[0]), if is_closed => {
+                    lines.push(format!("g{id} was dropped: its split is undone, and its parent has the keys."));
+                    continue;
+                }
+            }
             let advice = if new.len() < lacking { "; add nodes, and repeat the command" } else { "" };
             lines.push(format!(
                 "g{id} serves with {} of {} voters{advice}.",
@@ -183,6 +192,16 @@ async fn carry_out(context: &Context, proposal: &Proposal, lines: &mut Vec<Strin
         }
     }
     Ok(is_repaired)
+}
+
+/// Waits until the nodes have destroyed a revived child, because its parent has never switched to it.
+async fn dropped(admin: &Admin, replica: &GroupStatus) {
+    let is_it =
+        |found: &GroupStatus| (found.group_id, found.generation) == (replica.group_id, replica.generation);
+    let node = admin.node(replica.node_id).with_shards();
+    while node.list_groups().await.ok().is_none_or(|listed| listed.groups.iter().any(is_it)) {
+        tokio::time::sleep(DROP_CHECK_INTERVAL).await;
+    }
 }
 
 /// The origin of a group that this run or an earlier one has revived after the same loss.

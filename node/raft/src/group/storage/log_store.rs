@@ -174,14 +174,20 @@ impl LogStore {
         self.0.check_complete(&entries[..entries.len().min(1)], from..from + 1).map(|()| entries)
     }
 
+    /// The entry with this index, unless it was purged. May block the thread.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn entry_at(&self, index: u64) -> io::Result<Option<Entry>> {
+        Ok(self.0.read(index, index.saturating_add(1), usize::MAX)?.pop())
+    }
+
     /// What the log has at this index. May block the thread.
     ///
     /// # Errors
     /// When the engine fails.
     pub fn mark_at(&self, index: u64) -> io::Result<peer_v1::EntryMark> {
-        if let Some(mut entry) =
-            self.0.read(index, index.saturating_add(1), usize::MAX)?.first().map(entry_to_pb)
-        {
+        if let Some(mut entry) = self.entry_at(index)?.as_ref().map(entry_to_pb) {
             if let Some(peer_v1::entry::Payload::Commands(commands)) = &mut entry.payload {
                 // 0.15.0 stores the entry without this field.
                 commands.expiry_delays.iter_mut().for_each(|delay| delay.is_grace = false);

@@ -14,6 +14,7 @@ mod shard;
 pub use checkpoint::Compared;
 pub use damage::{Damage, Remedy};
 pub use shard::Defined;
+pub(in crate::group) use shard::unpack_step;
 
 use crate::group::consensus::types::{
     Applied, Commands, Entry, LogId, SnapshotMeta, StoredMembership, log_id_from_pb, log_id_to_pb,

@@ -122,7 +122,7 @@ impl Replica {
     }
 }
 
-pub(super) fn unpack_step(ops: &Bytes) -> Option<Step> {
+pub(in crate::group) fn unpack_step(ops: &Bytes) -> Option<Step> {
     let put = packed::ops(ops).next()?.ok()?;
     SplitStep::decode(ops.slice_ref(put.value)).ok()?.step
 }
