@@ -210,17 +210,26 @@ impl<'a> Search<'a> {
             event = if event != NONE && Events::is_call(event) {
                 match self.try_place(Events::operation(event)) {
                     true => self.events.next[0],
-                    false => self.events.next[event],
+                    false => self.alternative_to(Events::operation(event)),
                 }
             } else {
                 // An operation returned before it could be placed: backtrack.
                 match self.take_back() {
-                    Some(op) => self.events.next[Events::call(op)],
+                    Some(op) => self.alternative_to(op),
                     None => return Verdict::Violation(self.not_placed()),
                 }
             };
         }
         Verdict::GaveUp
+    }
+
+    /// The event to try if no order continues with this operation. A read that fits changes nothing, so then there is no
+    /// order that has it later either.
+    fn alternative_to(&self, op: usize) -> usize {
+        match self.intervals[op].outcome {
+            Some(Outcome::Read { value, .. }) if value == self.state => NONE,
+            _ => self.events.next[Events::call(op)],
+        }
     }
 
     fn try_place(&mut self, op: usize) -> bool {
@@ -383,6 +392,16 @@ mod tests {
         intervals.push(Interval { from: 500, to: Some(501), action: Action::Get, outcome: Some(read) });
         merge_unseen(&mut intervals);
         assert!(matches!(search(&intervals, 1_000_000), Verdict::Violation(_)), "7 was never written");
+    }
+
+    #[test]
+    fn many_concurrent_reads_cost_little() {
+        let read = |value| {
+            let outcome = Some(Outcome::Read { value, update_index: None });
+            Interval { from: 0, to: Some(1), action: Action::Get, outcome }
+        };
+        let intervals = [vec![read(None); 100], vec![read(Some(7))]].concat();
+        assert_eq!(search(&intervals, 1_000), Verdict::Violation(vec![100]));
     }
 
     #[test]
