@@ -57,8 +57,12 @@ fn placed(group: &GroupInfo) -> Placed {
         bytes: memory,
         memory,
         keyspace: numbers_of(group.group_id).filter(|_| !group.is_numbered()).map(|(keyspace, _)| keyspace),
-        movable: obstacle(group).is_none() && !is_joint(group) && unhealthy_voters(group).next().is_none(),
+        movable: is_healthy(group) && !is_joint(group),
     }
+}
+
+pub(super) fn is_healthy(group: &GroupInfo) -> bool {
+    obstacle(group).is_none() && unhealthy_voters(group).next().is_none()
 }
 
 pub(super) fn leader_of(group: &GroupInfo) -> Option<&GroupStatus> {

@@ -1,7 +1,7 @@
 //! Asks for splits. The planner chooses the nodes, one write to the catalog names them, and the nodes do the rest.
 
 use super::{Catalog, Run, not_yet, refused};
-use crate::admin::situation::{leader_of, picture};
+use crate::admin::situation::{is_healthy, leader_of, picture};
 use crate::admin::{Admin, POLL_INTERVAL};
 use crate::error::Error;
 use crate::keyspace::{check_name, check_shape};
@@ -160,8 +160,13 @@ fn check_growth(entry: &Keyspace, shards: u32) -> Result<(), Error> {
 
 impl Catalog {
     fn situation(&self) -> Situation {
+        let mut picture = picture(&self.nodes, &[&self.silent[..], &self.empty].concat(), &self.groups);
+        // An interrupted change of voters may last until somebody repeats it, and does not disturb a split.
+        for group in &self.groups {
+            picture.groups.entry(group.group_id).or_default().movable = is_healthy(group);
+        }
         Situation {
-            picture: picture(&self.nodes, &[&self.silent[..], &self.empty].concat(), &self.groups),
+            picture,
             nodes: self.nodes.iter().map(|node| (node.node_id, node.into())).collect(),
             shards: self
                 .groups

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use dtkv_client::ErrorKind;
+use dtkv_client::admin::NewKeyspace;
 use dtkv_client::v1::failure::Reason;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -144,25 +145,25 @@ async fn a_leader_that_is_voted_out_hands_over() -> Result<()> {
 }
 
 /// Leaves g1 in the joint configuration from three voters to two. Returns those two, and the third node.
-async fn interrupt_change(cluster: &mut Cluster) -> Result<(Vec<u64>, u64)> {
-    cluster.same_digest(1, &[1, 2, 3]).await?;
-    let (leader, follower) = (cluster.leader(1).await?, cluster.follower(1).await?);
+async fn interrupt_change(cluster: &mut Cluster, group: u32) -> Result<(Vec<u64>, u64)> {
+    cluster.same_digest(group, &[1, 2, 3]).await?;
+    let (leader, follower) = (cluster.leader(group).await?, cluster.follower(group).await?);
     let (voters, third) = (vec![leader, follower], 1 + 2 + 3 - leader - follower);
-    let (admin, index) = (cluster.client().admin(), config_index(cluster, 1).await?);
+    let (admin, index) = (cluster.client().admin(), config_index(cluster, group).await?);
     // It cannot commit without the follower, so the leader never appends the final configuration.
     cluster.node_mut(follower).pause()?;
     let is_joint = wait_until("the joint configuration", Duration::from_secs(20), async || {
-        Ok(!cluster.status(third, 1).await?.outgoing_voters.is_empty())
+        Ok(!cluster.status(third, group).await?.outgoing_voters.is_empty())
     });
     tokio::select! {
-        changed = admin.change_membership(1, index, voters.clone(), vec![]) => bail!("{changed:?}"),
+        changed = admin.change_membership(group, index, voters.clone(), vec![]) => bail!("{changed:?}"),
         is_joint = is_joint => is_joint?,
     }
     cluster.node_mut(leader).kill()?;
     cluster.restart(leader).await?;
     cluster.node_mut(follower).resume()?;
     cluster.wait_ready().await?;
-    ensure!(admin.group_status(1, true).await?.outgoing_voters == [1, 2, 3]);
+    ensure!(admin.group_status(group, true).await?.outgoing_voters == [1, 2, 3]);
     Ok((voters, third))
 }
 
@@ -171,16 +172,27 @@ async fn an_interrupted_change_is_completed_by_repeating_it_or_by_growing() -> R
     let options = ClusterOptions::new(3, 1);
     let mut cluster = Cluster::start("interrupted-change", "the test kills leaders", options).await?;
     let admin = cluster.client().admin().with_timeout(Duration::from_secs(30));
-    let (voters, third) = interrupt_change(&mut cluster).await?;
+    let (voters, third) = interrupt_change(&mut cluster, 1).await?;
     admin.change_membership(1, config_index(&cluster, 1).await?, voters, vec![third]).await?;
     ensure!(admin.group_status(1, true).await?.learners == [third]);
     admin.grow_groups(&[1], Some(3)).await?;
 
     for wanted in [3, 2] {
-        interrupt_change(&mut cluster).await?;
+        interrupt_change(&mut cluster, 1).await?;
         admin.grow_groups(&[1], Some(wanted)).await?;
         let status = admin.group_status(1, true).await?;
         ensure!(status.voters.len() == wanted && status.outgoing_voters.is_empty(), "{status:?}");
     }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_change_holds_up_no_split() -> Result<()> {
+    let mut cluster =
+        Cluster::start("joint-split", "the test kills a leader", ClusterOptions::new(3, 1)).await?;
+    let admin = cluster.client().admin().with_timeout(Duration::from_secs(30));
+    let (entry, _) = admin.keyspace_create(&NewKeyspace::new("carts").partition_depth(1)).await?;
+    interrupt_change(&mut cluster, entry.group_id(0)).await?;
+    ensure!(admin.keyspace_set_shards("carts", 2, |_| ()).await?.shards == 2);
     cluster.finish()
 }
