@@ -1,7 +1,9 @@
 //! A node is started on an older copy of its data directory. It lacks writes that it has acknowledged, so it must not
 //! vote until it has caught up, or until a person accepts the loss.
 
-use anyhow::{Result, ensure};
+use crate::cluster::plain_client::{kv, with};
+use anyhow::{Context, Result, ensure};
+use dtkv_client::v1::WatchEventsRequest;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get, run_program};
@@ -95,17 +97,37 @@ async fn a_shard_that_an_older_copy_lacks_comes_back_as_a_shard() -> Result<()> 
     copy(&cluster.node(2).data_path(), &copy_of_n2(&cluster)).await?;
     cluster.restart(2).await?;
     cluster.wait_ready().await?;
-    cluster.dtkv(&["keyspace", "create", "carts"]).await?.success()?;
+    cluster.dtkv(&["keyspace", "create", "carts", "--partition-depth", "1"]).await?.success()?;
+    let entry = cluster.client().admin().keyspace_set_shards("carts", 2, |_| ()).await?;
     cluster.node_mut(2).kill()?;
     cluster.node(2).wipe()?;
     std::fs::rename(copy_of_n2(&cluster), cluster.node(2).data_path())?;
     cluster.restart(2).await?;
     let n2 = cluster.client().admin().with_shards().node(cluster.node(2).client_address());
-    let replicas = wait_until("n2 to have the catalog and the shard again", PATIENCE, async || {
+    let replicas = wait_until("n2 to have the catalog and the shards again", PATIENCE, async || {
         let replicas = n2.list_groups().await.unwrap_or_default().groups;
-        Ok(if replicas.len() == 3 { Ok(replicas) } else { Err(replicas.len()) })
+        Ok(if replicas.iter().filter(|it| it.ready).count() == 4 {
+            Ok(replicas)
+        } else {
+            Err(replicas.len())
+        })
     })
     .await?;
     promise!(replicas.iter().all(|it| it.of_keyspaces == (it.group_id != 1)), "{replicas:?}");
+
+    let key = (0..100)
+        .map(|n| n.to_string())
+        .find(|key| entry.shard_of(key.as_bytes()) == Some(1))
+        .context("a key")?;
+    let generation_on = async |node| {
+        let request = WatchEventsRequest { keys: vec![key.clone().into()], ..Default::default() };
+        let mut responses =
+            kv(&cluster, node).watch_events(with("dtkv-keyspace", "carts", request)).await?.into_inner();
+        anyhow::Ok(responses.message().await?.and_then(|first| first.cursor).context("a cursor")?.generation)
+    };
+    promise!(
+        generation_on(2).await? == generation_on(1).await?,
+        "clients take the child on n2 for another group"
+    );
     cluster.finish()
 }

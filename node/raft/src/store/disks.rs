@@ -4,8 +4,10 @@ use crate::group::Group;
 use crate::store::admin::io_failure;
 use crate::store::{Inner, Store, records};
 use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
+use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::FORMAT_SPLITS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as peer;
@@ -110,14 +112,21 @@ impl Store {
     /// Creates the replica that a leader is sending entries to, which has committed up to this index.
     pub(super) async fn create_lost_replica(
         self,
+        leader: NodeId,
         group_id: u32,
         generation: u64,
         is_of_keyspaces: bool,
         committed: u64,
     ) {
+        let layout = if is_of_keyspaces {
+            self.lost_layout(leader, group_id, generation).await
+        } else {
+            Some(String::new())
+        };
+        // The next entries lead to another attempt.
+        let Some(layout_hash) = layout else { return };
         let _changing = self.0.changing.lock().await;
         if matches!(records::descriptor(&self.0.engine, GroupId(group_id)), Ok(None)) {
-            let layout_hash = if is_of_keyspaces { LAYOUT_PREFIX } else { "" }.to_owned();
             let descriptor = pb::Descriptor { group_id, generation, layout_hash, ..Default::default() };
             // After a removal in this era, nothing was lost, and the entries are merely late.
             let tombstone = records::replica_tombstone(&self.0.engine, GroupId(group_id));
@@ -135,6 +144,36 @@ impl Store {
                 );
             }
         }
+    }
+
+    /// The layout hash for a lost replica of a shard or the catalog. A child needs its birth, which only its other replicas
+    /// know. None without an answer.
+    async fn lost_layout(&self, leader: NodeId, group_id: u32, generation: u64) -> Option<String> {
+        let is_before_splits = (1..FORMAT_SPLITS).contains(&self.0.transport.data_format(leader));
+        if is_before_splits || numbers_of(group_id).is_none_or(|(_, shard)| shard == 0) {
+            return Some(LAYOUT_PREFIX.to_owned());
+        }
+        let question = peer::Message { group_id, generation, call: 0, body: Some(Body::LayoutQuery(true)) };
+        match self
+            .0
+            .transport
+            .call_within(ASK_TIMEOUT, leader, peer::Lane::Control, question)
+            .await
+            .ok()?
+            .body?
+        {
+            Body::Layout(layout_hash) => Some(layout_hash),
+            _ => None,
+        }
+    }
+
+    /// Answers that question of another node.
+    pub(super) fn answer_layout(&self, question: &peer::Message, reply: &ReplySender) {
+        let body = match records::descriptor(&self.0.engine, GroupId(question.group_id)) {
+            Ok(Some(found)) if found.generation == question.generation => Body::Layout(found.layout_hash),
+            _ => Body::Refused("this node has no replica of that generation".to_owned()),
+        };
+        reply.send(peer::Message { body: Some(body), ..*question });
     }
 
     /// Whether a group that is being bootstrapped has had a leader already, so that this node may have lost a replica

@@ -42,6 +42,9 @@ impl Inbound for StoreInbound {
         if let Some(pb::message::Body::HistoryQuery(_)) = message.body {
             return store.answer_history(&message, &reply);
         }
+        if let Some(pb::message::Body::LayoutQuery(_)) = message.body {
+            return store.answer_layout(&message, &reply);
+        }
         if let Some(pb::message::Body::GroupEnd(end)) = message.body {
             return drop(tokio::spawn(store.note_end(end)));
         }
@@ -84,6 +87,7 @@ impl Inbound for StoreInbound {
                 {
                     let committed = append.leader_commit.unwrap_or_default().index;
                     tokio::spawn(store.create_lost_replica(
+                        from,
                         message.group_id,
                         message.generation,
                         append.of_keyspaces,
