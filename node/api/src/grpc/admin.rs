@@ -55,15 +55,7 @@ impl Admin for Service {
         self.ask_store("ListGroups", request, |store, _| async move {
             let mut groups = store.between_destructions(statuses).await;
             groups.retain(|status| has_shards || !status.of_keyspaces);
-            if planted::has(Mistake::DestroyMissesChild) {
-                let is_child =
-                    |id| store.group(GroupId(id)).is_ok_and(|it| it.client_generation() != it.generation());
-                let catalog = store.catalog();
-                let is_ready = |id| {
-                    catalog.of_group(id).is_some_and(|entry| entry.state() == v1::keyspace::State::Ready)
-                };
-                groups.retain(|status| is_ready(status.group_id) || !is_child(status.group_id));
-            }
+            groups.retain(|status| !is_missed_child(&store, status.group_id));
             Ok(v1::ListGroupsResponse { groups })
         })
         .await
@@ -210,11 +202,12 @@ impl Admin for Service {
         &self,
         request: Request<v1::DestroyGroupRequest>,
     ) -> CallResult<v1::DestroyGroupResponse> {
-        self.ask_store(
-            "DestroyGroup",
-            request,
-            |store, request| async move { store.destroy_group(request).await },
-        )
+        self.ask_store("DestroyGroup", request, |store, request| async move {
+            if is_missed_child(&store, request.group_id) {
+                return Ok(v1::DestroyGroupResponse::default());
+            }
+            store.destroy_group(request).await
+        })
         .await
     }
 
@@ -526,4 +519,11 @@ fn pin_of(metadata: &MetadataMap) -> Result<Duration, Failure> {
             "a pin ({PIN_METADATA}) must be a number of ms from 0 to {most}, which is 365 days"
         ))
     })
+}
+
+/// A planted mistake: a child of a keyspace that is being destroyed is neither listed nor destroyed.
+fn is_missed_child(store: &Store, id: u32) -> bool {
+    planted::has(Mistake::DestroyMissesChild)
+        && store.group(GroupId(id)).is_ok_and(|group| group.client_generation() != group.generation())
+        && store.catalog().of_group(id).is_none_or(|entry| entry.state() != v1::keyspace::State::Ready)
 }
