@@ -79,7 +79,9 @@ impl Copier {
         let mut nodes = Vec::new();
         loop {
             let (mut slice, _) = self.take(&mut room.min(SLICE_BYTES))?;
-            room = room.saturating_sub(slice.encoded_len().max(SLICE_BYTES));
+            // The child stores each key whole.
+            let shared_bytes: usize = slice.nodes.iter().map(|node| node.shared as usize).sum();
+            room = room.saturating_sub(SLICE_BYTES.max(slice.encoded_len() + shared_bytes));
             nodes.append(&mut slice.nodes);
             // Only the slice that ends the walk has sessions.
             if room == 0 || !self.is_walking() {
