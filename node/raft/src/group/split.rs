@@ -189,9 +189,9 @@ impl Group {
             if let EntryPayload::Normal(commands) = entry.payload
                 && commands.shard.is_some()
             {
-                return Ok(
-                    !commands.is_split_step() || matches!(unpack_step(&commands.ops), Some(Step::Open(_)))
-                );
+                let is_piece =
+                    commands.is_split_step() && matches!(unpack_step(&commands.ops), Some(Step::Copy(_)));
+                return Ok(!is_piece);
             }
         }
         Ok(false)
