@@ -94,7 +94,8 @@ async fn a_revived_parent_that_has_missed_its_switch_leaves_the_child_its_keys()
     cluster.restart(6).await?;
 
     // Without the catalog, only the child shows that there was a split.
-    admin.revive(&admin.propose_revival(&[1, 2, 4, 5], &[parent]).await?).await?;
+    let propose = async || Ok(Some(admin.propose_revival(&[1, 2, 4, 5], &[parent]).await?));
+    admin.revive(&wait_until("both nodes to answer", PATIENCE, propose).await?).await?;
     let shard =
         wait_until("the parent", PATIENCE, async || Ok(cluster.status(3, parent).await?.shard)).await?;
     promise!(shard.level == 1, "the parent serves the keys of its child");
