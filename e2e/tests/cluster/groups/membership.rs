@@ -144,7 +144,7 @@ async fn a_leader_that_is_voted_out_hands_over() -> Result<()> {
     cluster.finish()
 }
 
-/// Leaves g1 in the joint configuration from three voters to two. Returns those two, and the third node.
+/// Leaves a group in the joint configuration from three voters to two. Returns those two, and the third node.
 async fn interrupt_change(cluster: &mut Cluster, group: u32) -> Result<(Vec<u64>, u64)> {
     cluster.same_digest(group, &[1, 2, 3]).await?;
     let (leader, follower) = (cluster.leader(group).await?, cluster.follower(group).await?);
