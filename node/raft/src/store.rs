@@ -2,8 +2,6 @@
 
 pub mod admin;
 mod balance;
-pub mod catalog;
-mod children;
 mod destroyed;
 mod disks;
 mod external;
@@ -12,6 +10,7 @@ mod format;
 pub mod identity;
 pub mod inbound;
 mod integrity;
+pub mod keyspaces;
 mod known_groups;
 mod progress;
 pub mod records;
@@ -19,7 +18,6 @@ mod recovery;
 mod removal;
 pub mod roll_call;
 mod room;
-mod shards;
 mod sweep;
 pub mod ticker;
 
@@ -30,6 +28,7 @@ use crate::group::metrics::ReplicaMetrics;
 use crate::group::split::Birth;
 use crate::group::{Group, GroupOptions};
 use crate::store::identity::NodeIdentity;
+use crate::store::keyspaces::{catalog, shards};
 use crate::store::recovery::{backup, origin};
 use crate::store::roll_call::RollCallOptions;
 use dtkv_contract::v1;

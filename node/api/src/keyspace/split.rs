@@ -5,6 +5,8 @@
 
 mod attempt;
 mod calls;
+mod patience;
+mod pipeline;
 
 use crate::service::Service;
 use dtkv_contract::keyspace::numbers_of;

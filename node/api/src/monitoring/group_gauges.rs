@@ -4,7 +4,7 @@
 use dtkv_contract::v1::{GroupStatus, IdentityResponse, Integrity, KeyspaceActivity, Role};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::telemetry::register;
-use dtkv_node_raft::store::catalog::Catalog;
+use dtkv_node_raft::store::keyspaces::catalog::Catalog;
 use parking_lot::Mutex;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 

@@ -72,7 +72,8 @@ impl Writer {
     fn add(&mut self, key: &Arc<[u8]>, record: Bytes) {
         let shared = key.iter().zip(self.last_key.iter()).take_while(|(own, last)| own == last).count();
         let rest = Bytes::copy_from_slice(&key[shared..]);
-        self.bytes += rest.len() + record.len();
+        // The child stores each key whole.
+        self.bytes += key.len() + record.len();
         self.records.push(CopiedRecord { shared: shared as u32, rest, record });
         self.last_key = key.clone();
     }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A child takes no piece while one of its voters lacks more entries. So none needs a snapshot, or is empty at the switch.
 pub const LAG_MAX: u64 = 4;
-/// The walk locks the machine for this much of a piece at a time.
+/// The machine is locked for this much of a piece at a time.
 const SLICE_BYTES: usize = 128 << 10;
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -55,41 +55,32 @@ pub struct Copier {
 }
 
 impl Copier {
-    /// The next piece and, if the child lacks nothing after it, the index of that state.
+    /// The next piece and, if the child lacks nothing after it, the index of that state. Other calls run between its
+    /// slices, which have the same effect in one piece as in several.
     ///
     /// # Errors
     /// When the attempt has ended, or the state may be wrong.
-    pub fn next_piece(&mut self, mut room: usize) -> Result<(Piece, Option<u64>), Failure> {
-        let (mut piece, index) = self.take(&mut room)?;
+    pub async fn next_piece(&mut self, mut room: usize) -> Result<(Piece, Option<u64>), Failure> {
+        let (mut nodes, mut sessions) = (Vec::new(), Vec::new());
+        let (last_slice, index) = loop {
+            let slice_bytes = room.min(SLICE_BYTES);
+            let mut unused = slice_bytes;
+            let (mut slice, index) = self.take(&mut unused)?;
+            // A slice ends with the record that exceeds its room, and that may be large.
+            room = room.saturating_sub((slice_bytes - unused).max(slice.encoded_len()));
+            nodes.append(&mut slice.nodes);
+            sessions.append(&mut slice.sessions);
+            if unused > 0 || room == 0 {
+                break (slice, (unused > 0).then_some(index));
+            }
+            tokio::task::yield_now().await;
+        };
+        let mut piece = Piece { number: self.pieces, nodes, sessions, ..last_slice };
         self.pieces += 1;
-        if room == 0 {
-            return Ok((piece, None));
-        }
+        let Some(index) = index else { return Ok((piece, None)) };
         let history = self.group.0.replica.hub().copy_out(&self.child, self.events_through, room);
         self.events_through = piece.history.insert(history).through;
         Ok((piece, (self.events_through >= index).then_some(index)))
-    }
-
-    /// The next piece while it [is walking](Self::is_walking). Other calls run between its slices, which have the same
-    /// effect in one piece as in several.
-    ///
-    /// # Errors
-    /// Those of [`Self::next_piece`].
-    pub async fn next_piece_of_walk(&mut self, mut room: usize) -> Result<Piece, Failure> {
-        let mut nodes = Vec::new();
-        loop {
-            let (mut slice, _) = self.take(&mut room.min(SLICE_BYTES))?;
-            // The child stores each key whole.
-            let shared_bytes: usize = slice.nodes.iter().map(|node| node.shared as usize).sum();
-            room = room.saturating_sub(SLICE_BYTES.max(slice.encoded_len() + shared_bytes));
-            nodes.append(&mut slice.nodes);
-            // Only the slice that ends the walk has sessions.
-            if room == 0 || !self.is_walking() {
-                self.pieces += 1;
-                return Ok(Piece { nodes, ..slice });
-            }
-            tokio::task::yield_now().await;
-        }
     }
 
     /// Takes records out of the machine, and returns them with the index of its state.
@@ -99,7 +90,6 @@ impl Copier {
             replica.with_copy(|machine, index| Some((machine.next_piece(self.attempt, room)?, index)));
         let (mut piece, index) =
             taken.filter(|_| !replica.is_disputed()).ok_or_else(|| self.group.cannot_copy())?;
-        piece.number = self.pieces;
         piece.clock_ms = piece.clock_ms.max(replica.expired_ms());
         piece.expiry_delay_ms = self.group.expiry_delay().as_millis() as u64;
         Ok((piece, index))
@@ -175,23 +165,30 @@ impl Group {
         self.0.birth.map(|birth| birth.attempt).or_else(|| Some(self.split_state().closed?.attempt))
     }
 
-    /// Whether it is a shard that has served. After a restart without a quorum, only the log of a child may show that: its
-    /// last entry for the shard is then no piece. Nobody proposes such an entry before the switch. May block the thread.
+    /// Whether it is a shard that has served. After a restart without a quorum, only the log of a child may show that: it
+    /// has an entry for the shard that is no piece. Nobody proposes such an entry before the switch, but a repeated piece may
+    /// follow it.
     ///
     /// # Errors
     /// When the engine fails.
-    pub fn has_opened(&self) -> io::Result<bool> {
+    pub async fn has_opened(&self) -> io::Result<bool> {
         if self.pending_attempt().is_none() {
             return Ok(self.shard().is_some());
         }
+        let group = self.clone();
+        let search = dtkv_host::thread::spawn_blocking(move || group.has_more_than_pieces());
+        // The entry may have been applied and purged meanwhile.
+        Ok(search.await.map_err(io::Error::other)?? || self.shard().is_some())
+    }
+
+    fn has_more_than_pieces(&self) -> io::Result<bool> {
         for index in (0..=self.last_index()).rev() {
             let Some(entry) = self.0.log.entry_at(index)? else { break };
             if let EntryPayload::Normal(commands) = entry.payload
                 && commands.shard.is_some()
+                && !(commands.is_split_step() && matches!(unpack_step(&commands.ops), Some(Step::Copy(_))))
             {
-                let is_piece =
-                    commands.is_split_step() && matches!(unpack_step(&commands.ops), Some(Step::Copy(_)));
-                return Ok(!is_piece);
+                return Ok(true);
             }
         }
         Ok(false)

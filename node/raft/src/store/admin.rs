@@ -1,5 +1,6 @@
 //! Administration. Every method first checks the operator's epoch and can safely be repeated.
 
+use super::keyspaces::shards;
 use crate::group::Group;
 use crate::group::integrity::rollback_guard;
 use crate::group::lifecycle;
@@ -186,7 +187,7 @@ impl Store {
             return Err(Failure::invalid("group ids start at 1"));
         }
         self.check_known(&members)?;
-        let is_of_keyspaces = super::shards::is_of_keyspaces(request.group_id, &request.layout_hash);
+        let is_of_keyspaces = shards::is_of_keyspaces(request.group_id, &request.layout_hash);
         if is_of_keyspaces {
             self.reach_format_with_all(FORMAT_KEYSPACES).await?;
         }
@@ -264,7 +265,7 @@ impl Store {
     ) -> Result<Group, Failure> {
         let id = GroupId(descriptor.group_id);
         self.check_new_replica(id)?;
-        if super::shards::is_of_keyspaces(id.0, &descriptor.layout_hash) {
+        if shards::is_of_keyspaces(id.0, &descriptor.layout_hash) {
             self.reach_format(FORMAT_KEYSPACES)?;
         }
         let mut descriptor = descriptor.clone();

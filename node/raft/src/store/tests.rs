@@ -1,6 +1,7 @@
 //! Groups on real engines and a real transport, with several nodes in one process.
 
 mod catch_up;
+mod children;
 mod cost;
 mod damage;
 mod disk;

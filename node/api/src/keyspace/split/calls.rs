@@ -73,7 +73,7 @@ impl Service {
 
     /// The open shards of a group's keyspace on all nodes that this one reaches. The catalog may have lost some.
     pub(crate) async fn open_shards(&self, group: GroupId, lost: &[u64]) -> Result<u64, Failure> {
-        let mut open = self.0.store.open_shards(group)?;
+        let mut open = self.0.store.open_shards(group).await?;
         // There may be no connection yet to a node that shares no group with this one.
         let peers = Vec::from_iter(
             self.peers().filter(|peer| numbers_of(group.0).is_some() && !lost.contains(&peer.0)),
@@ -82,7 +82,9 @@ impl Service {
             join_all(peers.iter().map(|peer| self.call_node(*peer, group, Call::OpenShards(true)))).await;
         for (peer, answer) in peers.into_iter().zip(answers) {
             match answer {
-                Err(_) if !self.0.transport.is_connected(peer) => {}
+                // These two are the failures of a call that did not arrive.
+                Err(Failure { reason: Reason::GroupNotReady | Reason::Timeout, .. })
+                    if !self.0.transport.is_connected(peer) => {}
                 // It is of a release without splits.
                 Err(failure) if failure.reason == Reason::Precondition => {}
                 answer => open |= answer?,
@@ -135,7 +137,7 @@ impl Service {
         match call {
             Call::Create(create) => store.create_child(id, create).await?,
             Call::Step(step) => return self.commit_in_child(id, step).await,
-            Call::OpenShards(_) => return store.open_shards(id),
+            Call::OpenShards(_) => return store.open_shards(id).await,
             Call::CheckOpen(_) => drop(store.group(id)?.check_stamp(0, false)?),
             Call::IsAbandoned(attempt) => {
                 let parent = store.group(id)?;

@@ -1,6 +1,7 @@
 //! Whether the owners of restored locks and temporary nodes can reach them. Until then, their TTLs do not start.
 
-use crate::store::{Store, shards};
+use crate::store::Store;
+use crate::store::keyspaces::shards;
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::v1::keyspace::State;
 use dtkv_node_base::storage_v1::Descriptor;

@@ -2,7 +2,7 @@
 
 use crate::group::storage::stored_state::Database;
 use crate::store::admin::io_failure;
-use crate::store::shards;
+use crate::store::keyspaces::shards;
 use crate::store::{Store, records};
 use bytes::Bytes;
 use dtkv_contract::first_index::INDEX_MAX;

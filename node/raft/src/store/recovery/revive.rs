@@ -2,6 +2,7 @@
 
 use crate::group::split::Birth;
 use crate::store::admin::io_failure;
+use crate::store::keyspaces::shards;
 use crate::store::{Store, records};
 use dtkv_contract::v1;
 use dtkv_node_base::disk_format::FORMAT_STATE_DATABASE;
@@ -119,7 +120,7 @@ impl Store {
         let found = records::descriptor(&self.0.engine, id).ok().flatten().unwrap_or_default();
         v1::GroupStatus {
             generation: found.generation,
-            of_keyspaces: crate::store::shards::is_of_keyspaces(id.0, &found.layout_hash),
+            of_keyspaces: shards::is_of_keyspaces(id.0, &found.layout_hash),
             origin: super::origin::of(&found.layout_hash),
             ..Default::default()
         }

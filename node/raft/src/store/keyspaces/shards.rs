@@ -1,6 +1,6 @@
 //! Creates shards, and keeps them apart from numbered groups. Those may have any id until the cluster has a catalog.
 
-use super::Store;
+use crate::store::Store;
 use bytes::Bytes;
 use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::keyspace::{CATALOG_GROUP, numbers_of};
@@ -18,12 +18,12 @@ use std::time::Duration;
 const DEFINE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether a group is a shard or the catalog.
-pub(super) fn is_of_keyspaces(group_id: u32, layout_hash: &str) -> bool {
+pub(in crate::store) fn is_of_keyspaces(group_id: u32, layout_hash: &str) -> bool {
     group_id >= CATALOG_GROUP && layout_hash.starts_with(LAYOUT_PREFIX)
 }
 
 /// Checks that a group with this id can be this shard.
-pub(super) fn check_id(id: GroupId, shard: &v1::Shard) -> Result<(), Failure> {
+pub(in crate::store) fn check_id(id: GroupId, shard: &v1::Shard) -> Result<(), Failure> {
     if shard.is_valid() && numbers_of(id.0).is_some_and(|(_, number)| number == shard.number) {
         return Ok(());
     }
@@ -34,7 +34,7 @@ pub(super) fn check_id(id: GroupId, shard: &v1::Shard) -> Result<(), Failure> {
 }
 
 /// What a backup of this shard would contain if it had no keys.
-pub(super) fn empty_records(
+pub(in crate::store) fn empty_records(
     shard: &v1::Shard,
 ) -> (BoxStream<'static, Result<Bytes, Failure>>, v1::RecordsSum) {
     let (mut machine, mut hasher, mut chunks) = (Machine::default(), Hasher::default(), Vec::new());
@@ -73,7 +73,7 @@ impl Store {
     }
 
     /// Checks that a new group does not mix shards and numbered groups in the high ids.
-    pub(super) fn check_kind(&self, id: GroupId, is_of_keyspaces: bool) -> Result<(), Failure> {
+    pub(in crate::store) fn check_kind(&self, id: GroupId, is_of_keyspaces: bool) -> Result<(), Failure> {
         if !is_of_keyspaces {
             return match id.0 >= CATALOG_GROUP && self.knows_catalog() {
                 true => Err(Failure::invalid(format!(

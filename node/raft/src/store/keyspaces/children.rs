@@ -1,10 +1,10 @@
 //! Creates the replicas of a split's child, and destroys those of attempts that can never switch.
 
-use super::admin::io_failure;
-use super::recovery::origin;
-use super::{Store, records};
 use crate::group::Group;
 use crate::group::split::Birth;
+use crate::store::admin::io_failure;
+use crate::store::recovery::origin;
+use crate::store::{Store, records};
 use dtkv_contract::keyspace::{SHARDS_MAX, numbers_of};
 use dtkv_contract::v1;
 use dtkv_node_base::disk_format::FORMAT_SPLITS;
@@ -59,7 +59,7 @@ impl Store {
         let _changing = self.0.changing.lock().await;
         if let Ok(group) = self.group(id)
             && group.pending_attempt().is_some_and(is_abandoned)
-            && !group.has_opened().map_err(io_failure)?
+            && !group.has_opened().await.map_err(io_failure)?
             && let Some(descriptor) = records::descriptor(&self.0.engine, id).map_err(io_failure)?
         {
             tracing::info!(group = %id, "destroying the copy of a split that was undone");
@@ -72,12 +72,12 @@ impl Store {
     ///
     /// # Errors
     /// When the engine fails.
-    pub fn open_shards(&self, id: GroupId) -> Result<u64, Failure> {
+    pub async fn open_shards(&self, id: GroupId) -> Result<u64, Failure> {
         let Some((_, own)) = numbers_of(id.0) else { return Ok(0) };
         let mut open = 0;
         for shard in 0..SHARDS_MAX {
             if let Ok(group) = self.group(GroupId(id.0 - own + shard))
-                && group.has_opened().map_err(io_failure)?
+                && group.has_opened().await.map_err(io_failure)?
             {
                 open |= 1 << shard;
             }
@@ -86,7 +86,7 @@ impl Store {
     }
 
     /// A revived shard may be from before a switch, and must not serve the half of its child.
-    pub(super) fn least_level(&self, descriptor: &Descriptor) -> u32 {
+    pub(in crate::store) fn least_level(&self, descriptor: &Descriptor) -> u32 {
         let level = || {
             origin::of(&descriptor.layout_hash)?;
             let (_, shard) = numbers_of(descriptor.group_id)?;

@@ -1,7 +1,7 @@
 //! This node's copy of the catalog. It is on disk, so that keyspaces are served while the catalog has no quorum.
 
-use super::admin::io_failure;
-use super::{Store, records};
+use crate::store::admin::io_failure;
+use crate::store::{Store, records};
 use dtkv_contract::keyspace::SHARDS_MAX;
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::v1::Keyspace;
@@ -26,7 +26,9 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    pub(super) fn read(CatalogCopy { generation, index, last_number, entries }: CatalogCopy) -> Catalog {
+    pub(in crate::store) fn read(
+        CatalogCopy { generation, index, last_number, entries }: CatalogCopy,
+    ) -> Catalog {
         let mut catalog = Catalog { generation, index, last_number, ..Catalog::default() };
         for entry in entries {
             let Some(keyspace) = Keyspace::decode(&entry[..]).ok().filter(Keyspace::is_valid).map(Arc::new)

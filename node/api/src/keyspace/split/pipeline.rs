@@ -1,0 +1,143 @@
+//! Sends the pieces of a copy to the child, two at a time, and sizes them for the link.
+//!
+//! A child refuses a piece that overtakes an earlier one, or follows one that has failed. So a failure counts only when the
+//! piece has been repeated after all earlier ones.
+
+use super::Leader;
+use super::calls::child_step;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::peer_v1::Piece;
+use dtkv_node_base::peer_v1::split_call::Call;
+use dtkv_node_base::peer_v1::split_step::Step;
+use prost::Message;
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+
+/// So many pieces share the window. While the child applies one, the next is on its way. With more, they often overtake
+/// each other.
+const PIECES_IN_FLIGHT: usize = 2;
+/// The window begins small, and doubles while pieces take less than `PIECE_TIME`. So it also fits a narrow link. Pieces may
+/// be nearly empty, so beyond `UNTRIED_BYTES_MAX` it grows only as far as the link has shown its rate.
+const WINDOW_BYTES_MIN: usize = 1 << 10;
+const UNTRIED_BYTES_MAX: usize = 128 << 10;
+const WINDOW_BYTES_MAX: usize = 4 << 20;
+const PIECE_TIME: Duration = Duration::from_secs(1);
+
+pub(super) struct Pipeline<'a> {
+    leader: &'a Leader,
+    child: GroupId,
+    attempt: u64,
+    /// The oldest first.
+    in_flight: VecDeque<Flight>,
+    window_bytes: usize,
+    piece_time: Duration,
+    child_bytes: u64,
+}
+
+struct Flight {
+    call: Call,
+    bytes: usize,
+    /// With the earlier pieces that were in flight when it was sent.
+    queued_bytes: usize,
+    answer: JoinHandle<Result<Answer, Failure>>,
+}
+
+struct Answer {
+    child_bytes: u64,
+    took: Duration,
+}
+
+impl Drop for Flight {
+    fn drop(&mut self) {
+        self.answer.abort();
+    }
+}
+
+impl<'a> Pipeline<'a> {
+    pub fn new(leader: &'a Leader, child: GroupId, attempt: u64) -> Pipeline<'a> {
+        Pipeline {
+            leader,
+            child,
+            attempt,
+            in_flight: VecDeque::new(),
+            window_bytes: WINDOW_BYTES_MIN,
+            piece_time: Duration::ZERO,
+            child_bytes: 0,
+        }
+    }
+
+    /// The size for the next piece.
+    pub fn piece_bytes(&self) -> usize {
+        self.window_bytes / PIECES_IN_FLIGHT
+    }
+
+    /// How long the last piece took.
+    pub fn piece_time(&self) -> Duration {
+        self.piece_time
+    }
+
+    /// The size of the child's tree after that piece.
+    pub fn child_bytes(&self) -> u64 {
+        self.child_bytes
+    }
+
+    /// Sends a piece, and waits until there is room for the next one.
+    pub async fn send(&mut self, piece: Piece) -> Result<(), Failure> {
+        let bytes = piece.encoded_len();
+        let call = child_step(self.attempt, Step::Copy(piece));
+        let answer = tokio::spawn(self.ask(call.clone()));
+        let queued_bytes = self.in_flight_bytes() + bytes;
+        self.in_flight.push_back(Flight { call, bytes, queued_bytes, answer });
+        // Lets the piece leave before the next one.
+        tokio::task::yield_now().await;
+        while self.in_flight.len() >= PIECES_IN_FLIGHT || self.in_flight_bytes() >= self.window_bytes {
+            if self.await_oldest().await? {
+                return self.flush().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the child has applied all pieces.
+    pub async fn flush(&mut self) -> Result<(), Failure> {
+        while !self.in_flight.is_empty() {
+            self.await_oldest().await?;
+        }
+        Ok(())
+    }
+
+    fn in_flight_bytes(&self) -> usize {
+        self.in_flight.iter().map(|flight| flight.bytes).sum()
+    }
+
+    fn ask(&self, call: Call) -> impl Future<Output = Result<Answer, Failure>> + use<> {
+        let (service, child, began) = (self.leader.service.clone(), self.child, clock::now());
+        async move {
+            let child_bytes = service.call_leader(child, call).await?;
+            Ok(Answer { child_bytes, took: began.elapsed() })
+        }
+    }
+
+    /// Returns whether the piece had to be repeated. The later ones then have probably failed too.
+    async fn await_oldest(&mut self) -> Result<bool, Failure> {
+        let Some(mut flight) = self.in_flight.pop_front() else { return Ok(false) };
+        if let Ok(Ok(answer)) = (&mut flight.answer).await {
+            self.note(answer, flight.queued_bytes);
+            return Ok(false);
+        }
+        let answer = self.leader.patiently(|| self.ask(flight.call.clone())).await?;
+        self.note(answer, flight.bytes);
+        Ok(true)
+    }
+
+    fn note(&mut self, Answer { child_bytes, took }: Answer, carried_bytes: usize) {
+        self.child_bytes = child_bytes;
+        self.piece_time = took;
+        let bytes = if took < PIECE_TIME { 2 * self.window_bytes } else { self.window_bytes / 2 };
+        let by_rate = (carried_bytes as f64 * PIECE_TIME.div_duration_f64(took)) as usize;
+        self.window_bytes = bytes.clamp(WINDOW_BYTES_MIN, by_rate.clamp(UNTRIED_BYTES_MAX, WINDOW_BYTES_MAX));
+    }
+}
