@@ -23,6 +23,7 @@ mod forecast;
 mod foreign;
 mod list;
 mod node;
+mod reallocate;
 mod record;
 mod scan;
 mod segment;
@@ -114,6 +115,7 @@ pub struct Tree {
     has_foreign: bool,
     /// What a leader has yet to copy to a child.
     outgoing: Option<Box<copy::Outgoing>>,
+    reallocation: reallocate::Reallocation,
     nodes: u64,
     bytes: u64,
 }
@@ -158,6 +160,7 @@ impl Tree {
             is_level_wrong: false,
             has_foreign: false,
             outgoing: None,
+            reallocation: Default::default(),
             nodes: 1,
             bytes,
         }
@@ -429,6 +432,7 @@ impl Tree {
         let body = std::mem::replace(&mut node.body, Body::Value(Arc::default()));
         node.lock = false;
         node.ttl = None;
+        self.reallocation.note_size(self.bytes);
         self.nodes -= 1;
         self.bytes -= bytes;
         body

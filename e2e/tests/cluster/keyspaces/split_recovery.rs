@@ -1,7 +1,7 @@
 //! Backups, restores and revivals of keyspaces that have split.
 
 use super::admin::{admin, wait_healthy};
-use super::splits::{COPY, SWITCH, logged};
+use super::splits::{COPY, SWITCH, key_in, logged};
 use crate::cluster::backups::command::{Shell, finish};
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::promise;
@@ -35,19 +35,13 @@ async fn backups_during_splits_are_whole_and_an_earlier_one_restores_a_lost_chil
 
     let (entry, carts) =
         (admin(&cluster).keyspace_set_shards("carts", 6, |_| ()).await?, cluster.client().keyspace("carts"));
-    let key_in = |shard| {
-        (0..100)
-            .map(|n| format!("new.{n}"))
-            .find(|key| entry.shard_of(key.as_bytes()) == Some(shard))
-            .context("a key")
-    };
-    carts.put(key_in(1)?, "kept").await?;
-    let lost = carts.put(key_in(5)?, "lost").await?;
+    carts.put(key_in(&entry, 1)?, "kept").await?;
+    let lost = carts.put(key_in(&entry, 5)?, "lost").await?;
     cluster.admin(1).destroy_group(entry.group_id(5), cluster.cluster_id()).await?;
     ensure!(shell.json("dtkv backup restore before/*/* -K carts").await?["restored_shards"] == 1);
-    promise!(carts.remove(key_in(1)?).await?.existed, "the parent went back to the backup");
+    promise!(carts.remove(key_in(&entry, 1)?).await?.existed, "the parent went back to the backup");
     promise!(shell.run("dtkv -K carts ls -r").await? == keys, "the keys differ");
-    promise!(carts.put(key_in(5)?, "new").await?.index > lost.index, "an index was used again");
+    promise!(carts.put(key_in(&entry, 5)?, "new").await?.index > lost.index, "an index was used again");
     wait_healthy(&shell).await?;
 
     shell.run("dtkv keyspace destroy carts -y").await?;
@@ -78,13 +72,8 @@ async fn a_revived_parent_that_has_missed_its_switch_leaves_the_child_its_keys()
     logged(&cluster, SWITCH, 1).await?;
     finish(split).await?.success()?;
     let entry = admin.keyspaces(true).await?.keyspaces.remove(0);
-    let of_child = (0..100).map(|n| format!("new.{n}")).find(|key| entry.shard_of(key.as_bytes()) == Some(1));
-    let written = cluster
-        .client()
-        .keyspace("carts")
-        .with_timeout(PATIENCE)
-        .put(of_child.context("a key")?, "v")
-        .await?;
+    let written =
+        cluster.client().keyspace("carts").with_timeout(PATIENCE).put(key_in(&entry, 1)?, "v").await?;
     let keys = shell.run("dtkv -K carts ls -r").await?;
     let has_write = async || Ok(cluster.status(6, entry.group_id(1)).await?.applied_index >= written.index);
     wait_until("the write on n6", PATIENCE, has_write).await?;

@@ -2,8 +2,9 @@
 
 use super::admin::{admin, shards, wait_healthy};
 use crate::cluster::backups::command::{Shell, fill};
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::v1::Keyspace;
 use dtkv_client::{
     CasOutcome, Change, Error, EventWatch, Expect, Group, ListOptions, New, PutOptions, RemoveOptions,
 };
@@ -118,6 +119,12 @@ pub async fn logged(cluster: &Cluster, step: &str, shard: u32) -> Result<(u64, S
     let is_it = |line: &&str| line.contains(step) && line.contains(&format!(" shard={shard} "));
     let find = |node| Some((node, cluster.node(node).log().lines().find(is_it)?.to_owned()));
     wait_until(step, PATIENCE, async || Ok(cluster.running().find_map(find))).await
+}
+
+/// A new key in this shard, for a partition depth of 2.
+pub fn key_in(entry: &Keyspace, shard: u32) -> Result<String> {
+    let mut keys = (0..1_000).map(|number| format!("new.{number}"));
+    keys.find(|key| entry.shard_of(key.as_bytes()) == Some(shard)).context("no key is in that shard")
 }
 
 async fn grow(cluster: &mut Cluster, shell: &Shell, done: &Cell<u64>) -> Result<()> {
@@ -275,5 +282,28 @@ async fn an_outage_before_a_split_counts_against_the_ttls_of_neither_half() -> R
     admin(&cluster).keyspace_set_shards("sessions", 2, |_| ()).await?;
     let (renewed, worked) = (store.keep_alive().await?.count as usize, began.elapsed() - TTL);
     promise!(renewed == PARTITIONS || worked >= TTL, "only {renewed} keys are left after {worked:?}");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_node_of_a_parent_gives_the_memory_of_the_other_half_back() -> Result<()> {
+    // Small buffers, so that the keys take most of the memory.
+    let options =
+        ClusterOptions::new(1, 1).with("node.memory_bytes", "1GiB").with("engine.write_buffer_bytes", "4MiB");
+    let mut cluster = Cluster::start("split-memory", "the test measures its memory", options).await?;
+    let shell = Shell::new(&cluster)?;
+    shell.run("dtkv keyspace create carts --partition-depth 2").await?;
+    shell.run("dtkv -K carts --timeout 60s bench get -q -k 400000 -w 0s -d 1s").await?;
+    let parent = admin(&cluster).keyspaces(true).await?.keyspaces[0].group_id(0);
+    let (tree_bytes, before) =
+        (cluster.status(1, parent).await?.tree_bytes, cluster.node(1).unreclaimable_bytes()?);
+
+    cluster.add_node(2).await?;
+    shell.run("dtkv keyspace set carts --shards 2").await?;
+    let has_shrunk = async || {
+        let now = cluster.node(1).unreclaimable_bytes()?;
+        Ok(if now < before - tree_bytes / 3 { Ok(()) } else { Err((tree_bytes, before, now)) })
+    };
+    wait_until("the memory of n1", PATIENCE, has_shrunk).await?;
     cluster.finish()
 }

@@ -1,5 +1,5 @@
-//! Moves nodes from the end of the slab into its holes, so that whole chunks become free. A split removes every other node,
-//! and no other group could use those slots.
+//! Gives the memory of removed nodes back. A split removes every other node, which frees no whole chunk of the slab and no
+//! whole page of the allocator. So nodes move from the end of the slab into its holes, and `reallocate` empties the pages.
 
 use super::Tree;
 use super::node::Body;
@@ -9,12 +9,17 @@ use super::slab::Slot;
 const CHILDREN_MAX: usize = 4_096;
 
 impl Tree {
-    /// Looks at about `limit` nodes; true when nothing is left to do. No node may be frozen.
-    pub(super) fn compact(&mut self, mut limit: usize) -> bool {
+    /// Looks at about `limit` nodes; true when nothing is left to do before the next checkpoint. It may take up to `room`
+    /// bytes for a while. No result or record changes.
+    pub fn compact(&mut self, limit: usize, room: u64) -> bool {
         // A detached node has no parent that could name its new slot.
         if self.has_detached() {
             return true;
         }
+        !self.has_frozen() && self.fill_holes(limit) && self.reallocate(limit, room)
+    }
+
+    fn fill_holes(&mut self, mut limit: usize) -> bool {
         while let Some(slot) = self.slab.next_to_move() {
             let node = self.slab.get(slot).filter(|node| node.live && node.child_count() <= CHILDREN_MAX);
             limit = limit.saturating_sub(1 + node.map_or(0, |node| node.child_count()));

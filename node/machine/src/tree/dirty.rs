@@ -163,7 +163,7 @@ impl Tree {
         }
     }
 
-    /// Drains about `limit` frozen nodes, and after the last one fills the slots that they have left. True when that is done.
+    /// Drains about `limit` frozen nodes. True when none is left.
     pub fn drain_frozen(&mut self, limit: usize, into: &mut Dirty) -> bool {
         into.append(std::mem::take(&mut self.changes.aside));
         let kept = self.changes.frozen.len().saturating_sub(limit);
@@ -177,11 +177,16 @@ impl Tree {
                 self.drain_node(slot, into);
             }
         }
-        if !self.changes.frozen.is_empty() {
+        if self.has_frozen() {
             return false;
         }
         self.changes.frozen.shrink_to_fit();
-        self.compact(limit)
+        true
+    }
+
+    /// Whether a frozen set is still being drained.
+    pub(super) fn has_frozen(&self) -> bool {
+        !self.changes.frozen.is_empty()
     }
 
     /// The tally of the records on disk. Valid after loading, and whenever a frozen set has been drained to its end.

@@ -43,25 +43,25 @@ impl Tree {
     /// Removes some of the foreign nodes after a key, without events. Returns where to continue; None at the end.
     pub(crate) fn shed(&mut self, at: ApplyContext, after: &[u8]) -> Option<Arc<[u8]>> {
         let (mut leaves, mut passed, mut is_done) = (Vec::new(), None, true);
-        for (visited, node) in Walk::after(self, ROOT, after, true).enumerate() {
+        for (visited, (slot, node)) in Walk::after(self, ROOT, after, true).with_slots().enumerate() {
             if visited >= SHED_AT_ONCE && (passed.is_some() || !leaves.is_empty()) {
                 is_done = false;
                 break;
             }
             if !self.is_foreign(node) {
-                passed = Some(node.key.clone());
+                passed = Some(&node.key);
             } else if node.child_count() == 0 {
-                leaves.push(node.key.clone());
+                leaves.push(slot);
             }
         }
-        leaves.iter().for_each(|key| self.shed_leaf(at, key));
+        let passed = passed.cloned();
+        leaves.into_iter().for_each(|slot| self.shed_leaf(at, slot));
         self.has_foreign = !is_done;
         (!is_done).then(|| passed.unwrap_or_else(|| after.into()))
     }
 
     /// Also removes the directories that become empty.
-    fn shed_leaf(&mut self, at: ApplyContext, key: &[u8]) {
-        let Some(mut slot) = self.find(key) else { return };
+    fn shed_leaf(&mut self, at: ApplyContext, mut slot: Slot) {
         while slot != ROOT && self.slab[slot].child_count() == 0 {
             let parent = self.disown(slot);
             self.take_body(slot);

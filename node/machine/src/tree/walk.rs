@@ -44,6 +44,29 @@ impl<'a> Walk<'a> {
         Walk { skips_foreign: self.tree.has_foreign, ..self }
     }
 
+    /// Yields each node with its slot.
+    pub(super) fn with_slots(mut self) -> impl Iterator<Item = (Slot, &'a Node)> {
+        std::iter::from_fn(move || self.next_with_slot())
+    }
+
+    #[inline]
+    fn next_with_slot(&mut self) -> Option<(Slot, &'a Node)> {
+        loop {
+            let Some(slot) = self.stack.last_mut()?.next() else {
+                self.stack.pop();
+                continue;
+            };
+            let node = &self.tree.slab[slot];
+            if self.skips_foreign && self.tree.is_foreign(node) {
+                continue;
+            }
+            if self.deep {
+                self.enter(node);
+            }
+            return Some((slot, node));
+        }
+    }
+
     fn enter(&mut self, node: &'a Node) {
         self.stack.extend(node.children().map(|children| children.iter()));
     }
@@ -70,19 +93,6 @@ impl<'a> Iterator for Walk<'a> {
     type Item = &'a Node;
 
     fn next(&mut self) -> Option<&'a Node> {
-        loop {
-            let Some(slot) = self.stack.last_mut()?.next() else {
-                self.stack.pop();
-                continue;
-            };
-            let node = &self.tree.slab[slot];
-            if self.skips_foreign && self.tree.is_foreign(node) {
-                continue;
-            }
-            if self.deep {
-                self.enter(node);
-            }
-            return Some(node);
-        }
+        self.next_with_slot().map(|(_, node)| node)
     }
 }

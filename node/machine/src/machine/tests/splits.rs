@@ -137,6 +137,10 @@ fn behave_like_one_shard((steps, dice, depth): (Vec<Step>, Vec<u8>, u32)) -> Res
         }
         prop_assert_eq!(events(&mut growing.shards, depth), events([&mut one], depth), "{:?}", step);
         growing.advance(index + 5, dice);
+        for shard in &mut growing.shards {
+            shard.tree.take_dirty();
+            shard.tree.compact(usize::from(dice % 8), u64::MAX);
+        }
         prop_assert_eq!(merged(&growing.shards, depth), merged(std::slice::from_ref(&one), depth));
     }
     for shard in growing.shards.iter_mut().filter(|shard| shard.split().shedding.is_none()) {

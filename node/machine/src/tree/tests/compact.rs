@@ -1,7 +1,8 @@
-//! The slab gives the slots of scattered removals back. The other tests also move nodes, whenever they drain changes.
+//! A tree gives the memory of scattered removals back. The tests against models also compact, between their steps.
 
 use super::*;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 #[test]
 fn removing_every_other_directory_frees_its_slots_and_loses_no_later_change() {
@@ -25,7 +26,9 @@ fn removing_every_other_directory_frees_its_slots_and_loses_no_later_change() {
     }
     let digest = f.tree.digest();
 
+    assert!(!f.tree.compact(usize::MAX, u64::MAX), "it waits for the checkpoint");
     while !f.tree.drain_frozen(3, &mut Dirty::default()) {}
+    while !f.tree.compact(3, u64::MAX) {}
     assert!(f.tree.slab.holes() <= 1, "{} holes", f.tree.slab.holes());
     assert_eq!(f.tree.digest(), digest);
     let drained = f.tree.take_dirty().changed.into_iter().filter(|(_, record)| record.value.is_some());
@@ -35,4 +38,34 @@ fn removing_every_other_directory_frees_its_slots_and_loses_no_later_change() {
     );
     f.clock_ms += 2_000;
     assert_eq!((f.expire().len(), f.tree.node_count()), (50, 101));
+}
+
+#[test]
+fn a_tree_that_has_lost_a_third_moves_to_new_memory_once_it_fits_twice() {
+    let mut f = Fixture::new();
+    for n in 0..100 {
+        f.put(&format!("k{n}"), "value");
+    }
+    let kept = Vec::from_iter((1..100).step_by(2).map(|n| {
+        let node = f.tree.get(format!("k{n}").as_bytes()).unwrap();
+        (node.key().clone(), node.value().unwrap().clone())
+    }));
+    let moved_after_removing = |f: &mut Fixture, numbers: std::ops::Range<u32>, room: u64| {
+        for n in numbers.step_by(2) {
+            assert_eq!(f.remove_all(&format!("k{n}")), Code::Success);
+        }
+        f.tree.take_dirty();
+        while !f.tree.compact(7, room) {}
+        let has_moved = |(key, value): &&(Arc<[u8]>, Arc<[u8]>)| {
+            let node = f.tree.get(key).unwrap();
+            !Arc::ptr_eq(node.key(), key) && !Arc::ptr_eq(node.value().unwrap(), value)
+        };
+        kept.iter().filter(has_moved).count()
+    };
+    assert_eq!(moved_after_removing(&mut f, 0..50, u64::MAX), 0);
+    let too_little = f.tree.bytes();
+    assert_eq!(moved_after_removing(&mut f, 50..100, too_little), 0);
+    let enough = 2 * f.tree.bytes();
+    assert_eq!(moved_after_removing(&mut f, 0..0, enough), kept.len());
+    assert!(f.tree.take_dirty().is_empty());
 }

@@ -62,6 +62,7 @@ fn compare((steps, extras, event_bytes): (Vec<Step>, Vec<Extra>, u64)) -> Result
             }
         }
         lazy.free_detached(extra.freed);
+        lazy.compact(extra.drained, u64::MAX);
         if extra.drained == 0 && checkpoint.is_none() {
             lazy.freeze_dirty();
             checkpoint = Some((eager.digest(), Dirty::default()));

@@ -597,6 +597,7 @@ pub(super) fn compare(steps: &[Step], take_every: usize) -> Result<(), TestCaseE
         if i % take_every == 0 {
             tree.take_dirty();
         }
+        tree.compact(3, u64::MAX);
         assert_same(&model, &tree);
     }
     Ok(())

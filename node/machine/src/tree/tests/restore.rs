@@ -310,6 +310,7 @@ proptest! {
         let mut draining = None;
         for (i, step) in steps.iter().enumerate() {
             apply(&mut tree, i, step);
+            tree.compact(piece, u64::MAX);
             let (frozen, mut dirty) = match draining.take() {
                 Some(draining) => draining,
                 None if i % every == 0 => {
@@ -342,6 +343,7 @@ proptest! {
         let (mut tree, mut records) = (Tree::new(), Records::new());
         for (i, step) in steps.iter().enumerate() {
             apply(&mut tree, i, step);
+            tree.compact(piece, u64::MAX);
             if i % every == 0 {
                 tree.freeze_dirty();
             }

@@ -321,6 +321,7 @@ proptest! {
                     tree.drain_frozen(usize::MAX, &mut dirty);
                     twin.drain_frozen(usize::MAX, &mut expected);
                     prop_assert_eq!(drained(dirty), drained(expected));
+                    tree.compact(usize::MAX, u64::MAX);
                 }
                 _ => {}
             }

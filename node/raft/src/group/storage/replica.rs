@@ -5,6 +5,7 @@
 //! openraft replays the log after it. A checkpoint reaches the disk later, and the log stays until then.
 
 mod checkpoint;
+mod compaction;
 mod damage;
 mod install;
 mod memory;
@@ -69,6 +70,7 @@ pub struct State {
     database: Database,
     checkpointed: Checkpointed,
     frozen: Option<Frozen>,
+    is_compacting: bool,
     /// The last comparisons of this epoch.
     compared: Vec<Compared>,
     damage: Option<Damage>,
@@ -164,6 +166,7 @@ impl State {
             database,
             checkpointed,
             frozen: None,
+            is_compacting: false,
             compared: Vec::new(),
             damage: None,
         }

@@ -122,6 +122,7 @@ impl Replica {
         self.metrics.checkpoints.inc();
         self.settling.lock().waiting.push_back((mark, checkpointed.position.index()));
         self.state.write().checkpointed = checkpointed;
+        self.compact_if_needed();
         Ok(true)
     }
 
