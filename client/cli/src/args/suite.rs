@@ -11,9 +11,10 @@ removes them and their data afterwards. The data is in the directory for tempora
 TMPDIR names; choose one on the disk that you want to measure.
 
 Each figure is the median over the rounds. NODE CPU is the processor time of the three nodes, in
-cores. A load that misses its rate shows fewer operations per second. With --against, the two
-programs take turns, so that a change of the machine's speed affects both. If a load cannot be
-measured, or after Ctrl-C, the table shows what was measured before.
+cores. US/OP is that time for each operation, MSGS/OP counts their messages to each other, and
+WAKES/OP the wakes of their threads. A load that misses its rate shows fewer operations per second.
+With --against, the two programs take turns, so that a change of the machine's speed affects both.
+If a load cannot be measured, or after Ctrl-C, the table shows what was measured before.
 
 --keyspaces compares keyspaces with groups instead, in turns on one cluster: puts and gets on one
 shard and on 16, and the first page of a listing over 16 shards. --neighbour measures 200 puts
@@ -78,7 +79,10 @@ pub enum Load {
     /// The same, spread over 1,000 groups
     #[value(name = "1000-groups")]
     ThousandGroups,
-    /// 2,000 puts/s on 200,000 keys of 1,000 bytes in one group
+    /// 2,000 puts/s on 200,000 keys of 1,000 bytes in one group, right after their import
+    #[value(name = "after-import")]
+    AfterImport,
+    /// The same once the disk is quiet
     #[value(name = "rate-2000")]
     Rate2000,
     /// 5,000 puts/s on the same keys
@@ -99,7 +103,10 @@ pub enum Load {
     /// As many unary puts as possible, over 9 connections to all nodes, as from Go, Java or Python
     #[value(name = "plain-put")]
     PlainPut,
-    /// The same with linearizable gets
+    /// The same on one key, so that each put is a log entry of its own
+    #[value(name = "plain-1-key")]
+    PlainPutOneKey,
+    /// Like plain-put, with linearizable gets
     #[value(name = "plain-get")]
     PlainGet,
     /// Like put, with the 10,000 keys spread over 16 groups
@@ -145,7 +152,7 @@ mod tests {
         let args = read("--only put get,1000-groups --rounds 5").unwrap();
         assert_eq!(args.only, [Load::Put, Load::Get, Load::ThousandGroups]);
         assert!(read("").unwrap().only.is_empty());
-        assert!(read("--only all").unwrap_err().contains("1-group, 1000-groups, rate-2000"));
+        assert!(read("--only all").unwrap_err().contains("1-group, 1000-groups, after-import"));
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod flood;
 mod gate;
 mod issue;
 mod load;
+mod nodes;
 mod record;
 mod report;
 mod store;
@@ -63,7 +64,7 @@ async fn measure(
     context: &Context,
     args: &BenchArgs,
     store: &Store,
-    nodes: Option<u32>,
+    nodes: Option<&nodes::Nodes>,
 ) -> Result<Vec<Run>, CommandError> {
     let work = Arc::new(store.work(args));
     let connections = connect(context, args, store, &work).await?;

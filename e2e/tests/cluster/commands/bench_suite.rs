@@ -47,7 +47,15 @@ async fn suite_compares_two_programs_and_leaves_nothing() -> Result<()> {
     ensure!(names == ["1-group", "put"], "{report}");
     for figures in loads.iter().flat_map(|load| [&load["node"], &load["against"]]) {
         ensure!(figures["runs"].as_array().is_some_and(|runs| runs.len() == 2), "{report}");
-        for name in ["ops_per_second", "p50_us", "p99_us", "max_us"] {
+        for name in [
+            "ops_per_second",
+            "p50_us",
+            "p99_us",
+            "max_us",
+            "messages_per_op",
+            "wakes_per_op",
+            "puts_per_entry",
+        ] {
             ensure!(figures[name].as_f64().is_some_and(|figure| figure > 0.0), "{name} of {report}");
         }
         ensure!(figures["node_cpu_cores"].is_number() && figures["failed"] == 0, "{report}");

@@ -2,6 +2,7 @@
 
 use super::gate::Gate;
 use super::issue::{Connection, Issue, IssueResult, Submitted};
+use super::nodes::Nodes;
 use super::record::{CpuTimes, Recorder};
 use super::report::Run;
 use super::work::{Dice, Drawn, Work};
@@ -194,13 +195,13 @@ impl Workers {
     }
 }
 
-/// Warms up, measures, and waits for the missing answers. `nodes` is the process of the nodes, if it is known.
+/// Warms up, measures, and waits for the missing answers. `nodes` are given if the benchmark has started them.
 pub async fn measure(
     connections: &[Connection],
     work: &Arc<Work>,
     args: &BenchArgs,
     number: u32,
-    nodes: Option<u32>,
+    nodes: Option<&Nodes>,
 ) -> Result<Run, CommandError> {
     let recorder = Arc::new(Recorder::new(connections.len()));
     let lanes = lanes(connections.len(), args.max_in_flight as usize, &recorder);
@@ -221,7 +222,10 @@ pub async fn measure(
         show(format!("run {number} warm-up {second:>4} s  {rate:>9} ops/s"))
     })
     .await;
-    let cpu_before = CpuTimes::now(nodes);
+    let count = async || Some(nodes?.count(|| recorder.answers()).await);
+    let process = nodes.map(|nodes| nodes.process);
+    let counts_before = count().await;
+    let cpu_before = CpuTimes::now(process);
     let begin = Instant::now();
     recorder.begin();
     let rates = watch(&recorder, args.duration, |second, rate| {
@@ -232,9 +236,12 @@ pub async fn measure(
     .await;
     recorder.end();
     let elapsed = begin.elapsed();
-    let cpu = CpuTimes::now(nodes).since(cpu_before);
+    let cpu = CpuTimes::now(process).since(cpu_before);
+    let cost = count().await.zip(counts_before).map(|(after, before)| after.since(&before));
     workers.stop(&lanes).await?;
-    Ok(Run::new(recorder.latencies(), recorder.errors(), elapsed, cpu, rates))
+    let mut run = Run::new(recorder.latencies(), recorder.errors(), elapsed, cpu, rates);
+    run.cost = cost.unwrap_or_default();
+    Ok(run)
 }
 
 /// Distributes the operations in flight over the connections.

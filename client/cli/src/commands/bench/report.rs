@@ -1,5 +1,6 @@
 //! The output of `bench` for puts and gets.
 
+use super::nodes::{Cost, ratio};
 use super::record::{CpuTimes, Latencies};
 use crate::args::{Api, BenchArgs, Freshness};
 use crate::output::{Report, count, table};
@@ -64,6 +65,11 @@ pub struct Run {
     /// CPU time of the nodes, in cores, if the benchmark has started them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) node_cpu_cores: Option<f64>,
+    /// The same for each operation, in µs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) node_us_per_op: Option<f64>,
+    #[serde(flatten)]
+    pub(super) cost: Cost,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) latency: Option<Latency>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,6 +98,8 @@ impl Run {
             seconds: (seconds * 1000.0).round() / 1000.0,
             client_cpu_cores: cpu.client.map(cores),
             node_cpu_cores: cpu.nodes.map(cores),
+            node_us_per_op: ratio(cpu.nodes.map(|cpu| cpu.as_micros() as f64), Some(all.len() as f64)),
+            cost: Cost::default(),
             latency: Latency::of(&all),
             put_latency: Latency::of(&latencies.puts),
             get_latency: Latency::of(&latencies.gets),

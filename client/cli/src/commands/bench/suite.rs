@@ -8,6 +8,7 @@ mod neighbour;
 mod program;
 mod report;
 
+use super::nodes::Nodes;
 use super::report::{Run, micros};
 use super::store::Store;
 use super::unoptimized;
@@ -122,7 +123,7 @@ async fn measure_stage(
     mut add: impl FnMut(Load, Run),
 ) -> Result<(), CommandError> {
     let mut cluster = Cluster::start(program, stage.groups, args.port).await?;
-    let nodes = cluster.process_id();
+    let nodes = cluster.nodes();
     let settings = settings_for(&cluster, settings);
     let measure = async {
         let context = Context::connect(settings, false).await?;
@@ -135,9 +136,15 @@ async fn measure_stage(
             if stage.is_filled && position == 0 {
                 fill(&context, &store, &bench).await.map_err(|error| error.at(name(load)))?;
             }
+            if bench.rate.is_some() && load != Load::AfterImport && !nodes.wait_for_quiet_disk().await {
+                eprintln!(
+                    "warning: the nodes are still writing, so the latencies of {} include that",
+                    name(load)
+                );
+            }
             add(
                 load,
-                measure_load(&context, &store, &bench, nodes).await.map_err(|error| error.at(name(load)))?,
+                measure_load(&context, &store, &bench, &nodes).await.map_err(|error| error.at(name(load)))?,
             );
         }
         Ok(())
@@ -173,7 +180,7 @@ async fn measure_load(
     context: &Context,
     store: &Store,
     args: &BenchArgs,
-    nodes: u32,
+    nodes: &Nodes,
 ) -> Result<Run, CommandError> {
     let runs = super::measure(context, args, store, Some(nodes)).await?;
     runs.into_iter().next().ok_or_else(|| CommandError::failed("nothing was measured"))
@@ -223,6 +230,6 @@ impl Progress<'_> {
         let failed = if run.failed > 0 { format!("  {} failed", run.failed) } else { String::new() };
         let (round, program, load, rate) =
             (turn.round, PROGRAMS[turn.program], name(load), run.ops_per_second);
-        self.show(&format!("round {round}  {program:7}  {load:11}  {rate:>9} ops/s  p99 {p99:>7}{failed}"));
+        self.show(&format!("round {round}  {program:7}  {load:12}  {rate:>9} ops/s  p99 {p99:>7}{failed}"));
     }
 }

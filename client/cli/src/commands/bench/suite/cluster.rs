@@ -1,6 +1,7 @@
 //! A cluster for a measurement: three nodes in one process, with temporary data.
 
 use super::program::Program;
+use crate::commands::bench::nodes::Nodes;
 use dtkv_cli::error::CommandError;
 use rand::RngExt as _;
 use std::fs::File;
@@ -111,8 +112,9 @@ impl Cluster {
         (0..NODES).map(address).collect()
     }
 
-    pub fn process_id(&self) -> u32 {
-        self.process.id()
+    pub fn nodes(&self) -> Nodes {
+        let monitor = |node| (Ipv4Addr::LOCALHOST, self.first_port + PORT_DISTANCE * node + 2).into();
+        Nodes { process: self.process.id(), monitors: (0..NODES).map(monitor).collect() }
     }
 }
 

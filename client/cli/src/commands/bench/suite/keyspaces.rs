@@ -5,6 +5,7 @@ use super::program::Program;
 use super::report::name;
 use super::{fill, loads, measure_load, settings_for};
 use crate::args::{BenchArgs, Load, SuiteArgs};
+use crate::commands::bench::nodes::Nodes;
 use crate::commands::bench::report::spread;
 use crate::commands::bench::store::Store;
 use crate::commands::bench::{DIRECTORY, unoptimized};
@@ -77,7 +78,7 @@ impl Report for Comparison {
 pub async fn compare(settings: &Settings, args: &SuiteArgs, program: &Program) -> Result<Exit, CommandError> {
     let mut cluster = Cluster::start(program, 2, args.port).await?;
     let context = Context::connect(settings_for(&cluster, settings), false).await?;
-    let nodes = cluster.process_id();
+    let nodes = &cluster.nodes();
     unoptimized::check_program(&context, &program.path).await;
     let measure = async {
         let mut loads = throughput(&context, args, nodes, 1).await?;
@@ -105,7 +106,7 @@ async fn pair(context: &Context, keyspace: NewKeyspace, group: u32) -> Result<[S
 async fn throughput(
     context: &Context,
     args: &SuiteArgs,
-    nodes: u32,
+    nodes: &Nodes,
     shards: u32,
 ) -> Result<Vec<Row>, CommandError> {
     let (keyspace, suffix) = match shards {

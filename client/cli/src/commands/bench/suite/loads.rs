@@ -17,13 +17,14 @@ pub struct Stage {
 pub fn options(load: Load) -> &'static str {
     match load {
         Load::OneGroup | Load::ThousandGroups => "put --groups all --rate 1000 -k 10 -s 500",
-        Load::Rate2000 => "put --rate 2000 -s 1000 -k 200000",
+        Load::AfterImport | Load::Rate2000 => "put --rate 2000 -s 1000 -k 200000",
         Load::Rate5000 => "put --rate 5000 -s 1000 -k 200000",
         Load::Rate20000 => "put --rate 20000 -s 1000 -k 200000",
         Load::PutLarge => "put -s 1000 -k 200000",
         Load::Put => "put",
         Load::Get => "get",
         Load::PlainPut => "put --api balanced -c 9 -p 288",
+        Load::PlainPutOneKey => "put --api balanced -c 9 -p 288 -k 1",
         Load::PlainGet => "get --api balanced -c 9 -p 288",
         Load::SixteenGroups => "put --groups all -k 625",
         Load::ManyGroups => "put --groups all -k 40",
@@ -47,8 +48,8 @@ pub fn stages(only: &[Load]) -> Vec<Stage> {
     let mut stages = vec![
         stage(1, false, &[OneGroup]),
         stage(1000, false, &[ThousandGroups]),
-        stage(1, true, &[Rate2000, Rate5000, Rate20000, PutLarge]),
-        stage(1, false, &[Put, Get, Load::PlainPut, Load::PlainGet]),
+        stage(1, true, &[Load::AfterImport, Rate2000, Rate5000, Rate20000, PutLarge]),
+        stage(1, false, &[Put, Get, Load::PlainPut, Load::PlainPutOneKey, Load::PlainGet]),
         stage(16, false, &[Load::SixteenGroups]),
         stage(256, false, &[Load::ManyGroups]),
     ];
@@ -136,7 +137,7 @@ mod tests {
             let args = suite(line);
             stages(&args.only).iter().map(|stage| estimate(stage, &args)).sum::<Duration>()
         };
-        assert_eq!(time("-d 10s -w 0s") - time("-d 1s -w 0s"), Duration::from_secs(12 * 9));
+        assert_eq!(time("-d 10s -w 0s") - time("-d 1s -w 0s"), Duration::from_secs(14 * 9));
         assert_eq!(
             time("-d 1s -w 3s --only put get") - time("-d 1s -w 3s --only put"),
             Duration::from_secs(4)

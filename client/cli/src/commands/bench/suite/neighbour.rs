@@ -5,6 +5,7 @@ use super::program::Program;
 use super::{measure_load, settings_for};
 use crate::args::{BenchArgs, Flood, SuiteArgs};
 use crate::commands::bench::flood::{Counts, Target};
+use crate::commands::bench::nodes::Nodes;
 use crate::commands::bench::report::{Run, micros, spread};
 use crate::commands::bench::store::Store;
 use crate::commands::bench::unoptimized;
@@ -91,7 +92,8 @@ async fn rows(settings: &Settings, args: &SuiteArgs, program: &Program) -> Resul
             if round == 1 && flood.is_none() {
                 unoptimized::check_program(&context, &program.path).await;
             }
-            let measure = measure_quiet(*flood, &context, args, cluster.process_id());
+            let nodes = cluster.nodes();
+            let measure = measure_quiet(*flood, &context, args, &nodes);
             let (run, rate) = tokio::select! {
                 biased;
                 error = cluster.ended() => return Err(error),
@@ -124,7 +126,7 @@ async fn measure_quiet(
     flood: Option<Flood>,
     context: &Context,
     args: &SuiteArgs,
-    nodes: u32,
+    nodes: &Nodes,
 ) -> Result<(Run, f64), CommandError> {
     let quiet =
         Store::Keyspace(Box::new(context.admin().keyspace_create(&NewKeyspace::new("bench-quiet")).await?.0));

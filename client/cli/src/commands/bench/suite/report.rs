@@ -3,6 +3,7 @@
 use super::loads::{self, Stage};
 use super::program::Program;
 use crate::args::{Load, SuiteArgs};
+use crate::commands::bench::nodes::{Cost, ratio};
 use crate::commands::bench::report::{Run, error_lines, micros, spread};
 use crate::output::{Report, count, pairs, table};
 use clap::ValueEnum;
@@ -24,6 +25,9 @@ struct Medians {
     p99_us: Option<f64>,
     max_us: Option<f64>,
     node_cpu_cores: Option<f64>,
+    node_us_per_op: Option<f64>,
+    #[serde(flatten)]
+    cost: Cost,
 }
 
 /// The results of one program under one load.
@@ -44,6 +48,10 @@ struct Ratio {
     p99: Option<f64>,
     max: Option<f64>,
     node_cpu: Option<f64>,
+    node_us_per_op: Option<f64>,
+    messages_per_op: Option<f64>,
+    wakes_per_op: Option<f64>,
+    puts_per_entry: Option<f64>,
 }
 
 #[derive(Serialize)]
@@ -92,6 +100,12 @@ impl Figures {
             p99_us: median(|run| Some(run.latency.as_ref()?.p99_us)),
             max_us: median(|run| Some(run.latency.as_ref()?.max_us)),
             node_cpu_cores: median(|run| run.node_cpu_cores),
+            node_us_per_op: median(|run| run.node_us_per_op),
+            cost: Cost {
+                messages_per_op: median(|run| run.cost.messages_per_op),
+                wakes_per_op: median(|run| run.cost.wakes_per_op),
+                puts_per_entry: median(|run| run.cost.puts_per_entry),
+            },
         };
         let failed = runs.iter().map(|run| run.failed).sum();
         (!runs.is_empty()).then_some(Figures { medians, failed, runs })
@@ -102,7 +116,8 @@ impl Figures {
     }
 
     fn row(&self, load: &str, program: &str) -> Vec<String> {
-        let Medians { ops_per_second, p50_us, p99_us, max_us, node_cpu_cores } = self.medians;
+        let Medians { ops_per_second, p50_us, p99_us, max_us, node_cpu_cores, node_us_per_op, cost } =
+            self.medians;
         let shown = |figure: Option<f64>, show: fn(f64) -> String| figure.map_or("-".into(), show);
         vec![
             load.into(),
@@ -112,28 +127,47 @@ impl Figures {
             shown(p99_us, micros),
             shown(max_us, micros),
             shown(node_cpu_cores, |cores| format!("{cores:.2}")),
+            shown(node_us_per_op, three_digits),
+            shown(cost.messages_per_op, three_digits),
+            shown(cost.wakes_per_op, three_digits),
+            shown(cost.puts_per_entry, three_digits),
             self.failed.to_string(),
         ]
     }
 }
 
+fn three_digits(figure: f64) -> String {
+    let decimals = [100.0, 10.0, 1.0].into_iter().filter(|limit| figure < *limit).count();
+    format!("{figure:.decimals$}")
+}
+
 impl Ratio {
     fn new(node: &Medians, against: &Medians) -> Ratio {
-        let ratio = |node: Option<f64>, against: Option<f64>| {
-            let ratio = node? / against.filter(|figure| *figure > 0.0)?;
-            Some((ratio * 1000.0).round() / 1000.0)
-        };
         Ratio {
             ops_per_second: ratio(node.ops_per_second, against.ops_per_second),
             p50: ratio(node.p50_us, against.p50_us),
             p99: ratio(node.p99_us, against.p99_us),
             max: ratio(node.max_us, against.max_us),
             node_cpu: ratio(node.node_cpu_cores, against.node_cpu_cores),
+            node_us_per_op: ratio(node.node_us_per_op, against.node_us_per_op),
+            messages_per_op: ratio(node.cost.messages_per_op, against.cost.messages_per_op),
+            wakes_per_op: ratio(node.cost.wakes_per_op, against.cost.wakes_per_op),
+            puts_per_entry: ratio(node.cost.puts_per_entry, against.cost.puts_per_entry),
         }
     }
 
     fn row(&self) -> Vec<String> {
-        let figures = [self.ops_per_second, self.p50, self.p99, self.max, self.node_cpu];
+        let figures = [
+            self.ops_per_second,
+            self.p50,
+            self.p99,
+            self.max,
+            self.node_cpu,
+            self.node_us_per_op,
+            self.messages_per_op,
+            self.wakes_per_op,
+            self.puts_per_entry,
+        ];
         let shown = figures.map(|ratio| ratio.map_or("-".into(), |ratio| format!("{ratio:.2}")));
         [String::new(), "ratio".into()].into_iter().chain(shown).collect()
     }
@@ -201,10 +235,23 @@ impl SuiteReport {
 
 impl Report for SuiteReport {
     fn text(&self) -> String {
-        let header = ["LOAD", "PROGRAM", "OPS/S", "P50", "P99", "MAX", "NODE CPU", "FAILED"];
+        let header = [
+            "LOAD",
+            "PROGRAM",
+            "OPS/S",
+            "P50",
+            "P99",
+            "MAX",
+            "NODE CPU",
+            "US/OP",
+            "MSGS/OP",
+            "WAKES/OP",
+            "PUTS/ENTRY",
+            "FAILED",
+        ];
         let rows = self.loads.iter().flat_map(LoadReport::rows);
         let runs = self.loads.iter().flat_map(LoadReport::figures).flat_map(|figures| &figures.runs);
-        self.head() + &table(&header, &[2, 3, 4, 5, 6, 7], rows) + &error_lines(runs)
+        self.head() + &table(&header, &Vec::from_iter(2..header.len()), rows) + &error_lines(runs)
     }
 }
 
@@ -220,7 +267,9 @@ mod tests {
     fn measured(program: usize, puts: u64, errors: &[(&str, u64)]) -> Measured {
         let errors = errors.iter().map(|(reason, n)| (reason.to_string(), *n)).collect();
         let cpu = CpuTimes { client: None, nodes: Some(Duration::from_millis(puts)) };
-        let run = Run::new(latencies(puts, 0), errors, Duration::from_secs(1), cpu, Vec::new());
+        let mut run = Run::new(latencies(puts, 0), errors, Duration::from_secs(1), cpu, Vec::new());
+        run.cost.messages_per_op = ratio(Some(400.0), Some(puts as f64));
+        run.cost.wakes_per_op = ratio(Some(12_000.0), Some(puts as f64));
         Measured { load: Load::Put, program, run }
     }
 
@@ -241,10 +290,10 @@ node     0.6.0 (/bin/dtkv-node)
 against  0.5.0 (/bin/dtkv-node)
 medians of 3 rounds, each 5 s after 2 s of warm-up
 
-LOAD  PROGRAM  OPS/S      P50      P99      MAX  NODE CPU  FAILED
-put   node      1000  1.00 ms  1.98 ms  2.00 ms      1.00       0
-      against    500   500 us   990 us  1.00 ms      0.50       0
-      ratio     2.00     2.00     2.00     2.00      2.00
+LOAD  PROGRAM  OPS/S      P50      P99      MAX  NODE CPU  US/OP  MSGS/OP  WAKES/OP  PUTS/ENTRY  FAILED
+put   node      1000  1.00 ms  1.98 ms  2.00 ms      1.00   1000    0.400      12.0           -       0
+      against    500   500 us   990 us  1.00 ms      0.50   1000    0.800      24.0           -       0
+      ratio     2.00     2.00     2.00     2.00      2.00   1.00     0.50      0.50           -
 ";
         assert_eq!(
             report("--against x", &runs.map(|(program, puts)| measured(program, puts, &[]))).text(),
@@ -267,8 +316,13 @@ put   node      1000  1.00 ms  1.98 ms  2.00 ms      1.00       0
         let report = report("--against x", &[measured(0, 10, &[]), measured(1, 0, &[("TIMEOUT", 1)])]);
         assert!(report.has_failed_load());
         let text = report.text();
-        assert!(text.contains("against      0      -      -      -      0.00       1\n"), "{text}");
-        assert!(text.contains("ratio        -      -      -      -         -\n"), "{text}");
+        assert!(text.contains("against      0      -      -      -      0.00      -        -         -           -       1\n"), "{text}");
+        assert!(
+            text.contains(
+                "ratio        -      -      -      -         -      -        -         -           -\n"
+            ),
+            "{text}"
+        );
     }
 
     #[test]
