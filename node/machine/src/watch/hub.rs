@@ -86,6 +86,11 @@ impl Hub {
         &self.metrics
     }
 
+    /// Whether any watch waits for events. It stays true for a moment after the last one has ended.
+    pub fn has_watches(&self) -> bool {
+        self.is_running.load(Ordering::SeqCst)
+    }
+
     /// Adds the events of an applied entry. Called in the order of entries; never waits for a watch.
     pub fn publish(&self, index: u64, time_ms: u64, events: Vec<Event>) {
         if events.is_empty() {

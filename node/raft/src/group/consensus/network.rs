@@ -2,6 +2,7 @@
 
 mod appends;
 mod known_log;
+mod notices;
 
 use crate::group::consensus::types::{
     SnapshotMeta, TypeConfig, Vote, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,

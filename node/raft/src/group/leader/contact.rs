@@ -167,9 +167,18 @@ impl Contact {
 
     /// On a leader: whether every other member that can be reached knows what is committed.
     pub fn has_told_all(&self) -> bool {
+        self.has_told_all_of(self.committed_index())
+    }
+
+    /// As far as this replica knows.
+    pub fn committed_index(&self) -> u64 {
+        self.raft.metrics().borrow_watched().local_committed.map_or(0, |id| id.index())
+    }
+
+    /// Like [`Contact::has_told_all`], up to this index.
+    pub fn has_told_all_of(&self, committed: u64) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let committed = metrics.local_committed.map_or(0, |id| id.index());
         let mut others = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
         others.all(|node| {
             node == self.node_id

@@ -18,8 +18,8 @@ pub struct Heartbeat(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     checked_at: Option<Instant>,
-    /// Since when a follower has not known the commit index.
-    commit_unsent_since: Option<Instant>,
+    /// A commit index that a follower did not know, and since when. In a busy group, one always lacks the newest.
+    unsent_commit: Option<(u64, Instant)>,
 }
 
 impl Group {
@@ -31,12 +31,10 @@ impl Group {
             return;
         }
         state.checked_at = Some(now);
-        if self.0.contact.has_told_all() {
-            state.commit_unsent_since = None;
-        } else {
-            state.commit_unsent_since.get_or_insert(now);
-        }
-        let is_overdue = state.commit_unsent_since.is_some_and(|since| now >= since + COMMIT_SENT_WITHIN);
+        let contact = &self.0.contact;
+        let mut commits = state.unsent_commit.into_iter().chain([(contact.committed_index(), now)]);
+        state.unsent_commit = commits.find(|(index, _)| !contact.has_told_all_of(*index));
+        let is_overdue = state.unsent_commit.is_some_and(|(_, since)| now >= since + COMMIT_SENT_WITHIN);
         if self.has_earlier_members() || is_overdue {
             let raft = self.raft();
             let trigger = raft.trigger();

@@ -11,7 +11,10 @@ use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// For so long after a question to its leader, a replica expects more reads.
+const ASKED_LATELY: Duration = Duration::from_secs(1);
 
 /// Everything that was committed by the time `at` has an index of at most `index`.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -35,6 +38,8 @@ struct State {
     leader: Option<NodeId>,
     /// When a leader was last heard.
     last_heard: Option<Instant>,
+    /// When the replica last asked what is committed.
+    last_asked: Option<Instant>,
     /// The latest mark up to which the replica has applied everything.
     reached: Option<CommitMark>,
     /// The next mark, which the replica may not have reached yet. Later marks are ignored until it has.
@@ -101,6 +106,16 @@ impl LeaderView {
     /// When a leader was last heard.
     pub fn last(&self) -> Option<Instant> {
         self.state.lock().last_heard
+    }
+
+    /// The replica asks its leader what is committed, and will wait for that.
+    pub fn note_question(&self) {
+        self.state.lock().last_asked = Some(clock::now());
+    }
+
+    /// Whether reads are probably waiting for entries.
+    pub fn has_asked_lately(&self) -> bool {
+        self.state.lock().last_asked.is_some_and(|at| at.elapsed() < ASKED_LATELY)
     }
 
     /// The next mark, unless there is one that the replica has not reached yet.

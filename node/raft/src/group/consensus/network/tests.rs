@@ -13,6 +13,7 @@ use crate::group::storage::stored_state::Database;
 use bytes::Bytes;
 use dtkv_checker::ports::free_address;
 use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_node_machine::watch::{Hub, WatchOptions};
 use dtkv_node_net::transport::{
     AddressBook, Identity, Inbound, NodeAddress, Records, ReplySender, SnapshotSink, TransportMetrics,
     TransportOptions, unpack_records,
@@ -311,8 +312,8 @@ impl Node {
         let let_go = tokio::sync::oneshot::channel().1.shared();
         let inbound = GroupInbound::new(
             Arc::new(RaftHandle::new((raft.clone(), let_go), None)),
-            GroupId(1),
-            5,
+            (GroupId(1), 5),
+            Arc::new(Hub::new(GroupId(1), 0, &WatchOptions::default())),
             vote_hold,
             leader_view,
             quorum,
