@@ -83,6 +83,8 @@ pub struct GroupOptions {
     pub log_budget: Arc<LogBudget>,
     /// Which groups of the node are being written to.
     pub fair_share: Arc<FairShare>,
+    /// Held by the replica of the node that compacts its tree.
+    pub compaction_turn: Arc<tokio::sync::Mutex<()>>,
     /// Log that all replicas of a node together keep after checkpoints, for members that lag a little when
     /// leadership moves.
     pub log_tail_bytes: u64,
@@ -109,6 +111,7 @@ impl Default for GroupOptions {
             memory: Arc::default(),
             log_budget: Arc::default(),
             fair_share: Arc::default(),
+            compaction_turn: Arc::default(),
             log_tail_bytes: 32 << 20,
             park_after: Some(Duration::from_secs(10)),
             compare_interval: Some(Duration::from_secs(300)),

@@ -13,7 +13,7 @@ use dtkv_node_base::peer_v1::split_call::Call;
 use dtkv_node_base::peer_v1::split_step::Step;
 use prost::Message;
 use std::collections::VecDeque;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 /// So many pieces share the window. While the child applies one, the next is on its way. With more, they often overtake
@@ -42,12 +42,13 @@ struct Flight {
     bytes: usize,
     /// With the earlier pieces that were in flight when it was sent.
     queued_bytes: usize,
+    sent_at: Instant,
     answer: JoinHandle<Result<Answer, Failure>>,
 }
 
 struct Answer {
     child_bytes: u64,
-    took: Duration,
+    at: Instant,
 }
 
 impl Drop for Flight {
@@ -74,7 +75,7 @@ impl<'a> Pipeline<'a> {
         self.window_bytes / PIECES_IN_FLIGHT
     }
 
-    /// How long the last piece took.
+    /// How long the last piece took, with its repetitions.
     pub fn piece_time(&self) -> Duration {
         self.piece_time
     }
@@ -86,11 +87,11 @@ impl<'a> Pipeline<'a> {
 
     /// Sends a piece, and waits until there is room for the next one.
     pub async fn send(&mut self, piece: Piece) -> Result<(), Failure> {
-        let bytes = piece.encoded_len();
+        let (bytes, sent_at) = (piece.encoded_len(), clock::now());
         let call = child_step(self.attempt, Step::Copy(piece));
         let answer = tokio::spawn(self.ask(call.clone()));
         let queued_bytes = self.in_flight_bytes() + bytes;
-        self.in_flight.push_back(Flight { call, bytes, queued_bytes, answer });
+        self.in_flight.push_back(Flight { call, bytes, queued_bytes, sent_at, answer });
         // Lets the piece leave before the next one.
         tokio::task::yield_now().await;
         while self.in_flight.len() >= PIECES_IN_FLIGHT || self.in_flight_bytes() >= self.window_bytes {
@@ -114,30 +115,30 @@ impl<'a> Pipeline<'a> {
     }
 
     fn ask(&self, call: Call) -> impl Future<Output = Result<Answer, Failure>> + use<> {
-        let (service, child, began) = (self.leader.service.clone(), self.child, clock::now());
+        let (service, child) = (self.leader.service.clone(), self.child);
         async move {
             let child_bytes = service.call_leader(child, call).await?;
-            Ok(Answer { child_bytes, took: began.elapsed() })
+            Ok(Answer { child_bytes, at: clock::now() })
         }
     }
 
     /// Returns whether the piece had to be repeated. The later ones then have probably failed too.
     async fn await_oldest(&mut self) -> Result<bool, Failure> {
         let Some(mut flight) = self.in_flight.pop_front() else { return Ok(false) };
-        if let Ok(Ok(answer)) = (&mut flight.answer).await {
-            self.note(answer, flight.queued_bytes);
-            return Ok(false);
-        }
-        let answer = self.leader.patiently(|| self.ask(flight.call.clone())).await?;
-        self.note(answer, flight.bytes);
-        Ok(true)
+        let (answer, is_repeated) = match (&mut flight.answer).await {
+            Ok(Ok(answer)) => (answer, false),
+            _ => (self.leader.patiently(|| self.ask(flight.call.clone())).await?, true),
+        };
+        self.child_bytes = answer.child_bytes;
+        self.piece_time = answer.at - flight.sent_at;
+        self.resize_window(flight.queued_bytes);
+        Ok(is_repeated)
     }
 
-    fn note(&mut self, Answer { child_bytes, took }: Answer, carried_bytes: usize) {
-        self.child_bytes = child_bytes;
-        self.piece_time = took;
-        let bytes = if took < PIECE_TIME { 2 * self.window_bytes } else { self.window_bytes / 2 };
-        let by_rate = (carried_bytes as f64 * PIECE_TIME.div_duration_f64(took)) as usize;
+    /// `carried_bytes` have arrived in the time of the last piece.
+    fn resize_window(&mut self, carried_bytes: usize) {
+        let bytes = if self.piece_time < PIECE_TIME { 2 * self.window_bytes } else { self.window_bytes / 2 };
+        let by_rate = (carried_bytes as f64 * PIECE_TIME.div_duration_f64(self.piece_time)) as usize;
         self.window_bytes = bytes.clamp(WINDOW_BYTES_MIN, by_rate.clamp(UNTRIED_BYTES_MAX, WINDOW_BYTES_MAX));
     }
 }

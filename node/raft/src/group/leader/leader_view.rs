@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// For so long after a question to its leader, a replica expects more reads.
-const ASKED_LATELY: Duration = Duration::from_secs(1);
+/// For so long after a watch or a read, a replica expects more of them.
+const READERS_EXPECTED: Duration = Duration::from_secs(10);
 
 /// Everything that was committed by the time `at` has an index of at most `index`.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -38,8 +38,8 @@ struct State {
     leader: Option<NodeId>,
     /// When a leader was last heard.
     last_heard: Option<Instant>,
-    /// When the replica last asked what is committed.
-    last_asked: Option<Instant>,
+    /// When a watch or a read last waited for entries.
+    last_reader: Option<Instant>,
     /// The latest mark up to which the replica has applied everything.
     reached: Option<CommitMark>,
     /// The next mark, which the replica may not have reached yet. Later marks are ignored until it has.
@@ -54,6 +54,10 @@ impl State {
             self.reached = Some(mark);
         }
     }
+}
+
+fn is_recent(last_reader: Option<Instant>) -> bool {
+    last_reader.is_some_and(|at| at.elapsed() < READERS_EXPECTED)
 }
 
 impl LeaderView {
@@ -108,14 +112,14 @@ impl LeaderView {
         self.state.lock().last_heard
     }
 
-    /// The replica asks its leader what is committed, and will wait for that.
-    pub fn note_question(&self) {
-        self.state.lock().last_asked = Some(clock::now());
+    /// A watch or a read waits for entries. Returns whether one was expected.
+    pub fn note_reader(&self) -> bool {
+        is_recent(self.state.lock().last_reader.replace(clock::now()))
     }
 
-    /// Whether reads are probably waiting for entries.
-    pub fn has_asked_lately(&self) -> bool {
-        self.state.lock().last_asked.is_some_and(|at| at.elapsed() < ASKED_LATELY)
+    /// Whether the replica needs to learn of commits at once.
+    pub fn expects_readers(&self) -> bool {
+        is_recent(self.state.lock().last_reader)
     }
 
     /// The next mark, unless there is one that the replica has not reached yet.

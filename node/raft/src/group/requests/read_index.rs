@@ -181,7 +181,7 @@ impl Group {
         question: Body,
     ) -> Result<pb::ReadIndex, Failure> {
         let question = self.message_of(question);
-        self.0.leader_view.note_question();
+        self.0.leader_view.note_reader();
         match self.0.transport.call_within(ANSWER_TIMEOUT, leader, pb::Lane::Control, question).await?.body {
             Some(Body::ReadIndex(answer)) => Ok(answer),
             Some(Body::Committed(index)) => Ok(pb::ReadIndex { index, ..Default::default() }),

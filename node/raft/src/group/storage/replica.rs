@@ -70,6 +70,7 @@ pub struct State {
     database: Database,
     checkpointed: Checkpointed,
     frozen: Option<Frozen>,
+    /// Whether a compaction is running, or waits for its turn.
     is_compacting: bool,
     /// The last comparisons of this epoch.
     compared: Vec<Compared>,
@@ -132,6 +133,7 @@ pub struct Replica {
     unloaded_bytes: AtomicU64,
     /// The memory that the machine takes.
     account: Arc<DataAccount>,
+    compaction_turn: Arc<tokio::sync::Mutex<()>>,
     /// The size of the tree when it was last seen.
     used_bytes: AtomicU64,
     answers_bytes: AtomicU64,
@@ -194,6 +196,7 @@ impl Replica {
         first_epoch: u64,
         watch: &WatchOptions,
         memory: Arc<MemoryWatch>,
+        compaction_turn: Arc<tokio::sync::Mutex<()>>,
         metrics: ReplicaMetrics,
     ) -> io::Result<Replica> {
         let stored = StoredState::find(&engine, id, first_epoch)?;
@@ -236,6 +239,7 @@ impl Replica {
             is_damaged: AtomicBool::new(false),
             unloaded_bytes: AtomicU64::new(0),
             account,
+            compaction_turn,
             used_bytes: AtomicU64::new(0),
             answers_bytes: AtomicU64::new(0),
             disputed_epoch: AtomicU64::new(0),

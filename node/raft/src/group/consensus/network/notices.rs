@@ -1,7 +1,7 @@
 //! Holds back *notices*: append requests that only carry the commit index. In a busy group, the next entries carry it too,
 //! which saves half of all messages.
 
-use crate::group::consensus::types::TypeConfig;
+use crate::group::consensus::types::{Entry, TypeConfig};
 use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 use std::pin::Pin;
@@ -23,7 +23,7 @@ pub(super) struct Notices {
     follower_accepts_delay: bool,
     entries_sent_at: Option<Instant>,
     is_busy: bool,
-    /// The last entry that begins a term or changes the members, until its commit has been sent.
+    /// The last entry that is no plain write, until its commit has been sent.
     urgent_index: Option<u64>,
 }
 
@@ -40,7 +40,7 @@ impl Notices {
         if !request.entries.is_empty() {
             self.is_busy = self.entries_sent_at.replace(now).is_some_and(|last| now < last + HOLD_TIME);
         }
-        let urgent = request.entries.iter().rfind(|entry| !matches!(entry.payload, EntryPayload::Normal(_)));
+        let urgent = request.entries.iter().rfind(|entry| !is_write(entry));
         let committed = request.leader_commit.map(|id| id.index());
         self.urgent_index = urgent.map(|entry| entry.log_id.index()).or(self.urgent_index);
         self.urgent_index.take_if(|index| Some(*index) <= committed);
@@ -75,10 +75,15 @@ impl Notices {
     }
 }
 
+/// Followers act on the other entries: they begin a term, change the members, or take a step of a split.
+fn is_write(entry: &Entry) -> bool {
+    matches!(&entry.payload, EntryPayload::Normal(commands) if !commands.is_split_step())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::consensus::types::{Commands, Entry, LogId, Vote};
+    use crate::group::consensus::types::{Commands, LogId, Vote};
     use dtkv_node_base::clock;
     use dtkv_node_base::ids::NodeId;
     use openraft::vote::leader_id_std::CommittedLeaderId;

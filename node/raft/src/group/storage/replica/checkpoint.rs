@@ -240,7 +240,15 @@ mod tests {
             let options = EngineOptions { disk_probe, ..EngineOptions::new(directory.path()) };
             let engine = Engine::open(options, EngineMetrics::register(&registry)).unwrap();
             let (id, metrics) = (GroupId(1), ReplicaMetrics::register(&registry).unwrap());
-            let replica = Replica::open(engine.clone(), id, 0, &Default::default(), Arc::default(), metrics);
+            let replica = Replica::open(
+                engine.clone(),
+                id,
+                0,
+                &Default::default(),
+                Arc::default(),
+                Arc::default(),
+                metrics,
+            );
             engine.write(vec![Database::Log.progress_op(id, &Default::default())]).await.unwrap();
             // It is larger on the disk than in memory, as after a removal.
             let key = disk_format::state_key(id, 1, b"removed");

@@ -1,4 +1,7 @@
 //! Compacts the tree in the background, after a checkpoint has freed the slots of removed nodes.
+//!
+//! A compaction may take as much memory again as the tree has. So the replicas of a node take turns, or each would count on
+//! the same room.
 
 use super::{Replica, State};
 use dtkv_node_base::memory::release_pages;
@@ -11,23 +14,39 @@ const COMPACTED_AT_ONCE: usize = 2_048;
 const PAUSE: Duration = Duration::from_millis(3);
 
 impl Replica {
-    /// Starts a compaction if the tree needs one, and none is running.
+    /// To be called after each checkpoint.
     pub(super) fn compact_if_needed(self: &Arc<Self>) {
-        let mut state = self.state.write();
-        if state.is_compacting || !self.compact_some(&mut state, 1) {
+        if std::mem::replace(&mut self.state.write().is_compacting, true) {
             return;
         }
-        let replica = self.clone();
-        // A thread of the runtime would put the copies into the holes of its own pages.
-        let compaction = dtkv_host::thread::spawn_blocking(move || {
-            while replica.compact_some(&mut replica.state.write(), COMPACTED_AT_ONCE) {
-                dtkv_host::thread::sleep(PAUSE);
-            }
-        });
+        let (replica, turn) = (Arc::downgrade(self), self.compaction_turn.clone());
         tokio::spawn(async move {
-            let _ = compaction.await;
+            let _turn = turn.lock().await;
+            let Some(replica) = replica.upgrade().filter(|replica| replica.begin_compaction()) else {
+                return;
+            };
+            // A thread of the runtime would put the copies into the holes of its own pages.
+            let _ = dtkv_host::thread::spawn_blocking(move || replica.finish_compaction()).await;
             release_pages().await;
         });
+    }
+
+    /// Returns whether there is anything to do.
+    fn begin_compaction(&self) -> bool {
+        let mut state = self.state.write();
+        // The checkpoint that has begun meanwhile asks again.
+        state.is_compacting = state.frozen.is_none();
+        state.is_compacting && self.compact_some(&mut state, 1)
+    }
+
+    fn finish_compaction(&self) {
+        loop {
+            dtkv_host::thread::sleep(PAUSE);
+            self.memory().look();
+            if !self.compact_some(&mut self.state.write(), COMPACTED_AT_ONCE) {
+                return;
+            }
+        }
     }
 
     /// Returns whether there is more to do.

@@ -91,9 +91,16 @@ impl StoreBuilder<TypeConfig, LogStore, Receiving, TempDir> for Builder {
         }
         let store = LogStore::open(engine.clone(), GROUP, budget(self.memory_bytes_max)).unwrap();
         let metrics = crate::group::metrics::ReplicaMetrics::register(&prometheus::Registry::new()).unwrap();
-        let replica =
-            Replica::open(engine.clone(), GROUP, 0, &WatchOptions::default(), Arc::default(), metrics)
-                .unwrap();
+        let replica = Replica::open(
+            engine.clone(),
+            GROUP,
+            0,
+            &WatchOptions::default(),
+            Arc::default(),
+            Arc::default(),
+            metrics,
+        )
+        .unwrap();
         let replica = Arc::new(replica);
         replica.note_loaded();
         let (inner, _) = StateMachine::new(replica.clone(), store.clone());
