@@ -333,6 +333,8 @@ impl Group {
     /// # Errors
     /// GROUP_NOT_READY when the replica is damaged, INTERNAL when the disk fails or turns out to be wrong.
     pub async fn digest_of_disk(&self) -> Result<(u64, Walked), Failure> {
+        // The caller asks all replicas until they are at the same index, which held commits would prevent.
+        self.0.leader_view.note_reader();
         let replica = self.0.replica.clone();
         replica.checkpoint_now().await.map_err(internal)?;
         replica.check_sound()?;

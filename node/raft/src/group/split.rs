@@ -22,6 +22,9 @@ use std::time::{Duration, Instant};
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A child takes no piece while one of its voters lacks more entries. So none needs a snapshot, or is empty at the switch.
 pub const LAG_MAX: u64 = 4;
+/// How long a piece waits for that voter, and how often it checks.
+const LAG_PATIENCE: Duration = Duration::from_secs(2);
+const LAG_INTERVAL: Duration = Duration::from_millis(10);
 /// The machine is locked for this much of a piece at a time.
 const SLICE_BYTES: usize = 128 << 10;
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
@@ -243,11 +246,20 @@ impl Group {
         Ok((answer.results[..] == [u8::from(true)]).then_some(answer.index))
     }
 
-    /// Checks that every voter of a group that this replica leads is close behind it.
+    /// Waits a while until every voter of a group that this replica leads is close behind it. A refusal costs more,
+    /// because the piece is then sent again.
     ///
     /// # Errors
     /// NOT_LEADER, or GROUP_NOT_READY with the node that lags.
-    pub fn check_voters_follow(&self) -> Result<(), Failure> {
+    pub async fn wait_for_voters(&self) -> Result<(), Failure> {
+        let deadline = clock::now() + LAG_PATIENCE;
+        while self.is_leader() && self.check_voters_follow().is_err() && clock::now() < deadline {
+            tokio::time::sleep(LAG_INTERVAL).await;
+        }
+        self.check_voters_follow()
+    }
+
+    fn check_voters_follow(&self) -> Result<(), Failure> {
         if !self.is_leader() {
             return Err(Failure::not_leader(self.id(), self.leader()));
         }

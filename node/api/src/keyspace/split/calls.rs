@@ -175,7 +175,7 @@ impl Service {
         }
         let ops = pack_step(&step);
         if is_copy {
-            child.check_voters_follow()?;
+            child.wait_for_voters().await?;
             self.0.store.check_room(&child, &ops, 0)?;
             self.check_disk_queue()?;
         }

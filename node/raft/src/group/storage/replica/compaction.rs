@@ -25,9 +25,11 @@ impl Replica {
             let Some(replica) = replica.upgrade().filter(|replica| replica.begin_compaction()) else {
                 return;
             };
+            let compacting = replica.clone();
             // A thread of the runtime would put the copies into the holes of its own pages.
-            let _ = dtkv_host::thread::spawn_blocking(move || replica.finish_compaction()).await;
+            let _ = dtkv_host::thread::spawn_blocking(move || compacting.finish_compaction()).await;
             release_pages().await;
+            replica.memory().look();
         });
     }
 
