@@ -83,6 +83,7 @@ impl Setup {
             log_bytes_max: 16 << 10,
             log_budget: Arc::default(),
             fair_share: Arc::default(),
+            compaction_turn: Arc::default(),
             log_tail_bytes: 4 << 10,
             park_after: Some(Duration::from_millis(20)),
             compare_interval: Some(Duration::from_millis(300)),
