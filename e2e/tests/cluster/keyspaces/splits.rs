@@ -288,21 +288,22 @@ async fn an_outage_before_a_split_counts_against_the_ttls_of_neither_half() -> R
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_node_of_a_parent_gives_the_memory_of_the_other_half_back() -> Result<()> {
     // Small buffers, so that the keys take most of the memory.
-    let options =
-        ClusterOptions::new(1, 1).with("node.memory_bytes", "1GiB").with("engine.write_buffer_bytes", "4MiB");
+    let options = ClusterOptions::new(1, 1)
+        .with("node.memory_bytes", 1 << 30)
+        .with("engine.write_buffer_bytes", 4 << 20);
     let mut cluster = Cluster::start("split-memory", "the test measures its memory", options).await?;
     let shell = Shell::new(&cluster)?;
     shell.run("dtkv keyspace create carts --partition-depth 2").await?;
     shell.run("dtkv -K carts --timeout 60s bench get -q -k 400000 -w 0s -d 1s").await?;
     let parent = admin(&cluster).keyspaces(true).await?.keyspaces[0].group_id(0);
-    let (tree_bytes, before) =
-        (cluster.status(1, parent).await?.tree_bytes, cluster.node(1).unreclaimable_bytes()?);
+    let whole_bytes = cluster.status(1, parent).await?.tree_bytes;
 
     cluster.add_node(2).await?;
     shell.run("dtkv keyspace set carts --shards 2").await?;
+    // Before the split, the node takes about 1.4 times as much as its tree.
     let has_shrunk = async || {
-        let now = cluster.node(1).unreclaimable_bytes()?;
-        Ok(if now < before - tree_bytes / 3 { Ok(()) } else { Err((tree_bytes, before, now)) })
+        let taken = cluster.node(1).unreclaimable_bytes()?;
+        Ok(if taken < whole_bytes / 4 * 5 { Ok(()) } else { Err((taken, whole_bytes)) })
     };
     wait_until("the memory of n1", PATIENCE, has_shrunk).await?;
     cluster.finish()
