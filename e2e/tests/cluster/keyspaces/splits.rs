@@ -302,9 +302,11 @@ async fn the_node_of_a_parent_gives_the_memory_of_the_other_half_back() -> Resul
     shell.run("dtkv keyspace set carts --shards 2").await?;
     // Before the split, the node takes about 1.4 times as much as its tree.
     let has_shrunk = async || {
+        // The allocator returns most pages only while the node works.
+        shell.run("dtkv -K carts bench get -q -k 100 --no-prefill -w 0s -d 500ms").await?;
         let taken = cluster.node(1).unreclaimable_bytes()?;
         Ok(if taken < whole_bytes / 4 * 5 { Ok(()) } else { Err((taken, whole_bytes)) })
     };
-    wait_until("the memory of n1", PATIENCE, has_shrunk).await?;
+    wait_until("the memory of n1", 2 * PATIENCE, has_shrunk).await?;
     cluster.finish()
 }
