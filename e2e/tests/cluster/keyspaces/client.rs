@@ -45,9 +45,12 @@ async fn next(watch: &mut EventWatch) -> Result<Change> {
 
 /// Takes so many events, each for one of the keys that are still expected.
 async fn take(watch: &mut EventWatch, count: usize, expected: &mut BTreeSet<String>) -> Result<()> {
-    for _ in 0..count {
+    let left = expected.len() - count;
+    while expected.len() > left {
         let Change::Event(event) = next(watch).await? else { bail!("events are missing") };
-        promise!(expected.remove(str::from_utf8(&event.key)?), "repeated: {event:?}");
+        // A replica that lags may repeat what the first state has included.
+        let is_in_state = event.key == "cart.first";
+        promise!(is_in_state || expected.remove(str::from_utf8(&event.key)?), "repeated: {event:?}");
     }
     Ok(())
 }

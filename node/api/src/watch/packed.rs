@@ -15,7 +15,9 @@ use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_machine::watch::{Outbox, OutboxOptions, WatchRequest};
 use dtkv_node_raft::group::Group;
+use futures::future::join_all;
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -182,6 +184,7 @@ impl Service {
             outbox.room_for_news().await;
             let request = requests.try_next().await.map_err(|status| self.unreadable(&status))?;
             let Some(request) = request else { return Ok(()) };
+            self.fetch_held_commits(&request.create).await;
             self.judge_again(&mut pass.lock(), outbox)?;
             if request.acknowledged_bytes > 0 {
                 outbox.acknowledge(request.acknowledged_bytes);
@@ -196,6 +199,12 @@ impl Service {
                 }
             }
         }
+    }
+
+    async fn fetch_held_commits(&self, creates: &[v1::WatchCreate]) {
+        let ids = BTreeSet::from_iter(creates.iter().map(|create| GroupId(create.group_id)));
+        let groups = Vec::from_iter(ids.into_iter().filter_map(|id| self.0.store.group(id).ok()));
+        join_all(groups.iter().map(Group::fetch_held_commit)).await;
     }
 
     pub(crate) fn create_watch(

@@ -134,7 +134,7 @@ impl Service {
             self.0.budget.take(request.group(), request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
         request.prepare()?;
         let mut permit = Permit::new(self.0.access.vouched(W::METHOD, identity), &request)?;
-        let mut feed = Feed::open(self, &request, stamp)?;
+        let mut feed = Feed::open(self, &request, stamp).await?;
         let mut response = self.unless_stopping(feed.next(&request, Duration::ZERO)).await?;
         if !wait.is_zero() && W::end(&response).is_none() && request.can_wait(&response) {
             response =
@@ -253,7 +253,9 @@ impl<W: Plain> Watcher<W> {
 
     async fn open(&mut self, target: Target, deadline: Instant) -> Result<W::Response, Failure> {
         let source = match target {
-            Target::Here => Supplier::Here(Feed::open(&self.service, &self.request, self.caller.stamp)?),
+            Target::Here => {
+                Supplier::Here(Feed::open(&self.service, &self.request, self.caller.stamp).await?)
+            }
             Target::Peer(peer) => Supplier::Peer(peer),
         };
         self.read(source, Duration::ZERO, deadline).await

@@ -40,8 +40,9 @@ pub(super) struct Feed {
 }
 
 impl Feed {
-    pub fn open(service: &Service, request: &impl Plain, shard_stamp: u64) -> Result<Feed, Failure> {
+    pub async fn open(service: &Service, request: &impl Plain, shard_stamp: u64) -> Result<Feed, Failure> {
         let group = service.0.store.group(request.group())?;
+        group.fetch_held_commit().await;
         let start = request.resumes_at().unwrap_or_default();
         let _open = Gauged::new(&service.0.options.watch_metrics.streams);
         let until = group.switch_index(shard_stamp).filter(|_| request.resumes_at().is_some());

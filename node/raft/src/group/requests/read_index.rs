@@ -42,6 +42,8 @@ pub struct FollowerReads {
     linearizable: Mutex<Queue>,
     /// When a stale read last asked. One asks, and the others wait for it.
     refreshed_at: tokio::sync::Mutex<Option<Instant>>,
+    /// Locked while a new watch fetches a commit, so that later ones wait for it too.
+    fetching: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -145,6 +147,23 @@ impl Group {
         if self.is_fresh() || last.is_some_and(|at| at.elapsed() < self.fresh_for()) {
             return;
         }
+        self.reach_committed_index().await;
+        *last = Some(clock::now());
+    }
+
+    /// To be awaited before a watch is added. The leader may be holding a commit back from a follower that has had no
+    /// readers, and the watch would then begin before writes that were acknowledged already. The heartbeats with which
+    /// the leader confirms its answer carry that commit.
+    pub async fn fetch_held_commit(&self) {
+        let _turn = self.0.follower_reads.fetching.lock().await;
+        let was_expected = self.0.leader_view.note_reader();
+        if !was_expected && !self.is_leader() && self.applied_index() < self.last_index() {
+            self.reach_committed_index().await;
+        }
+    }
+
+    /// Waits until this replica has applied what is committed now, but not for long.
+    async fn reach_committed_index(&self) {
         let (group, at) = (self.clone(), clock::now());
         // On a task, so that the late answer of a distant leader counts for later reads.
         let asking = tokio::spawn(async move {
@@ -152,7 +171,6 @@ impl Group {
             group.wait_for_mark(CommitMark { index, at }).await
         });
         let _ = tokio::time::timeout(PATIENCE, asking).await;
-        *last = Some(clock::now());
     }
 
     /// None if the replica does not reach the mark soon. The mark still counts for the age of its data when it does.

@@ -31,18 +31,7 @@ impl Group {
             // Only replicas that are awake check such watches.
             self.touch();
         }
-        self.ask_for_held_commit();
         Ok(())
-    }
-
-    /// The leader does not know of a follower's first watch yet, and may be holding a commit back. The heartbeats with
-    /// which it confirms its answer carry that commit.
-    fn ask_for_held_commit(&self) {
-        let was_expected = self.0.leader_view.note_reader();
-        if !was_expected && !self.is_leader() && self.applied_index() < self.last_index() {
-            let group = self.clone();
-            tokio::spawn(async move { group.committed_index().await });
-        }
     }
 
     /// See [`Outbox::align`].

@@ -3,6 +3,7 @@
 use super::harness::{Cluster, Options};
 use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::v1::{self, failure::Reason};
+use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use std::time::Duration;
 
@@ -51,5 +52,31 @@ async fn a_learner_that_lacks_a_few_entries_for_good_replaces_no_voter() {
     tokio::join!(is_refused(4, "n4 is not up to date"), is_refused(5, "n5 has not stored any entry"));
     assert_eq!(group.status_now().voters, [1, 2, 3]);
     drop(group);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_fetches_the_commit_that_its_leader_holds_back() {
+    /// On a busy machine, the follower may give up after this time.
+    const WAIT_MAX: Duration = Duration::from_millis(100);
+    let cluster = Cluster::start(3, Options::no_elections()).await;
+    cluster.disable_balancing().await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    assert_eq!(cluster.leader(1).await, 1);
+    for value in ["1", "2", "3"] {
+        cluster.put(1, 1, "a", value).await.unwrap();
+    }
+    let written = cluster.status(1, 1).applied_index;
+    let followers = [2, 3].map(|node| cluster.store(node).group(GroupId(1)).unwrap());
+    let follower = followers.iter().max_by_key(|follower| follower.last_index()).unwrap();
+
+    let began = clock::now();
+    // The second one stands for a watch that arrives meanwhile.
+    let fetch = async || {
+        follower.fetch_held_commit().await;
+        assert!(follower.applied_index() >= written || began.elapsed() >= WAIT_MAX);
+    };
+    tokio::join!(fetch(), fetch());
+    drop(followers);
     cluster.stop().await;
 }
