@@ -38,6 +38,9 @@ use prost::Message;
 use std::task::Poll;
 use std::time::Instant;
 
+/// The method of the calls that carry the copy of a split. No client waits for them.
+pub(crate) const SPLIT_COPY: &str = "SplitCopy";
+
 /// What a call needs from a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {

@@ -136,6 +136,7 @@ struct Peer {
     control: Arc<Link>,
     forward: ForwardLane,
     bypass: ForwardLane,
+    bulk: ForwardLane,
     /// Its own permit to be sent a snapshot, so that it never waits for a slow peer.
     first_snapshot: Arc<Semaphore>,
     refused_snapshots: snapshot_stream::Refused,
@@ -451,6 +452,7 @@ impl Shared {
             control: Link::new(node, pb::Lane::Control, self),
             forward: ForwardLane::default(),
             bypass: ForwardLane::default(),
+            bulk: ForwardLane::default(),
             first_snapshot: Arc::new(Semaphore::new(1)),
             refused_snapshots: snapshot_stream::Refused::default(),
             tunnels: tunnel::Tunnels::default(),
@@ -520,8 +522,7 @@ impl Shared {
             peer.data_format.store(theirs.data_format, Ordering::Relaxed);
             peer.append.retry();
             peer.control.retry();
-            peer.forward.meet(theirs);
-            peer.bypass.meet(theirs);
+            peer.forward_lanes().iter().for_each(|lane| lane.meet(theirs));
         }
         if let (Some(node), Some(inbound)) = (learned, self.inbound()) {
             inbound.address_changed(node);

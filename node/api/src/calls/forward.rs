@@ -112,9 +112,10 @@ impl Service {
         checks_lane: bool,
         deadline: Instant,
     ) -> Result<Body, Failure> {
-        let forwarder = match super::is_urgent(&call) {
-            true => self.0.transport.urgent_forwarder(next),
-            false => self.0.transport.forwarder(next),
+        let forwarder = match &call {
+            call if super::is_urgent(call) => self.0.transport.urgent_forwarder(next),
+            call if call.method == super::SPLIT_COPY => self.0.transport.bulk_forwarder(next),
+            _ => self.0.transport.forwarder(next),
         };
         if checks_lane {
             let began = clock::now();

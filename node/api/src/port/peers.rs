@@ -95,7 +95,7 @@ impl Service {
             catalog::READ => Box::pin(self.answer_catalog(request, self.deadline(Some(timeout)))).await,
             catalog::COPY => self.answer_copy(request),
             catalog::FOLLOW => Ok(self.note_catalog()),
-            split::METHOD => Box::pin(self.answer_split(group, request)).await,
+            split::METHOD | calls::SPLIT_COPY => Box::pin(self.answer_split(group, request)).await,
             quota::METHOD => self.answer_usage(request),
             loads::LOADS => Ok(self.own_loads().encode_to_vec()),
             loads::CUT => self.answer_cut(request),

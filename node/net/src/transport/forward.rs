@@ -6,7 +6,7 @@
 //! sent can take another way. Calls also take other ways while the link remembers a stall.
 //!
 //! Renewals must not wait behind uploads, or their TTLs would end. While the lane is busy, they take a second connection of
-//! the same kind: the *bypass*.
+//! the same kind: the *bypass*. And no client should wait behind the copy of a split, which takes a third: *bulk*.
 
 use super::call::{call, unreachable};
 use super::metrics::lane_name;
@@ -56,6 +56,20 @@ struct LaneHealth {
     large_sent: Option<Instant>,
     /// Whether a large call may have caused the last stall, and none has passed since.
     doubts_large: bool,
+}
+
+/// One of the connections for forwarded calls.
+#[derive(Clone, Copy, PartialEq)]
+enum Connection {
+    Usual,
+    Bypass,
+    Bulk,
+}
+
+impl Peer {
+    pub(super) fn forward_lanes(&self) -> [&ForwardLane; 3] {
+        [&self.forward, &self.bypass, &self.bulk]
+    }
 }
 
 impl ForwardLane {
@@ -146,14 +160,22 @@ impl Transport {
     /// The connection for a forwarded call to this peer.
     pub fn forwarder(&self, to: NodeId) -> Forwarder<'_> {
         // Nodes that share no group may never have connected.
-        Forwarder { shared: &self.0, peer: self.0.watch(to), is_bypass: false }
+        Forwarder { shared: &self.0, peer: self.0.watch(to), connection: Connection::Usual }
     }
 
     /// Like [`Transport::forwarder`], for a renewal, or a lookup that renewals may wait for.
     pub fn urgent_forwarder(&self, to: NodeId) -> Forwarder<'_> {
         let (usual, options) = (self.forwarder(to), self.options());
         let is_busy = usual.lane().is_busy(options.ping_interval * options.silent_pings_max);
-        Forwarder { is_bypass: is_busy && usual.peer.bypass.failed_link().is_none(), ..usual }
+        match is_busy && usual.peer.bypass.failed_link().is_none() {
+            true => Forwarder { connection: Connection::Bypass, ..usual },
+            false => usual,
+        }
+    }
+
+    /// Like [`Transport::forwarder`], for much data that no client waits for.
+    pub fn bulk_forwarder(&self, to: NodeId) -> Forwarder<'_> {
+        Forwarder { connection: Connection::Bulk, ..self.forwarder(to) }
     }
 
     /// Checks the usual connection.
@@ -182,7 +204,7 @@ impl Transport {
 pub struct Forwarder<'a> {
     shared: &'a Arc<Shared>,
     peer: Arc<Peer>,
-    is_bypass: bool,
+    connection: Connection,
 }
 
 impl Forwarder<'_> {
@@ -192,7 +214,11 @@ impl Forwarder<'_> {
     }
 
     fn lane(&self) -> &ForwardLane {
-        if self.is_bypass { &self.peer.bypass } else { &self.peer.forward }
+        match self.connection {
+            Connection::Usual => &self.peer.forward,
+            Connection::Bypass => &self.peer.bypass,
+            Connection::Bulk => &self.peer.bulk,
+        }
     }
 
     /// Checks that the lane carries a message of this size. Costs a round trip unless it has just carried one.
@@ -238,6 +264,9 @@ impl Forwarder<'_> {
             lane.health.lock().large_sent = Some(sent);
         }
         let usual = self.shared.link(self.peer(), pb::Lane::Forward)?;
+        if self.connection == Connection::Bulk {
+            lane.link.get_or_init(|| self.shared.open_forward_link("bulk", self.peer()));
+        }
         let link = lane.link.get().cloned().unwrap_or(usual);
         let answer = call(link, message, deadline.saturating_duration_since(sent)).await;
         answer.inspect(|_| lane.note_passed(bytes, sent))
@@ -263,9 +292,9 @@ fn probe(padding: usize) -> pb::Message {
 impl Shared {
     /// Applies the rule for a stuck lane. To be called at every ping interval.
     pub(super) fn look_at_forwarding(self: &Arc<Self>, peer: &Arc<Peer>, pings_max: u32) {
-        if let Some(bypass) = peer.bypass.link.get() {
-            // Its packets wait in the same buffers as those of the busy lane.
-            bypass.look(2 * pings_max);
+        for link in [&peer.bypass, &peer.bulk].into_iter().filter_map(|lane| lane.link.get()) {
+            // Their packets wait in the same buffers as those of the busy lane.
+            link.look(2 * pings_max);
         }
         let Some(link) = peer.forward.link.get() else { return };
         let mut health = peer.forward.health.lock();
@@ -295,14 +324,16 @@ impl Shared {
             // A write that is not sent can go to the next leader.
             _ => return Err(unreachable(peer.node, "it does not respond")),
         }
-        let open = |name| {
-            let link = Link::named(name, peer.node, pb::Lane::Forward, self);
-            self.spawn(link.clone().run(self.clone()));
-            link
-        };
+        let open = |name| self.open_forward_link(name, peer.node);
         let link = peer.forward.link.get_or_init(|| open(lane_name(pb::Lane::Forward)));
         // When the bypass is needed, the network may be too busy to open it in time.
         peer.bypass.link.get_or_init(|| open("bypass"));
         Ok(link.clone())
+    }
+
+    fn open_forward_link(self: &Arc<Self>, name: &'static str, to: NodeId) -> Arc<Link> {
+        let link = Link::named(name, to, pb::Lane::Forward, self);
+        self.spawn(link.clone().run(self.clone()));
+        link
     }
 }

@@ -46,8 +46,7 @@ impl Peer {
         if !std::mem::replace(&mut self.contact.lock().is_lost, true) {
             tracing::warn!(peer = %self.node, last_contact = ?self.last_contact(), "lost a peer");
             // Clients must not wait for it while its groups have new leaders.
-            self.forward.cut();
-            self.bypass.cut();
+            self.forward_lanes().iter().for_each(|lane| lane.cut());
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::caller::Caller;
 use crate::calls::forward::{Hop, Route, Target};
-use crate::calls::{Needs, decode};
+use crate::calls::{Needs, SPLIT_COPY, decode};
 use crate::service::Service;
 use bytes::Bytes;
 use dtkv_contract::keyspace::catalog::entry_key;
@@ -23,7 +23,7 @@ use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The method of all these calls.
+/// The method of these calls, except those with a piece of the copy.
 pub(crate) const METHOD: &str = "Split";
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,7 +57,9 @@ impl Service {
         match target {
             Target::Here => Box::pin(self.carry_out_call(group, call)).await,
             Target::Peer(to) => {
-                self.forward(Hop::own(to, METHOD, group, TIMEOUT), &SplitCall { call: Some(call) }).await
+                let is_copy = matches!(&call, Call::Step(step) if step.is_copy);
+                let method = if is_copy { SPLIT_COPY } else { METHOD };
+                self.forward(Hop::own(to, method, group, TIMEOUT), &SplitCall { call: Some(call) }).await
             }
         }
     }
@@ -124,7 +126,7 @@ impl Service {
         self.refresh_catalog(clock::now() + TIMEOUT).await
     }
 
-    /// Answers [`METHOD`].
+    /// Answers [`METHOD`] and [`SPLIT_COPY`].
     pub(crate) async fn answer_split(&self, group: GroupId, request: Bytes) -> Result<Vec<u8>, Failure> {
         let call = decode::<SplitCall>(request)?.call.ok_or_else(|| {
             Failure::precondition("this node does not know that step of a split; upgrade it")

@@ -119,6 +119,20 @@ async fn a_write_is_not_sent_into_a_lane_that_drops_large_packets() {
     }
 }
 
+#[tokio::test]
+async fn bulk_data_that_is_lost_stalls_only_its_own_connection() {
+    let (a, _b, mut received) = forwarding().await;
+    let bulk = a.transport.bulk_forwarder(NodeId(2));
+    let stall = async {
+        received.recv().await.unwrap();
+        // Far more intervals than any of the connections may be silent for.
+        (0..20).for_each(|_| look(&a));
+    };
+    let (sent, ()) = tokio::join!(bulk.send(pb::Message::default(), clock::now() + PATIENCE), stall);
+    assert_eq!(sent.unwrap_err().reason, Reason::GroupNotReady);
+    assert!(a.transport.can_forward(NodeId(2)));
+}
+
 /// Like [`forwarding`], right after a large call has stalled the lane. It has no new connection yet.
 async fn stalled() -> (Node, Node, Received) {
     let (a, b, mut received) = forwarding().await;
