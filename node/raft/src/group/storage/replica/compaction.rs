@@ -12,10 +12,6 @@ use std::time::Duration;
 const COMPACTED_AT_ONCE: usize = 2_048;
 /// ... and the pause after them.
 const PAUSE: Duration = Duration::from_millis(3);
-/// On an idle node, nothing else makes the allocator return the old pages. One attempt may miss a thread, and pages that it
-/// frees are returned only by a later one.
-const RELEASES: u32 = 10;
-const RELEASE_PAUSE: Duration = Duration::from_millis(150);
 
 impl Replica {
     /// To be called after each checkpoint.
@@ -32,10 +28,7 @@ impl Replica {
             let compacting = replica.clone();
             // A thread of the runtime would put the copies into the holes of its own pages.
             let _ = dtkv_host::thread::spawn_blocking(move || compacting.finish_compaction()).await;
-            for _ in 0..RELEASES {
-                release_pages().await;
-                tokio::time::sleep(RELEASE_PAUSE).await;
-            }
+            release_pages().await;
             replica.memory().look();
         });
     }
