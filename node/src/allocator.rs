@@ -1,28 +1,44 @@
-//! Makes the C library return the large buffers of RocksDB to the system on a node with little memory.
+//! Tunes the allocators for the memory that the node has. Safe code can do that only through the environment, which they read
+//! when the program starts.
 //!
-//! By default, glibc keeps them for the thread that used them: after writes of 8 MB, that was 36 MiB which no removal could
-//! free. Safe code can change this only through the environment, which glibc reads when the program starts. Returning the
-//! buffers costs page faults, so nodes with much memory keep the default.
+//! Returning freed memory to the system costs page faults when it is needed again. So a node with much memory keeps it for a
+//! second, and a small one returns it sooner than by default. glibc would keep the large buffers of RocksDB for the thread
+//! that used them: after writes of 8 MB, that was 36 MiB which no removal could free.
 
-use dtkv_node_base::config::Config;
 use dtkv_node_base::memory::{is_small, is_tiny, memory_limit};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::{env, io};
 
-const THRESHOLD: &str = "MALLOC_MMAP_THRESHOLD_";
+/// In milliseconds.
+const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
 
-/// Replaces this process by the same program with these settings, unless it needs none or has them.
-pub(crate) fn tune(config: &Config) -> io::Result<()> {
-    let limit = config.node.memory_bytes.map_or_else(|| memory_limit().unwrap_or(0), |size| size.0 as u64);
-    if !is_small(limit) || env::var_os(THRESHOLD).is_some() {
-        return Ok(());
+/// Replaces this process by the same program with the settings that the environment lacks, if there are any. Without
+/// a `limit`, the process has the memory of its container or machine.
+pub(crate) fn tune(limit: Option<u64>) {
+    let mut missing = settings(limit.or_else(memory_limit).unwrap_or(0));
+    missing.retain(|(name, _)| env::var_os(name).is_none());
+    if !missing.is_empty()
+        && let Err(error) = start_again(missing)
+    {
+        tracing::warn!(%error, "cannot tune the allocator; the node may be slower, or keep more memory than it needs");
     }
+}
+
+fn start_again(settings: Vec<(&str, &str)>) -> io::Result<()> {
     let (mut command, mut args) = (Command::new(env::current_exe()?), env::args_os());
-    command.arg0(args.next().unwrap_or_default()).args(args);
+    Err(command.arg0(args.next().unwrap_or_default()).args(args).envs(settings).exec())
+}
+
+fn settings(limit: u64) -> Vec<(&'static str, &'static str)> {
+    if !is_small(limit) {
+        // By default, large blocks would be kept ten times as long.
+        return vec![(PURGE_DELAY, "1000"), ("MIMALLOC_ARENA_PURGE_MULT", "1")];
+    }
+    let mut settings = vec![("MALLOC_MMAP_THRESHOLD_", "262144"), ("MALLOC_ARENA_MAX", "2")];
     if is_tiny(limit) {
         // mimalloc would keep the pages of large entries for a moment, which is too long here.
-        command.env("MIMALLOC_PURGE_DELAY", "0");
+        settings.push((PURGE_DELAY, "0"));
     }
-    Err(command.env(THRESHOLD, "262144").env("MALLOC_ARENA_MAX", "2").exec())
+    settings
 }

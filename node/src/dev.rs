@@ -93,6 +93,7 @@ struct Shape {
 /// When the cluster cannot be started, or a node stops by itself.
 pub fn run(args: DevArgs) -> Result<()> {
     telemetry::init_log(args.log.directives(), false)?;
+    crate::allocator::tune(None);
     args.log.notice().iter().for_each(|notice| eprintln!("dtkv-node: {notice}"));
     args.keyspaces.iter().try_for_each(|name| keyspace::check_name(name)).map_err(anyhow::Error::msg)?;
     let shape = shape(&args)?;
