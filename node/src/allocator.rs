@@ -6,9 +6,12 @@
 //! that used them: after writes of 8 MB, that was 36 MiB which no removal could free.
 
 use dtkv_node_base::memory::{is_small, is_tiny, memory_limit};
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{env, io};
+use std::{env, fs, io};
 
 /// In milliseconds.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
@@ -25,9 +28,19 @@ pub(crate) fn tune(limit: Option<u64>) {
     }
 }
 
+/// Repeats the call that has started this process. Unlike its arguments, that includes a loader like `ld.so`.
 fn start_again(settings: Vec<(&str, &str)>) -> io::Result<()> {
-    let (mut command, mut args) = (Command::new(env::current_exe()?), env::args_os());
-    Err(command.arg0(args.next().unwrap_or_default()).args(args).envs(settings).exec())
+    let line = fs::read("/proc/self/cmdline")?;
+    let mut words = line.strip_suffix(b"\0").unwrap_or(&line).split(|byte| *byte == 0).map(OsStr::from_bytes);
+    let mut command = Command::new(program()?);
+    Err(command.arg0(words.next().unwrap_or_default()).args(words).envs(settings).exec())
+}
+
+/// If the program was started through a link, the process keeps the name of that.
+fn program() -> io::Result<PathBuf> {
+    let file = env::current_exe()?;
+    let called = Path::new(".").join(OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()));
+    Ok(if called.canonicalize().is_ok_and(|target| target == file) { called } else { file })
 }
 
 fn settings(limit: u64) -> Vec<(&'static str, &'static str)> {

@@ -10,6 +10,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
+const PROGRAM: &str = env!("CARGO_BIN_EXE_dtkv-node");
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A running cluster of one node without numbered groups.
@@ -24,7 +25,10 @@ struct Dev {
 
 impl Dev {
     async fn start(data: &Path, port: u16) -> Dev {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_dtkv-node"));
+        Dev::start_with(Command::new(PROGRAM), data, port).await
+    }
+
+    async fn start_with(mut command: Command, data: &Path, port: u16) -> Dev {
         command.args(["dev", "--nodes", "1", "--groups", "0", "--port", &port.to_string(), "--data"]);
         command.arg(data).stdout(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().expect("started");
@@ -74,5 +78,23 @@ async fn a_cluster_without_numbered_groups_serves_its_keyspace_and_keeps_it() {
     assert!(dev.output.contains(", restarted\n"), "{}", dev.output);
     let node = dev.client.keyspace("config").get("hello").await.expect("an answer").expect("the key");
     assert_eq!(node.value.as_deref(), Some(&b"world"[..]));
+    dev.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_tunes_its_allocator_keeps_its_name_and_the_variables_of_the_user() {
+    let home = tempfile::tempdir().expect("a directory");
+    let link = home.path().join("our-store");
+    std::os::unix::fs::symlink(PROGRAM, &link).expect("a link");
+    let mut command = Command::new(link);
+    command.env_clear().env("MIMALLOC_PURGE_DELAY", "7");
+
+    let dev = Dev::start_with(command, &home.path().join("our data"), first_port()).await;
+    let id = dev.process.id().expect("it runs");
+    let read = |file| std::fs::read_to_string(format!("/proc/{id}/{file}")).expect("readable");
+    assert_eq!(read("comm"), "our-store\n");
+    let environment = read("environ");
+    let variables = Vec::from_iter(environment.split_terminator('\0'));
+    assert!(variables.len() > 1 && variables.contains(&"MIMALLOC_PURGE_DELAY=7"), "{variables:?}");
     dev.stop().await;
 }
