@@ -184,12 +184,12 @@ impl Service {
             outbox.room_for_news().await;
             let request = requests.try_next().await.map_err(|status| self.unreadable(&status))?;
             let Some(request) = request else { return Ok(()) };
-            self.fetch_held_commits(&request.create).await;
             self.judge_again(&mut pass.lock(), outbox)?;
             if request.acknowledged_bytes > 0 {
                 outbox.acknowledge(request.acknowledged_bytes);
             }
             request.cancel.iter().for_each(|id| outbox.cancel(*id));
+            self.fetch_held_commits(&request.create).await;
             for create in request.create {
                 let (id, pass) = (create.watch_id, pass.lock());
                 let allowed = pass.require(create.group_id, Need::Read(&create.key));
