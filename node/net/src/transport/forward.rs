@@ -145,9 +145,12 @@ impl Transport {
         self.0.predates_forwarding(peer)
     }
 
-    /// False if calls to this peer should take another way: it is lost, cannot be dialled, or its lane has stalled.
+    /// False if calls to this peer should take another way: it is lost, cannot be dialled, or its lane has stalled. What
+    /// the bulk connection has met, large calls would meet too.
     pub fn can_forward(&self, peer: NodeId) -> bool {
-        self.0.peer(peer).is_none_or(|peer| !peer.is_lost() && peer.forward.is_usable())
+        self.0
+            .peer(peer)
+            .is_none_or(|peer| !peer.is_lost() && peer.forward.is_usable() && peer.bulk.is_usable())
     }
 
     /// Whether the lane to this peer cannot be opened, or has stalled and a new connection has not helped.

@@ -120,7 +120,7 @@ async fn a_write_is_not_sent_into_a_lane_that_drops_large_packets() {
 }
 
 #[tokio::test]
-async fn bulk_data_that_is_lost_stalls_only_its_own_connection() {
+async fn bulk_data_that_is_lost_asks_for_another_way_and_leaves_the_lane_open() {
     let (a, _b, mut received) = forwarding().await;
     let bulk = a.transport.bulk_forwarder(NodeId(2));
     let stall = async {
@@ -130,7 +130,8 @@ async fn bulk_data_that_is_lost_stalls_only_its_own_connection() {
     };
     let (sent, ()) = tokio::join!(bulk.send(pb::Message::default(), clock::now() + PATIENCE), stall);
     assert_eq!(sent.unwrap_err().reason, Reason::GroupNotReady);
-    assert!(a.transport.can_forward(NodeId(2)));
+    assert!(!a.transport.can_forward(NodeId(2)));
+    assert_eq!(link(&a).stalls(), 0);
 }
 
 /// Like [`forwarding`], right after a large call has stalled the lane. It has no new connection yet.
