@@ -42,13 +42,14 @@ struct Attempt<'a> {
 /// Returns once the parent has switched.
 pub(super) async fn run(leader: &Leader, split: &Split) -> Result<(), Failure> {
     let Leader { service, group, shard, .. } = leader;
+    let first_index = leader.patiently(|| service.0.store.prepare_child(group)).await?;
+    let begun = leader.patiently(|| group.commit_step(Step::Begin(shard.level))).await?;
+    let index = begun.ok_or_else(|| Failure::precondition(format!("shard {} cannot split", shard.number)))?;
+    // Only now is it certain that no earlier leader has switched.
     let is_removed = |node: &NodeId| service.0.transport.book().is_tombstone(*node);
     if let Some(node) = split.nodes.iter().copied().map(NodeId).find(is_removed) {
         return Err(Failure::precondition(format!("{node} was removed from the cluster; split again")));
     }
-    let first_index = leader.patiently(|| service.0.store.prepare_child(group)).await?;
-    let begun = leader.patiently(|| group.commit_step(Step::Begin(shard.level))).await?;
-    let index = begun.ok_or_else(|| Failure::precondition(format!("shard {} cannot split", shard.number)))?;
     tracing::info!(group = %group.id(), shard = split.shard, nodes = ?split.nodes, "copying to a new shard");
 
     let create = Call::Create(CreateChild {
