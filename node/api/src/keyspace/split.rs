@@ -7,6 +7,7 @@ mod attempt;
 mod calls;
 mod patience;
 mod pipeline;
+mod window;
 
 use crate::service::Service;
 use dtkv_contract::keyspace::numbers_of;

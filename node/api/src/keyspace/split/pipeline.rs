@@ -1,10 +1,11 @@
-//! Sends the pieces of a copy to the child, two at a time, and sizes them for the link.
+//! Sends the pieces of a copy to the child, two at a time.
 //!
 //! A child refuses a piece that overtakes an earlier one, or follows one that has failed. So a failure counts only when the
 //! piece has been repeated after all earlier ones.
 
 use super::Leader;
 use super::calls::child_step;
+use super::window::Window;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
@@ -19,12 +20,6 @@ use tokio::task::JoinHandle;
 /// So many pieces share the window. While the child applies one, the next is on its way. With more, they often overtake
 /// each other.
 const PIECES_IN_FLIGHT: usize = 2;
-/// The window begins small, and doubles while pieces take less than `PIECE_TIME`. So it also fits a narrow link. Pieces may
-/// be nearly empty, so beyond `UNTRIED_BYTES_MAX` it grows only as far as the link has shown its rate.
-const WINDOW_BYTES_MIN: usize = 1 << 10;
-const UNTRIED_BYTES_MAX: usize = 128 << 10;
-const WINDOW_BYTES_MAX: usize = 4 << 20;
-const PIECE_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct Pipeline<'a> {
     leader: &'a Leader,
@@ -32,7 +27,7 @@ pub(super) struct Pipeline<'a> {
     attempt: u64,
     /// The oldest first.
     in_flight: VecDeque<Flight>,
-    window_bytes: usize,
+    window: Window,
     piece_time: Duration,
     child_bytes: u64,
 }
@@ -64,7 +59,7 @@ impl<'a> Pipeline<'a> {
             child,
             attempt,
             in_flight: VecDeque::new(),
-            window_bytes: WINDOW_BYTES_MIN,
+            window: Window::new(leader.service.0.options.queue_bytes_max),
             piece_time: Duration::ZERO,
             child_bytes: 0,
         }
@@ -72,7 +67,7 @@ impl<'a> Pipeline<'a> {
 
     /// The size for the next piece.
     pub fn piece_bytes(&self) -> usize {
-        self.window_bytes / PIECES_IN_FLIGHT
+        self.window.bytes() / PIECES_IN_FLIGHT
     }
 
     /// How long the last piece took, with its repetitions.
@@ -94,7 +89,7 @@ impl<'a> Pipeline<'a> {
         self.in_flight.push_back(Flight { call, bytes, queued_bytes, sent_at, answer });
         // Lets the piece leave before the next one.
         tokio::task::yield_now().await;
-        while self.in_flight.len() >= PIECES_IN_FLIGHT || self.in_flight_bytes() >= self.window_bytes {
+        while self.in_flight.len() >= PIECES_IN_FLIGHT || self.in_flight_bytes() >= self.window.bytes() {
             if self.await_oldest().await? {
                 return self.flush().await;
             }
@@ -131,14 +126,7 @@ impl<'a> Pipeline<'a> {
         };
         self.child_bytes = answer.child_bytes;
         self.piece_time = answer.at - flight.sent_at;
-        self.resize_window(flight.queued_bytes);
+        self.window.note(flight.queued_bytes, self.piece_time);
         Ok(is_repeated)
-    }
-
-    /// `carried_bytes` have arrived in the time of the last piece.
-    fn resize_window(&mut self, carried_bytes: usize) {
-        let bytes = if self.piece_time < PIECE_TIME { 2 * self.window_bytes } else { self.window_bytes / 2 };
-        let by_rate = (carried_bytes as f64 * PIECE_TIME.div_duration_f64(self.piece_time)) as usize;
-        self.window_bytes = bytes.clamp(WINDOW_BYTES_MIN, by_rate.clamp(UNTRIED_BYTES_MAX, WINDOW_BYTES_MAX));
     }
 }
