@@ -93,10 +93,13 @@ impl Bounds {
                     continue;
                 }
                 let index = index.min(status.applied_index);
-                let kept =
-                    bytes_of(&machine.disk, Family::Log, &disk_format::log_range(GroupId(group), 0, index));
+                let range = disk_format::log_range(GroupId(group), 0, index);
+                let kept = bytes_of(&machine.disk, Family::Log, &range);
+                // The oldest entry is the one that exceeds the limit. A piece of a split is larger than those of clients.
+                let oldest = machine.disk.scan(Family::Log, &range.0, &range.1).flatten().next();
+                let entry_bytes = oldest.map_or(0, |(_, entry)| entry.len()).max(ENTRY_BYTES_MAX);
                 require!(
-                    kept <= log_max + ENTRY_BYTES_MAX + large_request_bytes(setup),
+                    kept <= log_max + entry_bytes + large_request_bytes(setup),
                     "logs are bounded",
                     "n{node} keeps {kept} bytes of g{group} that it had applied at {}; the limit is {log_max}",
                     time::show(since)
