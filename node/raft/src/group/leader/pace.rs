@@ -15,6 +15,13 @@ impl<T: PartialEq> Standstill<T> {
         self.until(now)
     }
 
+    /// Does not count this much of the time that has passed.
+    pub fn excuse(&mut self, time: Duration) {
+        if let Some((_, since)) = &mut self.0 {
+            *since += time;
+        }
+    }
+
     /// How long it has stood still by then.
     pub fn until(&self, now: Instant) -> Duration {
         self.0.as_ref().map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(*since))

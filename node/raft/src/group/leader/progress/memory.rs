@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 pub struct Memory {
     pub term: u64,
     pub checked_at: Instant,
+    /// The time from the check before that one.
+    pub interval: Duration,
     /// The index that a quorum has, and the applied index, while the leader has work.
     pub stall: Standstill<(u64, u64)>,
     pub commit_time: CommitTime,
@@ -50,6 +52,7 @@ impl Memory {
             memory.heard_without_quorum.reset();
             memory.commit_time = CommitTime::default();
         }
+        memory.interval = seen.now.saturating_duration_since(memory.checked_at);
         memory.checked_at = seen.now;
         memory
     }
@@ -63,6 +66,7 @@ impl Memory {
         Memory {
             term: seen.term,
             checked_at: seen.now,
+            interval: Duration::ZERO,
             stall: Standstill::default(),
             commit_time: CommitTime::default(),
             are_entries_moving: false,

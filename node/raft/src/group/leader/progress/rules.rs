@@ -223,11 +223,16 @@ fn followers_without_entries(seen: &Observation, memory: &mut Memory) -> Vec<(No
     let is_alone = !seen.reaches_quorum && !planted::has(Mistake::LearnerTrustsLoneLeader);
     let mut found = Vec::new();
     for follower in seen.members.iter().filter(|member| member.node != seen.me) {
-        let is_behind = !seen.is_parked && !follower.is_lost && follower.matched < seen.applied_index;
+        let is_behind = !seen.is_parked && follower.matched < seen.applied_index;
         let standstill = memory.followers.entry(follower.node).or_default();
+        // The count pauses and does not start again, or a follower that is lost now and then would never be found.
+        if follower.is_lost {
+            standstill.excuse(memory.interval);
+        }
         let stalled_for = standstill.measure(is_behind.then_some(follower.matched), seen.now);
+        let is_stalled = stalled_for > seen.silence_max && !follower.is_lost;
         let is_receiving = is_fed(seen, follower) && follower.can_work;
-        if (stalled_for > seen.silence_max && !is_receiving) || (is_alone && !follower.is_voter) {
+        if (is_stalled && !is_receiving) || (is_alone && !follower.is_voter) {
             found.push((follower.node, why_no_entries(seen, follower)));
         }
     }

@@ -292,6 +292,9 @@ fn a_follower_that_stays_behind_gets_no_entries() {
         (&[Matched(3, 8), Since(100, &Matched(3, 9))], &[(261, &[(3, Starved)])]),
         (&[Matched(1, 9)], &[]),
         (&[Matched(3, 9), Lost(3)], &[]),
+        (&[Matched(3, 9), Since(100, &Before(150, &Lost(3)))], &[(211, &[(3, Starved)])]),
+        (&[Matched(3, 9), Before(200, &Lost(3))], &[(360, &[(3, Starved)])]),
+        (&[Matched(3, 9), Since(200, &Lost(3))], &[(161, &[(3, Starved)]), (200, &[])]),
         (&[Matched(3, 9), Parked], &[]),
         // A member that was removed and added again starts afresh.
         (&[Matched(3, 9), Since(100, &Before(101, &Voters(&[&[1, 2]])))], &[(262, &[(3, Starved)])]),
