@@ -23,7 +23,6 @@ mod forecast;
 mod foreign;
 mod list;
 mod node;
-mod reallocate;
 mod record;
 mod scan;
 mod segment;
@@ -115,7 +114,7 @@ pub struct Tree {
     has_foreign: bool,
     /// What a leader has yet to copy to a child.
     outgoing: Option<Box<copy::Outgoing>>,
-    reallocation: reallocate::Reallocation,
+    reallocation: compact::Reallocation,
     nodes: u64,
     bytes: u64,
 }

@@ -1,9 +1,13 @@
 //! Gives the memory of removed nodes back. A split removes every other node, which frees no whole chunk of the slab and no
 //! whole page of the allocator. So nodes move from the end of the slab into its holes, and `reallocate` empties the pages.
 
+mod reallocate;
+
 use super::Tree;
 use super::node::Body;
 use super::slab::Slot;
+
+pub(super) use reallocate::Reallocation;
 
 /// A larger directory stays, because each of its children names its slot.
 const CHILDREN_MAX: usize = 4_096;

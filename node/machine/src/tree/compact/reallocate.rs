@@ -1,10 +1,10 @@
 //! Copies the keys, values and child maps of a tree that has shrunk to new memory. Their old pages, which they shared with
 //! the removed nodes, are empty then, and the allocator can return them to the system.
 
-use super::node::Body;
-use super::slab::Slot;
-use super::walk::Walk;
-use super::{ROOT, Tree};
+use crate::tree::node::Body;
+use crate::tree::slab::Slot;
+use crate::tree::walk::Walk;
+use crate::tree::{ROOT, Tree};
 use std::sync::Arc;
 
 /// A tree is copied when it has lost a third of its size, and at least this much. So a removal costs two copies at most.
@@ -13,7 +13,7 @@ const FREED_BYTES_MIN: u64 = if cfg!(test) { 1 } else { 16 << 20 };
 const BYTES_PER_NODE: u64 = 4 << 10;
 
 #[derive(Default)]
-pub(super) struct Reallocation {
+pub(in crate::tree) struct Reallocation {
     /// The largest size that the tree had before a removal, since the last copy began.
     peak_bytes: u64,
     /// The last key that was copied; None while no copy is in progress.
@@ -22,7 +22,7 @@ pub(super) struct Reallocation {
 
 impl Reallocation {
     #[inline]
-    pub(super) fn note_size(&mut self, bytes: u64) {
+    pub(in crate::tree) fn note_size(&mut self, bytes: u64) {
         self.peak_bytes = self.peak_bytes.max(bytes);
     }
 }
