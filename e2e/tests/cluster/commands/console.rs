@@ -82,6 +82,7 @@ async fn the_relay_serves_its_own_page_while_any_node_responds() -> Result<()> {
     let origin = format!("Origin: http://127.0.0.1:{}", relay.port);
     relay.expect(201, KEY, &["-d", "first", "-A", "Mozilla/5.0", "-H", &origin]).await?;
     relay.expect(412, KEY, &["-d", "again", "-H", "If-None-Match: *"]).await?;
+    relay.expect(421, KEY, &["-d", "astray", "-H", "Dtkv-Cluster-Id: another"]).await?;
     streams_a_watch(&relay).await?;
 
     cluster.node_mut(follower).pause()?;

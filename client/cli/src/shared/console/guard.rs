@@ -4,15 +4,19 @@ use super::problem::RelayProblem;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 
+/// In a request, the cluster that a page shows. In a response, the one that has answered.
+pub const CLUSTER_ID: &str = "dtkv-cluster-id";
+
 /// The request headers that nodes use or refuse. Without `Host`, `Origin` and `User-Agent`, they do not take the relay
 /// for a browser, so [`check`] does their check for them.
-const HEADERS: [&str; 12] = [
+const HEADERS: [&str; 13] = [
     "accept",
     "accept-encoding",
     "authorization",
     "content-encoding",
     "content-range",
     "content-type",
+    CLUSTER_ID,
     "dtkv-host",
     "dtkv-owner-name",
     "idempotency-key",

@@ -1,15 +1,16 @@
 //! Sends requests to one node, and moves to another when it fails.
 
+use super::guard::CLUSTER_ID;
 use super::problem::{MEDIA_TYPE, RelayProblem};
 use axum::body::{Body, to_bytes};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, Error, HttpLink};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderValue, Request, Uri};
+use http::{HeaderValue, Request, StatusCode, Uri};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
@@ -27,6 +28,8 @@ pub struct Nodes {
     is_anonymous: bool,
     timeout: Duration,
     current: Mutex<Option<Current>>,
+    /// The cluster that has answered the last probe.
+    cluster_id: Mutex<Option<HeaderValue>>,
 }
 
 #[derive(Clone)]
@@ -38,7 +41,13 @@ struct Current {
 
 impl Nodes {
     pub fn as_user(client: Client, timeout: Duration) -> Nodes {
-        Nodes { client, is_anonymous: false, timeout, current: Mutex::default() }
+        Nodes {
+            client,
+            is_anonymous: false,
+            timeout,
+            current: Mutex::default(),
+            cluster_id: Mutex::default(),
+        }
     }
 
     pub fn as_anyone(client: Client, timeout: Duration) -> Nodes {
@@ -56,6 +65,9 @@ impl Nodes {
         let mut failures = Vec::new();
         while failures.len() < ATTEMPTS_MAX {
             let link = self.link_for(request).await?;
+            if let Some(refusal) = self.refuse_other_cluster(request) {
+                return Ok(refusal);
+            }
             let result = exchange(&link, request.clone()).await;
             // A node that is cut off from the others still responds, but with 503 or 504.
             if result.as_ref().map_or(true, |(response, _)| response.status().is_server_error()) {
@@ -68,6 +80,18 @@ impl Nodes {
             }
         }
         Err(no_node(&failures))
+    }
+
+    /// A page may be left over from an earlier relay on this port. The nodes cannot refuse it, because a link replaces
+    /// the cluster that a request names with its own.
+    fn refuse_other_cluster(&self, request: &Request<Bytes>) -> Option<Response> {
+        let wanted = request.headers().get(CLUSTER_ID)?;
+        let own = self.cluster_id.lock().clone().filter(|own| own != wanted)?;
+        let detail = "the relay serves another cluster than the request names; reload the page";
+        let problem = RelayProblem::new(StatusCode::MISDIRECTED_REQUEST, "CLUSTER_MISMATCH", detail);
+        let mut response = problem.into_response();
+        response.headers_mut().insert(CLUSTER_ID, own);
+        Some(response)
     }
 
     async fn link_for(&self, request: &Request<Bytes>) -> Result<HttpLink, Error> {
@@ -141,6 +165,9 @@ impl Nodes {
         let status = response.status();
         if !status.is_success() && refusal.is_none() {
             return Err(Error::did_not_happen(Reason::Unspecified, format!("{address} returned {status}")));
+        }
+        if let Some(id) = response.headers().get(CLUSTER_ID) {
+            *self.cluster_id.lock() = Some(id.clone());
         }
         // Dropping the body would reset the stream, and nodes limit resets.
         let _ = timeout(self.timeout, to_bytes(response.into_body(), PROBLEM_BYTES_MAX)).await;
