@@ -106,6 +106,8 @@ parameters! {
     DOCUMENT = "document", Kind::Number(1, u32::MAX as u64);
     /// Only reports what would change.
     DRY_RUN = "dry_run", Kind::Flag;
+    /// Reports whole values in `changes`, instead of their first 256 bytes.
+    WHOLE_VALUES = "whole_values", Kind::Flag;
     /// Overwrites no key.
     IF_ABSENT = "if_absent", Kind::Flag;
     /// After all writes, removes the permanent keys that the file lacks. It needs `plan` or `dry_run`.

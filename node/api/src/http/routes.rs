@@ -98,7 +98,7 @@ routes! {
         export::run, Takes::Nothing => export::ExportResult;
     /// Writes the keys of a file into a directory. It is not atomic, and can be repeated.
     Import: POST "/v1/groups/{group}/import/{key}"
-        [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, DRY_RUN, IF_ABSENT, PRUNE, PLAN]
+        [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, DRY_RUN, WHOLE_VALUES, IF_ABSENT, PRUNE, PLAN]
         import::run, Takes::File => import::ImportResult;
 
     /// Shows who holds a lock and who waits for it.

@@ -4,6 +4,7 @@
 
 mod apply;
 pub mod export;
+mod forecast;
 pub mod import;
 
 use crate::access::Need;

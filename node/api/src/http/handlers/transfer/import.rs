@@ -1,10 +1,11 @@
 //! Compares a file with a directory, and reports the differences.
 
 use super::apply::Steps;
+use super::forecast::Forecast;
 use super::{BYTES_MAX, KEYS_MAX, Transfer, file_format, text};
 use crate::http::exchange::Exchange;
 use crate::http::parameters::{
-    DOCUMENT, DRY_RUN, FILE_NAME, IF_ABSENT, PLAN, PRUNE, SEPARATOR, STRIP_PREFIX,
+    DOCUMENT, DRY_RUN, FILE_NAME, IF_ABSENT, PLAN, PRUNE, SEPARATOR, STRIP_PREFIX, WHOLE_VALUES,
 };
 use crate::http::problem::ProblemDetails;
 use crate::http::reply::{self, HttpResult};
@@ -37,6 +38,8 @@ pub struct ImportResult {
     /// Values that become the child `%value` of a directory, or the reverse.
     moved: usize,
     removed: usize,
+    /// About how much the writes add to the usage of a keyspace, before any key is removed.
+    growth_bytes: usize,
     /// The first 100 of each action.
     changes: Vec<ImportChange>,
     /// For people: what was left out or interpreted.
@@ -45,7 +48,7 @@ pub struct ImportResult {
     plan: String,
 }
 
-/// Values are cut to 256 bytes.
+/// Values are cut to 256 bytes, unless the request has `whole_values`.
 #[derive(Serialize, JsonSchema)]
 struct ImportChange {
     #[schemars(with = "String", extend("enum" = ["created", "changed", "moved", "collapsed", "removed"]))]
@@ -57,10 +60,13 @@ struct ImportChange {
     old: Option<Content>,
 }
 
-impl From<Change> for ImportChange {
-    fn from(Change { action, key, value, old }: Change) -> ImportChange {
-        let old = old.map(|old| Content::new(&key, Some(&old)));
-        ImportChange { action, new: Content::new(&key, value.as_deref().map(beginning)), old }
+impl ImportChange {
+    fn new(change: &Change, old: Option<&[u8]>, is_whole: bool) -> ImportChange {
+        let content = |value: Option<&[u8]>| {
+            Content::new(&change.key, if is_whole { value } else { value.map(beginning) })
+        };
+        let old = old.map(|old| content(Some(old)));
+        ImportChange { action: change.action, new: content(change.value.as_deref()), old }
     }
 }
 
@@ -89,7 +95,8 @@ pub async fn run(exchange: Exchange) -> HttpResult {
         look_up(&mut transfer, lookup).await?;
     }
     let nodes = std::mem::take(&mut transfer.nodes);
-    let (result, steps) = transfer.compute(move || Ok(compare(format, diff, &nodes)?)).await?;
+    let is_whole = exchange.query.flag(WHOLE_VALUES);
+    let (result, steps) = transfer.compute(move || Ok(compare(format, diff, &nodes, is_whole)?)).await?;
     if expected.is_some_and(|plan| plan != result.plan) {
         let detail = "the keys or the file have changed since the preview; check the changes again";
         return Err(ProblemDetails::from(Code::CasMismatch).because(detail));
@@ -139,21 +146,43 @@ async fn look_up(transfer: &mut Transfer<'_>, lookup: Lookup) -> Result<(), Prob
     }
 }
 
-fn compare(format: Format, mut diff: Diff, nodes: &[Node]) -> Result<(ImportResult, Steps), Error> {
+fn compare(
+    format: Format,
+    mut diff: Diff,
+    nodes: &[Node],
+    is_whole: bool,
+) -> Result<(ImportResult, Steps), Error> {
     nodes.iter().try_for_each(|node| diff.see(node))?;
     let plan = diff.finish();
     let steps = Steps::of(&plan, nodes)?;
     let (mut changes, mut seen) = (Vec::new(), HashMap::<Action, usize>::new());
+    let mut forecast = Forecast::of(nodes);
     for change in plan.changes() {
         let change = change?;
         let count = seen.entry(change.action).or_default();
         *count += 1;
-        changes.extend((*count <= SHOWN_MAX).then(|| change.into()));
+        if *count <= SHOWN_MAX {
+            changes.push(ImportChange::new(&change, forecast.old_value(&change), is_whole));
+        }
+        forecast.add(&change);
     }
     let Counts { created, changed, same, kept, moved, removed } = plan.counts();
     let (file_format, notes, plan) = (format.name(), plan.notes(), steps.digest());
+    let growth_bytes = forecast.growth_bytes();
     Ok((
-        ImportResult { file_format, created, changed, same, kept, moved, removed, changes, notes, plan },
+        ImportResult {
+            file_format,
+            created,
+            changed,
+            same,
+            kept,
+            moved,
+            removed,
+            growth_bytes,
+            changes,
+            notes,
+            plan,
+        },
         steps,
     ))
 }
