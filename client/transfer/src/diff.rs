@@ -1,5 +1,6 @@
 //! Compares a document with the nodes of a store.
 
+use crate::difference::Spooled;
 use crate::document::{Document, OWN_VALUES, check_length};
 use crate::error::{Error, Result};
 use crate::key::{self, Expiring};
@@ -13,6 +14,8 @@ use std::ops::Range;
 const LOOKUPS_MAX: usize = 64;
 /// How much of a replaced value a preview can show.
 const OLD_BYTES_MAX: usize = 256;
+/// What a node counts against a quota beside its key and value.
+const NODE_BYTES: usize = 176;
 
 /// What an import may change.
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,6 +44,11 @@ pub struct Diff {
     expiring: Expiring,
     /// The directories above the current node that are to go, from the top down.
     doomed: Vec<(Vec<u8>, Fate)>,
+    keeps_differences: bool,
+    /// Whether the current node gets its key only by a move.
+    is_moved: bool,
+    /// The size of the parents of entries that the store has.
+    parents_bytes: u64,
 }
 
 enum Fate {
@@ -84,7 +92,21 @@ impl Diff {
             ));
         }
         let plan = Plan { document, ..Plan::default() };
-        Ok(Diff { plan, options, expiring: Expiring::default(), doomed: Vec::new() })
+        Ok(Diff {
+            plan,
+            options,
+            expiring: Expiring::default(),
+            doomed: Vec::new(),
+            keeps_differences: false,
+            is_moved: false,
+            parents_bytes: 0,
+        })
+    }
+
+    /// Keeps what [`Plan::difference`] returns.
+    #[must_use]
+    pub fn with_differences(self) -> Diff {
+        Diff { keeps_differences: true, ..self }
     }
 
     /// What to read from the store and pass to [`Diff::see`], in this order.
@@ -146,10 +168,12 @@ impl Diff {
             }
             (false, true) if spool.get(entry.value)? == value(node) => entry.action = Action::Same,
             (false, true) if self.options.if_absent => entry.action = Action::Kept,
-            (false, true) => {
-                (entry.action, entry.old) = (Action::Changed, spool.push(beginning(value(node)))?)
-            }
-            (false, false) => self.make_room(wanted, node)?,
+            (false, true) => self.change(wanted.start, value(node))?,
+            (false, false) => self.move_aside(wanted.clone(), node)?,
+        }
+        let is_parent = *self.plan.document.entries[wanted.start].key != *node.key;
+        if node.dir && is_parent && !node.key.is_empty() {
+            self.parents_bytes += size(&node.key, 0);
         }
         Ok(())
     }
@@ -157,7 +181,42 @@ impl Diff {
     /// Ends the comparison: keys that were not seen do not exist.
     pub fn finish(mut self) -> Plan {
         self.leave_directories(b"");
+        self.plan.sizes.added += self.created_bytes();
         self.plan
+    }
+
+    /// The size of the new entries, and of the parents that the store lacks.
+    fn created_bytes(&self) -> u64 {
+        let (mut created, mut parents, mut last): (u64, u64, &[u8]) = (0, 0, b"");
+        for entry in &self.plan.document.entries {
+            if entry.action == Action::Created {
+                created += size(&entry.key, entry.value.bytes());
+            }
+            // The entries below a directory follow one another.
+            let further = key::lineage(&entry.key).rev().skip(1).take_while(|dir| !key::is_below(last, dir));
+            if entry.action != Action::Kept {
+                parents += further.map(|dir| size(dir, 0)).sum::<u64>();
+                last = &entry.key;
+            }
+        }
+        created + parents.saturating_sub(self.parents_bytes)
+    }
+
+    /// Replaces a value of the store by that of the entry at this position.
+    fn change(&mut self, at: usize, old: &[u8]) -> Result<()> {
+        let Plan { document: Document { entries, spool, .. }, differences, sizes, .. } = &mut self.plan;
+        let entry = &mut entries[at];
+        entry.action = Action::Changed;
+        entry.old = spool.push(beginning(old))?;
+        entry.makes_room = entry.value.bytes() <= old.len() && !self.is_moved;
+        if entry.makes_room {
+            sizes.freed += (old.len() - entry.value.bytes()) as u64;
+        }
+        sizes.added += entry.value.bytes().saturating_sub(old.len()) as u64;
+        if self.keeps_differences {
+            differences.push((at, Spooled::between(old, &spool.get(entry.value)?, spool)?));
+        }
+        Ok(())
     }
 
     fn at_or_below(&self, key: &[u8]) -> Range<usize> {
@@ -181,7 +240,7 @@ impl Diff {
     }
 
     /// Handles a value of the store where the file has a directory.
-    fn make_room(&mut self, wanted: Range<usize>, node: &Node) -> Result<()> {
+    fn move_aside(&mut self, wanted: Range<usize>, node: &Node) -> Result<()> {
         let Document { entries, spool, notes, under, .. } = &mut self.plan.document;
         if !key::is_below(&node.key, under) {
             return Err(Error::new(format!(
@@ -196,9 +255,13 @@ impl Diff {
         }
         let moved = Node { key: key::own_value(&node.key).into(), ..node.clone() };
         check_length(&moved.key, entries[wanted.start].line)?;
-        let stored = Stored { key: spool.push(&node.key)?, value: Some(spool.push(value(node))?) };
+        let stored =
+            Stored { key: spool.push(&node.key)?, value: Some(spool.push(value(node))?), makes_room: false };
         self.plan.moves.push((stored, node.update_index));
-        self.see(&moved)
+        self.is_moved = true;
+        self.see(&moved)?;
+        self.is_moved = false;
+        Ok(())
     }
 
     fn prune(&mut self, node: &Node) -> Result<()> {
@@ -209,8 +272,12 @@ impl Diff {
             let key = spool.push(&node.key)?;
             if node.dir {
                 self.doomed.push((node.key.to_vec(), Fate::Removed(key)));
-            } else {
-                self.plan.removals.push(Stored { key, value: Some(spool.push(beginning(value(node)))?) });
+                return Ok(());
+            }
+            let (old, makes_room) = (spool.push(beginning(value(node)))?, !self.is_moved);
+            self.plan.removals.push(Stored { key, value: Some(old), makes_room });
+            if makes_room {
+                self.plan.sizes.freed += size(&node.key, value(node).len());
             }
         }
         Ok(())
@@ -220,11 +287,18 @@ impl Diff {
     fn leave_directories(&mut self, next: &[u8]) {
         while let Some((dir, fate)) = self.doomed.pop_if(|(dir, _)| !key::is_below(next, dir)) {
             match fate {
-                Fate::Removed(key) => self.plan.removals.push(Stored { key, value: None }),
+                Fate::Removed(key) => {
+                    self.plan.removals.push(Stored { key, value: None, makes_room: true });
+                    self.plan.sizes.freed += size(&dir, 0);
+                }
                 Fate::Replaced(at) => self.plan.collapses.push((dir, self.plan.document.entries[at].value)),
             }
         }
     }
+}
+
+fn size(key: &[u8], value_bytes: usize) -> u64 {
+    (NODE_BYTES + key.len() + value_bytes) as u64
 }
 
 fn value(node: &Node) -> &[u8] {

@@ -29,6 +29,8 @@ pub struct Entry {
     pub action: Action,
     /// The beginning of the value that this one replaces.
     pub old: Place,
+    /// Whether it is written in [`Stage::MakeRoom`](crate::Stage::MakeRoom).
+    pub makes_room: bool,
 }
 
 impl Entry {

@@ -1,6 +1,7 @@
 //! Writes a listing as a file, node by node.
 
 mod env;
+mod lists;
 mod nested;
 mod quote;
 
@@ -9,7 +10,7 @@ use crate::key::{self, Expiring};
 use crate::notes::Notes;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use dtkv_contract::Node;
-use dtkv_text::names::{OWN_VALUE, key_to_path, path_to_key};
+use dtkv_text::names::{OWN_VALUE, key_to_path, path_to_key, unescape};
 use std::io::{self, Write};
 
 /// The text for one key, or why the format cannot hold it.
@@ -29,6 +30,14 @@ pub struct ExportOptions {
     pub separator: Option<String>,
     /// Write flat keys that begin with this.
     pub prefix: String,
+}
+
+impl ExportOptions {
+    fn is_nested(&self) -> bool {
+        matches!(self.format, Format::Json | Format::Yaml)
+            && self.format.separator(self.separator.as_deref()).is_none()
+            && self.prefix.is_empty()
+    }
 }
 
 /// What an export has written.
@@ -91,10 +100,25 @@ impl<W: Write> Exporter<W> {
         })
     }
 
+    /// Like [`Exporter::new`], but a directory with exactly the children `0` to `n`, or with none, becomes a list. The
+    /// exporter then keeps the tree in memory, up to 256 MiB, and writes it at the end.
+    ///
+    /// # Errors
+    /// The output is not nested JSON or YAML.
+    pub fn with_lists(to: W, options: ExportOptions) -> io::Result<Exporter<W>> {
+        if !options.is_nested() {
+            let cause = "--lists needs the format json or yaml, without --separator and --prefix";
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, cause));
+        }
+        let mut exporter = Exporter::new(to, options)?;
+        exporter.nested.lists = Some(lists::Lists::new(exporter.options.format == Format::Yaml));
+        Ok(exporter)
+    }
+
     /// Adds a node: first the exported one, then those of its recursive listing.
     ///
     /// # Errors
-    /// Writing fails.
+    /// Writing fails, or the tree is too large for [`Exporter::with_lists`].
     pub fn add(&mut self, node: &Node) -> io::Result<()> {
         if self.expiring.covers(&node.key) {
             return Ok(());
@@ -122,7 +146,7 @@ impl<W: Write> Exporter<W> {
             self.write(&dir, None)?;
         }
         match self.options.format {
-            Format::Json | Format::Yaml => write!(self.to, "{}", self.nested.finish())?,
+            Format::Json | Format::Yaml => self.nested.finish(&mut self.to)?,
             Format::Jsonl => writeln!(self.to, r#"{{"dtkv_end":{}}}"#, self.keys)?,
             Format::Consul => writeln!(self.to, "\n]")?,
             _ => {}
@@ -149,19 +173,14 @@ impl<W: Write> Exporter<W> {
                 self.omitted += 1;
             }
         }
-        Ok(())
+        self.nested.lists.as_ref().map_or(Ok(()), lists::Lists::check_size)
     }
 
     fn render(&mut self, key: &[u8], value: Option<&[u8]>) -> Rendered {
-        let ExportOptions { format, ref separator, ref prefix, .. } = self.options;
-        let has_paths = separator.is_some();
-        if matches!(format, Format::Json | Format::Yaml) && !has_paths && prefix.is_empty() {
-            if key::without_own_value(key) != key {
-                self.notes.key("nested formats keep the child %value; --separator puts it back", key);
-            }
-            let names =
-                key::segments(key).enumerate().map(|(depth, segment)| key::to_name(segment, depth > 0));
-            let names: Result<Vec<_>, _> = names.map(String::from_utf8).collect();
+        let (format, has_paths) = (self.options.format, self.options.separator.is_some());
+        if self.options.is_nested() {
+            self.note_shape(key, value.is_none());
+            let names: Result<Vec<_>, _> = self.names(key, true).into_iter().map(String::from_utf8).collect();
             return self.nested.render(&names.map_err(|_| BINARY_KEY)?, value);
         }
         let name = self.flat_name(key, value.is_none());
@@ -187,6 +206,33 @@ impl<W: Write> Exporter<W> {
         }
     }
 
+    /// Notes where a nested format may not have the shape of the file that was imported.
+    fn note_shape(&mut self, key: &[u8], is_dir: bool) {
+        if key::without_own_value(key) != key {
+            self.notes.key("nested formats keep the child %value; --separator puts it back", key);
+        }
+        if self.nested.lists.is_none() {
+            if let Some(list) = key::lineage(key).find_map(|item| item.strip_suffix(b".0")) {
+                self.notes.key("numbered children are written as a map; --lists makes a list of them", list);
+            }
+        } else if is_dir {
+            self.notes.key("an empty directory is written as [], although it may have been {}", key);
+        }
+    }
+
+    /// The names of the segments of a key. Only nested names below the top can have dots.
+    fn names(&mut self, key: &[u8], is_nested: bool) -> Vec<Vec<u8>> {
+        let mut names = Vec::new();
+        for segment in key::segments(key) {
+            let name = key::to_name(segment, is_nested && !names.is_empty());
+            if name.windows(3).any(|code| matches!(code, b"%2E" | b"%25")) && name != unescape(segment) {
+                self.notes.key("a name keeps %2E for a dot or %25 for %; --separator . unescapes them", key);
+            }
+            names.push(name);
+        }
+        names
+    }
+
     fn flat_name(&mut self, key: &[u8], is_dir: bool) -> Vec<u8> {
         let owner = if is_dir { key } else { key::without_own_value(key) };
         let name = match &self.options.separator {
@@ -199,10 +245,7 @@ impl<W: Write> Exporter<W> {
                 path
             }
             None if self.options.format == Format::Jsonl => key.to_vec(),
-            None => key::segments(owner)
-                .map(|segment| key::to_name(segment, false))
-                .collect::<Vec<_>>()
-                .join(&b'.'),
+            None => self.names(owner, false).join(&b'.'),
         };
         [self.options.prefix.as_bytes(), &name].concat()
     }

@@ -9,12 +9,12 @@ pub const PROPERTIES_MARK: &str = "# Java properties";
 /// The format of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
-    /// Nested or flat JSON.
+    /// Nested or flat JSON, which may have comments and trailing commas.
     #[default]
     Json,
     /// JSON Lines, with a key and a value on each line.
     Jsonl,
-    /// One YAML document.
+    /// YAML.
     Yaml,
     /// TOML.
     Toml,

@@ -3,6 +3,9 @@
 use dtkv_text::names::{OWN_VALUE, escape, unescape};
 use std::cmp::Ordering;
 
+/// Those of `%25`, the escape of `%`.
+const PERCENT_DIGITS: &[u8] = b"25";
+
 pub fn segments(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     key.split(|byte| *byte == b'.')
 }
@@ -61,26 +64,50 @@ pub fn to_segment(name: &[u8]) -> Vec<u8> {
     segment
 }
 
-/// Reverses [`to_segment`]. Dots stay escaped where they would be read as levels.
-pub fn to_name(mut segment: &[u8], has_dots: bool) -> Vec<u8> {
-    let mut name = Vec::with_capacity(segment.len());
+/// Like [`to_segment`], but also escapes a `%` that [`to_name`] would not return, as in `%20`.
+pub fn from_name(name: &[u8], has_dots: bool) -> Vec<u8> {
+    let mut protected = Vec::with_capacity(name.len());
+    for (at, byte) in name.iter().enumerate() {
+        protected.push(*byte);
+        if is_like_an_escape(name, at, has_dots) {
+            protected.extend(PERCENT_DIGITS);
+        }
+    }
+    to_segment(&protected)
+}
+
+/// Reverses [`from_name`]. Dots stay escaped where they would be read as levels.
+pub fn to_name(segment: &[u8], has_dots: bool) -> Vec<u8> {
+    let (mut name, mut at) = (Vec::with_capacity(segment.len()), 0);
     if segment == b"%" {
         return name;
     }
-    while let [first, rest @ ..] = segment {
-        if let Some((code @ [b'%', ..], rest)) = segment.split_at_checked(3)
-            && let [byte] = unescape(code)[..]
-            && is_forbidden(byte)
-            && (has_dots || byte != b'.')
-        {
-            name.push(byte);
-            segment = rest;
+    while at < segment.len() {
+        if is_like_an_escape(segment, at, has_dots) {
+            name.extend(unescape(&segment[at..at + 3]));
+            at += 3;
         } else {
-            name.push(*first);
-            segment = rest;
+            name.push(segment[at]);
+            at += 1;
         }
     }
     name
+}
+
+/// Whether the escape of a forbidden byte begins here, or the text is the `%` of the empty name. Either may itself be
+/// escaped any number of times, like `%2520`, so that each name has exactly one segment.
+fn is_like_an_escape(text: &[u8], at: usize, has_dots: bool) -> bool {
+    let Some(mut rest) = text[at..].strip_prefix(b"%") else { return false };
+    while let Some(after) = rest.strip_prefix(PERCENT_DIGITS) {
+        rest = after;
+    }
+    match *rest {
+        [] => at == 0,
+        [high, low, ..] => {
+            matches!(unescape([b'%', high, low])[..], [byte] if is_forbidden(byte) && (has_dots || byte != b'.'))
+        }
+        _ => false,
+    }
 }
 
 /// A key for a message.

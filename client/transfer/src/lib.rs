@@ -4,6 +4,7 @@
 //! To export, pass a listing to an [`Exporter`].
 
 mod diff;
+mod difference;
 mod document;
 mod error;
 mod export;
@@ -15,13 +16,14 @@ mod read;
 mod spool;
 
 pub use diff::{Diff, DiffOptions, Lookup};
+pub use difference::Difference;
 pub use document::Document;
 pub use error::Error;
 pub use export::{ExportOptions, Exported, Exporter};
 pub use format::Format;
 pub use key::own_value;
-pub use plan::{Action, Change, Counts, Move, Plan};
-pub use read::{ReadOptions, read};
+pub use plan::{Action, Change, Counts, Move, Plan, Sizes, Stage};
+pub use read::{ReadOptions, read, read_with_profiles};
 
 /// How deep JSON, YAML and TOML can be nested.
 const NESTING_MAX: usize = 64;

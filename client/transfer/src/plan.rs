@@ -1,7 +1,9 @@
 //! What an import changes, and in which order.
 
+use crate::difference::Spooled;
 use crate::document::{Document, Entry};
 use crate::spool::Place;
+use crate::{Difference, key};
 use serde::Serialize;
 use std::io;
 
@@ -16,12 +18,46 @@ pub struct Plan {
     pub(crate) moves: Vec<(Stored, u64)>,
     pub(crate) removals: Vec<Stored>,
     pub(crate) collapses: Vec<(Vec<u8>, Place)>,
+    /// With the positions of their entries, in order.
+    pub(crate) differences: Vec<(usize, Spooled)>,
+    pub(crate) sizes: Sizes,
 }
 
 /// A node of the store.
 pub struct Stored {
     pub key: Place,
     pub value: Option<Place>,
+    /// Whether it is removed in [`Stage::MakeRoom`].
+    pub makes_room: bool,
+}
+
+/// A part of the writes and removals. Where a quota leaves no room for the usual order, apply those of
+/// [`Stage::MakeRoom`] first, and then the plan with those of [`Stage::Rest`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Stage {
+    /// All of them.
+    All,
+    /// Those that a full keyspace accepts, and that need no move: removals, and values that do not grow.
+    MakeRoom,
+    /// The others.
+    Rest,
+}
+
+impl Stage {
+    fn has(self, makes_room: bool) -> bool {
+        self == Stage::All || makes_room == (self == Stage::MakeRoom)
+    }
+}
+
+/// About how a plan changes what counts against a quota, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Sizes {
+    /// By new keys, their new parents, and values that grow.
+    pub added: u64,
+    /// By [`Stage::MakeRoom`].
+    pub freed: u64,
 }
 
 /// What happens to a key.
@@ -95,6 +131,21 @@ impl Plan {
         }
     }
 
+    /// Estimates the effect on a quota.
+    pub fn sizes(&self) -> Sizes {
+        self.sizes
+    }
+
+    /// Where the value of a changed key differs, after [`Diff::with_differences`](crate::Diff::with_differences).
+    ///
+    /// # Errors
+    /// The temporary file cannot be read.
+    pub fn difference(&self, key: &[u8]) -> io::Result<Option<Difference>> {
+        let found =
+            self.differences.binary_search_by(|(at, _)| key::order(&self.document.entries[*at].key, key));
+        found.ok().map(|at| self.differences[at].1.get(&self.document.spool)).transpose()
+    }
+
     /// What the user should know about the file and the comparison.
     pub fn notes(&self) -> Vec<String> {
         self.document.notes.texts()
@@ -110,14 +161,21 @@ impl Plan {
 
     /// The values that are in the way of directories, from the top down.
     pub fn moves(&self) -> impl Iterator<Item = io::Result<Move>> {
-        self.moves.iter().map(|(Stored { key, value }, index)| {
+        self.moves.iter().map(|(Stored { key, value, .. }, index)| {
             Ok(Move { key: self.get(*key)?, value: self.get(value.unwrap_or_default())?, index: *index })
         })
     }
 
     /// The values and empty directories to write with their parents, in any order.
     pub fn writes(&self) -> impl Iterator<Item = io::Result<Change>> {
-        let is_written = |entry: &&Entry| matches!(entry.action, Action::Created | Action::Changed);
+        self.writes_of(Stage::All)
+    }
+
+    /// A part of [`Plan::writes`].
+    pub fn writes_of(&self, stage: Stage) -> impl Iterator<Item = io::Result<Change>> {
+        let is_written = move |entry: &&Entry| {
+            matches!(entry.action, Action::Created | Action::Changed) && stage.has(entry.makes_room)
+        };
         self.document.entries.iter().filter(is_written).map(|entry| {
             let value = (!entry.is_dir).then(|| self.get(entry.value)).transpose()?;
             let old = (entry.action == Action::Changed).then(|| self.get(entry.old)).transpose()?;
@@ -127,10 +185,17 @@ impl Plan {
 
     /// The nodes to remove, each directory after its content. Do not remove recursively: it may have new children.
     pub fn removals(&self) -> impl Iterator<Item = io::Result<Change>> {
-        self.removals.iter().map(|Stored { key, value }| {
-            let old = value.map(|value| self.get(value)).transpose()?;
-            Ok(Change { action: Action::Removed, key: self.get(*key)?, value: None, old })
-        })
+        self.removals_of(Stage::All)
+    }
+
+    /// A part of [`Plan::removals`].
+    pub fn removals_of(&self, stage: Stage) -> impl Iterator<Item = io::Result<Change>> {
+        self.removals.iter().filter(move |node| stage.has(node.makes_room)).map(
+            |Stored { key, value, .. }| {
+                let old = value.map(|value| self.get(value)).transpose()?;
+                Ok(Change { action: Action::Removed, key: self.get(*key)?, value: None, old })
+            },
+        )
     }
 
     /// The directories that become values. In one transaction, remove [`own_value`](crate::own_value) and the key, and

@@ -1,9 +1,12 @@
 //! Reads a file of any format. All readers but that of TOML take it piece by piece.
 
+mod comments;
 mod csv;
 mod detect;
+mod documents;
 mod env;
 mod json;
+mod profiles;
 mod properties;
 mod records;
 mod sink;
@@ -35,7 +38,7 @@ pub struct ReadOptions {
     pub keep_leased: bool,
     /// Import a folder entry like `app/` as the empty value `app.%`, so that an export returns it.
     pub keep_folders: bool,
-    /// Which document of a YAML file to read, counted from 1 without empty ones. `None` allows only one.
+    /// Which document of a YAML or properties file to read, counted from 1 without empty ones. `None` merges them.
     pub document: Option<u32>,
     /// Limits the file, and also the sum of its full keys and values.
     pub bytes_max: usize,
@@ -78,7 +81,19 @@ impl ReadOptions {
 ///
 /// # Errors
 /// The file is not valid, can be understood in several ways, or exceeds a limit.
-pub fn read(mut from: impl Read, options: &ReadOptions) -> Result<Document> {
+pub fn read(from: impl Read, options: &ReadOptions) -> Result<Document> {
+    read_with_profiles(from, options, &[])
+}
+
+/// Like [`read()`], with these profiles of Spring Boot in the place of the file's `spring.profiles.active`.
+///
+/// # Errors
+/// As for [`read()`]; also if there are profiles, and the format has no documents.
+pub fn read_with_profiles(
+    mut from: impl Read,
+    options: &ReadOptions,
+    profiles: &[String],
+) -> Result<Document> {
     if let Err(code) = check_key_or_root(&options.under) {
         return Err(Error::new(format!(
             "--under {}: {}",
@@ -86,11 +101,12 @@ pub fn read(mut from: impl Read, options: &ReadOptions) -> Result<Document> {
             dtkv_text::explain(code)
         )));
     }
-    let text = &mut Text::new(&mut from, options)?;
     let named = detect::by_name(&options.file_name);
+    let text = &mut Text::new(&mut from, options, options.format.or(named) == Some(Format::Properties))?;
     let format = options.format.map_or_else(|| detect::format(named, text.rest()), Ok)?;
-    if options.document.is_some() && format != Format::Yaml {
-        return Err(Error::new(format!("--document is for yaml, but the format is {format}")));
+    check_choice(format, options, profiles)?;
+    if matches!(format, Format::Json | Format::Jsonl | Format::Consul | Format::Etcd) {
+        text.skip_comments()?;
     }
     let is_guess = options.format.or(named).is_none();
     let mut sink = Sink::new(format, options);
@@ -107,9 +123,29 @@ pub fn read(mut from: impl Read, options: &ReadOptions) -> Result<Document> {
         Format::Properties => properties::read(text, &mut sink, is_guess)?,
         Format::Csv => csv::read(text, &mut sink)?,
     }
-    if sink.document.entries.is_empty() {
-        sink.document.notes.add("the file has no keys", format!("read as {format}"));
+    let Sink { mut document, documents, .. } = sink;
+    documents.merge(&mut document, options, profiles)?;
+    if document.entries.is_empty() {
+        document.notes.add("the file has no keys", format!("read as {format}"));
     }
-    sink.document.arrange()?;
-    Ok(sink.document)
+    document.arrange()?;
+    Ok(document)
+}
+
+/// Checks the options that choose among documents.
+fn check_choice(format: Format, options: &ReadOptions, profiles: &[String]) -> Result<()> {
+    let option = match (options.document, profiles) {
+        (None, []) => return Ok(()),
+        (Some(_), []) => "--document",
+        (None, _) => "--profile",
+        (Some(_), _) => return Err(Error::new("--document and --profile exclude each other; leave one out")),
+    };
+    if !matches!(format, Format::Yaml | Format::Properties) {
+        return Err(Error::new(format!("{option} is for yaml and properties, but the format is {format}")));
+    }
+    let is_name = |name: &String| !name.is_empty() && !name.contains([' ', ',', '!', '&', '|', '(', ')']);
+    if !profiles.iter().all(is_name) {
+        return Err(Error::new("--profile takes names with only commas between them, like prod,eu"));
+    }
+    Ok(())
 }

@@ -19,6 +19,12 @@ pub struct Spool {
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place(u64);
 
+impl Place {
+    pub fn bytes(self) -> usize {
+        (self.0 % (1 << LENGTH_BITS)) as usize
+    }
+}
+
 impl Spool {
     pub fn push(&mut self, bytes: &[u8]) -> io::Result<Place> {
         if self.newest.len() + bytes.len() > MEMORY_BYTES_MAX {
@@ -41,8 +47,8 @@ impl Spool {
         Ok(())
     }
 
-    pub fn get(&self, Place(place): Place) -> io::Result<Vec<u8>> {
-        let (offset, length) = (place >> LENGTH_BITS, (place % (1 << LENGTH_BITS)) as usize);
+    pub fn get(&self, place: Place) -> io::Result<Vec<u8>> {
+        let (offset, length) = (place.0 >> LENGTH_BITS, place.bytes());
         match &self.file {
             Some(file) if offset < self.file_bytes => {
                 let mut bytes = vec![0; length];

@@ -1,4 +1,4 @@
-//! Writes variables that a shell can read without running anything.
+//! Writes variables that a shell reads without running anything, and that python-dotenv and Compose read the same.
 
 use super::Rendered;
 use crate::notes::Notes;
@@ -6,6 +6,9 @@ use std::collections::HashSet;
 
 /// Shells evaluate the values of these in spite of quotes: as arithmetic, as a prompt or as a command.
 const EVALUATED: &str = "BASHPID BASH_ENV HISTCMD LINENO MAILCHECK MAILPATH OPTIND PROMPT_COMMAND PS0 PS1 PS2 PS3 PS4 RANDOM SECONDS SRANDOM";
+
+/// Bash refuses or ignores an assignment to these.
+const RESERVED: &str = "_ BASHOPTS BASH_ARGC BASH_ARGV BASH_COMMAND BASH_LINENO BASH_SOURCE BASH_SUBSHELL BASH_VERSINFO DIRSTACK EPOCHREALTIME EPOCHSECONDS EUID FUNCNAME GROUPS PIPESTATUS PPID SHELLOPTS UID";
 
 /// The names that are taken.
 #[derive(Default)]
@@ -31,6 +34,36 @@ impl Variables {
         if name != key {
             notes.key("names of variables have _ for dots and other characters", key.as_bytes());
         }
-        Ok(format!("{name}='{}'\n", value.replace('\'', r"'\''")))
+        if RESERVED.split(' ').any(|reserved| reserved == name) {
+            notes.key("bash cannot set a variable of this name; add a --prefix", key.as_bytes());
+        }
+        let (quoted, doubt) = quote(value);
+        doubt.into_iter().for_each(|text| notes.key(text, key.as_bytes()));
+        Ok(format!("{name}={quoted}\n"))
     }
+}
+
+/// Shells always read the result rightly. Also returns which other programs do not.
+fn quote(value: &str) -> (String, Option<&'static str>) {
+    // In single quotes, the others take a backslash for an escape before a quote, and python-dotenv also before another.
+    if !value.contains('\'') && !value.contains(r"\\") && !value.ends_with('\\') {
+        let doubt =
+            "python-dotenv expands ${...} in spite of quotes, unless it is called with interpolate=False";
+        return (format!("'{value}'"), value.contains("${").then_some(doubt));
+    }
+    let doubt = if value.contains('`') {
+        Some(
+            "python-dotenv and Compose misread a backtick in a value that also has ' or \\; only shells read it",
+        )
+    } else if value.contains('$') {
+        Some("python-dotenv misreads a $ in a value that also has ' or \\; shells and Compose read it")
+    } else {
+        None
+    };
+    let mut quoted = String::from('"');
+    for c in value.chars() {
+        quoted.extend(matches!(c, '"' | '\\' | '$' | '`').then_some('\\'));
+        quoted.push(c);
+    }
+    (quoted + "\"", doubt)
 }

@@ -12,13 +12,26 @@ const COLUMNS_MAX: usize = 16_384;
 /// Finds the number of lines above the header, and the delimiter.
 pub fn find_header(head: &str) -> Option<(usize, u8)> {
     head.lines().take(HEADER_LINE_MAX).enumerate().find_map(|(above, line)| {
-        let is_delimiter = |delimiter: &u8| {
-            let names: Vec<_> =
-                line.split(char::from(*delimiter)).map(|name| name.replace('"', "")).collect();
-            columns(&names).is_some()
-        };
+        let is_delimiter = |delimiter: &u8| columns(&names(line, *delimiter)).is_some();
         b",;\t|".iter().copied().find(is_delimiter).map(|delimiter| (above, delimiter))
     })
+}
+
+fn names(header: &str, delimiter: u8) -> Vec<String> {
+    header.split(char::from(delimiter)).map(|name| name.replace('"', "")).collect()
+}
+
+/// The blanks that are not part of a cell. There are none, unless the header has them too, like `key, value`.
+fn padding(header: &str, delimiter: u8) -> &'static [char] {
+    let names = names(header, delimiter);
+    let is_padded = columns(&names).is_some_and(|(key, value)| {
+        names[value].trim() != names[value] || (key > 0 && names[key].starts_with(' '))
+    });
+    match (is_padded, delimiter) {
+        (false, _) => &[],
+        (true, b'\t') => &[' '],
+        (true, _) => &[' ', '\t'],
+    }
 }
 
 /// The positions of the key and of the value.
@@ -44,15 +57,19 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
         }
     }
     let mut parser = ReaderBuilder::new().delimiter(delimiter).build();
-    let (line, header) = row(text, &mut parser)?.ok_or_else(no_header)?;
+    let padding = padding(text.rest().lines().next().unwrap_or_default(), delimiter);
+    let (line, header) = row(text, &mut parser, padding)?.ok_or_else(no_header)?;
     let (key, value) = columns(&header).ok_or_else(no_header)?;
     if header[value].trim() != header[value] {
         return Err(Error::at(line, "blanks around the cells would become part of the values; remove them"));
     }
+    if !padding.is_empty() {
+        sink.note("the header has blanks around its cells, so all rows lose theirs; quotes keep them", line);
+    }
     if header.iter().filter(|name| !name.is_empty()).count() > 2 {
         sink.note("columns other than key and value are ignored", line);
     }
-    while let Some((line, cells)) = row(text, &mut parser)? {
+    while let Some((line, cells)) = row(text, &mut parser, padding)? {
         if cells.iter().all(|cell| cell.trim().is_empty()) {
             continue;
         }
@@ -93,9 +110,9 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
 }
 
 /// The first line and the cells of the next row.
-fn row(text: &mut Text, parser: &mut Reader) -> Result<Option<(u32, Vec<String>)>> {
+fn row(text: &mut Text, parser: &mut Reader, padding: &[char]) -> Result<Option<(u32, Vec<String>)>> {
     let Some((line, mut raw)) = text.next_line()? else { return Ok(None) };
-    if raw.is_empty() {
+    if raw.trim_matches(padding).is_empty() {
         return Ok(Some((line, Vec::new())));
     }
     raw.push('\n');
@@ -108,11 +125,17 @@ fn row(text: &mut Text, parser: &mut Reader) -> Result<Option<(u32, Vec<String>)
             raw += &text.next_line()?.ok_or_else(unbalanced)?.1;
             raw.push('\n');
         }
+        if at == start {
+            at = raw.len() - raw[at..].trim_start_matches(padding).len();
+            start = at;
+        }
         let (result, read, written) = parser.read_field(&raw.as_bytes()[at..], &mut piece);
         at += read;
         cell.extend_from_slice(&piece[..written]);
         let ReadFieldResult::Field { record_end } = result else { continue };
-        let (source, content) = (&raw[start..at - 1], String::from_utf8_lossy(&cell).into_owned());
+        let source = raw[start..at - 1].trim_end_matches(padding);
+        cell.truncate(cell.len().saturating_sub(at - 1 - start - source.len()));
+        let content = String::from_utf8_lossy(&cell).into_owned();
         // The parser accepts anything, and would join the rows between two stray quotes.
         if source.starts_with('"') && source != format!("\"{}\"", content.replace('"', "\"\"")) {
             return Err(unbalanced());

@@ -1,5 +1,6 @@
 //! Recognizes the format of a file by its name and its beginning, the head.
 
+use super::comments::Comments;
 use super::{csv, env};
 use crate::error::{Error, Result};
 use crate::format::{Format, PROPERTIES_MARK};
@@ -13,6 +14,7 @@ pub fn by_name(path: &str) -> Option<Format> {
     let name = path.rsplit('/').next()?.to_ascii_lowercase();
     name.split_once('.')?.1.rsplit('.').find_map(|extension| match extension {
         "yml" => Some(Format::Yaml),
+        "jsonc" => Some(Format::Json),
         "ndjson" => Some(Format::Jsonl),
         "tsv" => Some(Format::Csv),
         "consul" | "etcd" => None,
@@ -37,6 +39,11 @@ pub fn ambiguous(line: u32) -> Error {
 fn by_content(head: &str) -> Result<Format> {
     if head.starts_with(PROPERTIES_MARK) {
         return Ok(Format::Properties);
+    }
+    if head.trim_start().starts_with('/')
+        && Comments::default().blank(head).trim_start().starts_with(['{', '['])
+    {
+        return kind_of_json(head, Format::Jsonl);
     }
     let mut lines = (1..)
         .zip(head.lines().map(str::trim))
@@ -89,6 +96,12 @@ fn has_field(events: &[JsonEvent], name: &str) -> bool {
     fields.iter().take_while(is_flat).any(|event| is_name(event, &[name]))
 }
 
+/// Whether it is the answer of etcd's HTTP gateway, whose numbers are strings.
+fn is_of_gateway(events: &[JsonEvent]) -> bool {
+    let has = |name: &str| events.iter().any(|event| is_name(event, &[name]));
+    (has("cluster_id") && has("raft_term")) || (has("kvs") && has("mod_revision"))
+}
+
 /// Whether the JSON is a list of objects with a key and a value.
 pub fn has_records(head: &str) -> bool {
     matches!(&events(head)[..], [JsonEvent::StartArray, first @ ..] if has_field(first, "key") && has_field(first, "value"))
@@ -96,8 +109,9 @@ pub fn has_records(head: &str) -> bool {
 
 /// `of_one_record` is the format of a single line with the fields `key` and `value`, which is valid in two.
 fn kind_of_json(head: &str, of_one_record: Format) -> Result<Format> {
+    let head = &Comments::default().blank(head);
     let events = events(head);
-    // Our JSON has only strings, so it is never taken for another kind, whatever its names are.
+    // Our JSON has only strings, so a name alone does not make it another kind.
     let has_number = |names| {
         events.windows(2).any(|pair| is_name(&pair[0], names) && matches!(pair[1], JsonEvent::Number(_)))
     };
@@ -115,7 +129,7 @@ fn kind_of_json(head: &str, of_one_record: Format) -> Result<Format> {
         }
         [_, name, ..]
             if is_name(name, &["header", "kvs", "count"])
-                && has_number(&["cluster_id", "raft_term", "mod_revision"]) =>
+                && (has_number(&["cluster_id", "raft_term", "mod_revision"]) || is_of_gateway(&events)) =>
         {
             Format::Etcd
         }

@@ -52,7 +52,7 @@ pub fn assignment(line: &str) -> Option<(&str, &str)> {
 
 /// Reads adjacent quoted parts, like `'it'\''s'`, which can continue on the next lines.
 fn quoted(mut content: String, line: u32, text: &mut Text, sink: &mut Sink) -> Result<String> {
-    let (mut value, mut quote) = (String::new(), None);
+    let (mut value, mut quote, mut has_escapes) = (String::new(), None, false);
     loop {
         content.push('\n');
         let mut chars = content.chars();
@@ -60,15 +60,16 @@ fn quoted(mut content: String, line: u32, text: &mut Text, sink: &mut Sink) -> R
             match (quote, c) {
                 (None, '\'' | '"') => quote = Some(c),
                 (None, '\\') if chars.as_str().starts_with(['\'', '"']) => value.extend(chars.next()),
-                (None, ' ' | '\t' | '\n')
-                    if matches!(chars.as_str().trim().chars().next(), None | Some('#')) =>
-                {
-                    return Ok(value);
-                }
+                (None, ' ' | '\t' | '\n') if is_end(chars.as_str()) => return Ok(value),
                 (None, _) => {
                     return Err(Error::at(line, "text follows the closing quote; quote the whole value"));
                 }
                 (Some(open), _) if c == open => quote = None,
+                (Some('\''), '\\') if escapes_quote(chars.as_str(), has_escapes) => {
+                    sink.note(r"in single quotes, \' is a quote, as in Compose and python-dotenv", line);
+                    has_escapes = true;
+                    value.extend(chars.next());
+                }
                 (Some('"'), '\\') => match chars.next() {
                     Some('\n') | None => {}
                     Some(c @ ('"' | '\\' | '$' | '`')) => value.push(c),
@@ -86,4 +87,18 @@ fn quoted(mut content: String, line: u32, text: &mut Text, sink: &mut Sink) -> R
         check_item(value.len(), line)?;
         (_, content) = text.next_line()?.ok_or_else(|| Error::at(line, "a quote is never closed"))?;
     }
+}
+
+/// Whether the rest of a line has at most a comment.
+fn is_end(rest: &str) -> bool {
+    matches!(rest.trim_start().chars().next(), None | Some('#'))
+}
+
+/// Whether a backslash in single quotes escapes a quote, as in `'it\'s'`. To a shell, that quote ends the part, so it
+/// does here too if the value can end or go on there, as in `'C:\'`.
+fn escapes_quote(after: &str, has_escapes: bool) -> bool {
+    let Some(rest) = after.strip_prefix('\'') else { return false };
+    let is_last = rest.starts_with([' ', '\t', '\n']) && is_end(rest);
+    let is_joined = rest.starts_with('"') || rest.starts_with(r"\'") || rest.starts_with("\\\"");
+    has_escapes || !(is_last || is_joined)
 }

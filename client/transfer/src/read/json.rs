@@ -37,6 +37,12 @@ impl<'t, 'a> Tokens<'t, 'a> {
     pub fn next(&mut self) -> Result<Token> {
         loop {
             let parsed = self.parser.parse_next(self.text.rest().as_bytes(), self.text.is_at_end());
+            // After this error, the parser goes on with the closing bracket.
+            if matches!(&parsed.event, Some(Err(error)) if error.message().starts_with("Trailing commas")) {
+                let consumed = parsed.consumed_bytes;
+                self.text.consume(consumed);
+                continue;
+            }
             let event = parsed.event.transpose().map_err(|error| {
                 let start = error.location().start;
                 let cause = format!("not valid JSON at column {}: {}", start.column + 1, error.message());

@@ -1,16 +1,31 @@
 //! Java's `.properties`. The crate `java-properties` refuses surrogate pairs, and comments like `# C:\users`.
 
+mod separators;
+
+use super::profiles::Kind;
 use super::sink::Sink;
 use super::text::{Text, check_item, unindent};
 use crate::error::{Error, Result};
 use crate::format::PROPERTIES_MARK;
+use separators::Separators;
 
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
 pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
     let is_export = text.rest().starts_with(PROPERTIES_MARK);
     let is_guess = is_guess && !is_export;
-    while let Some((line, content)) = logical_line(text)? {
+    let mut separators = Separators::default();
+    while let Some((line, content)) = logical_line(text, &mut separators)? {
+        let is_first = separators.begins_document();
+        if sink.options.document.is_some_and(|wanted| wanted != separators.count) {
+            continue;
+        }
+        if is_first {
+            sink.begin_document(line);
+        }
+        if text.is_latin1() {
+            check_latin1(&content, line, sink)?;
+        }
         let mut ends = content.match_indices([' ', '\t', '\x0c', '=', ':']).map(|(at, _)| at);
         let end = ends.find(|at| !ends_with_escape(&content[..*at])).unwrap_or(content.len());
         let (name, rest) = (&content[..end], content[end..].trim_start_matches(BLANKS));
@@ -40,15 +55,37 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
             sink.note("blanks at the end of a line are part of the value, as in Java", line);
         }
         let (name, value) = (unescape(name, line, sink)?, unescape(value, line, sink)?);
+        if let Some(ignored) = separators.ignored
+            && Kind::of(&name).is_some_and(|kind| kind.is_condition())
+        {
+            let cause = format!(
+                "Spring ignores this separator, so the condition on line {line} would also cover the keys above; write \
+                 exactly #--- at the start of a line, without a comment next to it"
+            );
+            return Err(Error::at(ignored, cause));
+        }
         sink.pair(name, value, line)?;
+    }
+    sink.check_document(separators.count)
+}
+
+fn check_latin1(content: &str, line: u32, sink: &mut Sink) -> Result<()> {
+    if content.contains(|c| ('\u{80}'..='\u{9f}').contains(&c)) {
+        let cause =
+            "neither UTF-8 nor Latin-1, but perhaps Windows-1252, which Java would misread; save it as UTF-8";
+        return Err(Error::at(line, cause));
+    }
+    if !content.is_ascii() {
+        sink.note("the file is not UTF-8, so it is read as Latin-1, as in Java", line);
     }
     Ok(())
 }
 
 /// Skips comments, and joins lines that end with a backslash.
-fn logical_line(text: &mut Text) -> Result<Option<(u32, String)>> {
+fn logical_line(text: &mut Text, separators: &mut Separators) -> Result<Option<(u32, String)>> {
     while let Some((line, mut part)) = text.next_line()? {
         if matches!(unindent(&part).chars().next(), None | Some('#' | '!')) {
+            separators.skip(&part, line);
             continue;
         }
         let mut content = unindent(&part).to_owned();

@@ -154,6 +154,7 @@ pub fn read_list(text: &mut Text, sink: &mut Sink) -> Result<()> {
     if tokens.next()? != Token::List {
         return Err(tokens.error("expected a list, as consul kv export prints it"));
     }
+    sink.has_keys = true;
     while let Some(first) = tokens.item()? {
         let record = Record::read(&first, &mut tokens)?;
         if sink.document.format == Format::Consul {

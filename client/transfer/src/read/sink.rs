@@ -1,6 +1,7 @@
 //! Turns the names that readers find into keys, and enforces the limits.
 
 use super::ReadOptions;
+use super::documents::Documents;
 use crate::document::{Entry, check_length};
 use crate::error::{Error, Result};
 use crate::spool::Place;
@@ -15,7 +16,10 @@ const KEYS_BYTES_MAX: usize = 512 << 20;
 pub struct Sink<'a> {
     pub options: &'a ReadOptions,
     pub document: Document,
+    pub documents: Documents,
     pub separator: Option<String>,
+    /// Whether the file has keys as the store has them, so that `%20` is a blank, and not part of a name.
+    pub has_keys: bool,
     /// Whether `dtkv export` wrote the file, so that its keys need no advice.
     pub is_export: bool,
     key_bytes: usize,
@@ -29,13 +33,25 @@ pub struct Path {
     line: u32,
     /// Whether the name ends with the separator.
     is_folder: bool,
+    /// The dotted name in the file, if it is `spring` or below it. Options like `--separator` do not change it.
+    spring_name: Option<String>,
 }
 
 impl<'a> Sink<'a> {
     pub fn new(format: Format, options: &'a ReadOptions) -> Sink<'a> {
         let document = Document { format, under: options.under.clone(), ..Document::default() };
         let separator = format.separator(options.separator.as_deref());
-        Sink { options, document, separator, is_export: false, key_bytes: 0, value_bytes: 0 }
+        let (documents, has_keys) = (Documents::default(), matches!(format, Format::Jsonl | Format::Csv));
+        Sink {
+            options,
+            document,
+            documents,
+            separator,
+            has_keys,
+            is_export: false,
+            key_bytes: 0,
+            value_bytes: 0,
+        }
     }
 
     pub fn note(&mut self, text: &'static str, line: u32) {
@@ -43,7 +59,11 @@ impl<'a> Sink<'a> {
     }
 
     pub fn root(&self, line: u32) -> Path {
-        Path { key: self.options.under.clone(), nesting: 0, line, is_folder: false }
+        Path { key: self.options.under.clone(), nesting: 0, line, is_folder: false, spring_name: None }
+    }
+
+    pub fn begin_document(&mut self, line: u32) {
+        self.documents.begin(self.document.entries.len(), line);
     }
 
     pub fn child(&mut self, parent: &Path, name: impl AsRef<[u8]>, line: u32) -> Result<Path> {
@@ -52,19 +72,67 @@ impl<'a> Sink<'a> {
         }
         let is_top = parent.nesting == 0;
         let is_folder = self.separator.as_ref().is_some_and(|end| name.as_ref().ends_with(end.as_bytes()));
+        let spring_name = self.spring_name(parent, name.as_ref());
         let name = if is_top { self.top_name(name.as_ref(), line)? } else { name.as_ref() };
         check_length(name, line)?;
         if str::from_utf8(name).is_ok_and(|name| name.trim() != name) {
             self.note("blanks and no-break spaces around a name are part of it", line);
         }
+        self.note_other_levels(name, is_top, line);
         let rest = match &self.separator {
             Some(separator) if is_top || !name.is_empty() => path_to_key(name, separator).into_bytes(),
-            None if is_top => key::segments(name).map(key::to_segment).collect::<Vec<_>>().join(&b'.'),
-            _ => key::to_segment(name),
+            None if is_top => key::segments(name)
+                .map(|name| self.segment(name, false, line))
+                .collect::<Vec<_>>()
+                .join(&b'.'),
+            _ => self.segment(name, true, line),
         };
         let key = key::join(&parent.key, &rest);
         check_length(&key, line)?;
-        Ok(Path { key, nesting: parent.nesting + 1, line, is_folder })
+        Ok(Path { key, nesting: parent.nesting + 1, line, is_folder, spring_name })
+    }
+
+    fn segment(&mut self, name: &[u8], has_dots: bool, line: u32) -> Vec<u8> {
+        let plain = key::to_segment(name);
+        if self.has_keys || !name.contains(&b'%') {
+            return plain;
+        }
+        let segment = key::from_name(name, has_dots);
+        if segment != plain {
+            self.note(
+                "a % that looks like an escape becomes %25 in the key, so that export returns the name",
+                line,
+            );
+        }
+        segment
+    }
+
+    fn spring_name(&self, parent: &Path, name: &[u8]) -> Option<String> {
+        if !matches!(self.document.format, Format::Yaml | Format::Properties) {
+            return None;
+        }
+        let text = || String::from_utf8_lossy(name);
+        match parent.nesting {
+            0 => (key::segments(name).next() == Some(b"spring")).then(|| text().into_owned()),
+            _ => parent.spring_name.as_ref().map(|parent| format!("{parent}.{}", text())),
+        }
+    }
+
+    /// Notes a name in which the file's own program may see several levels.
+    fn note_other_levels(&mut self, name: &[u8], is_top: bool, line: u32) {
+        match self.document.format {
+            _ if self.separator.is_some() => {}
+            Format::Yaml if !is_top && name.contains(&b'.') => {
+                self.note(
+                    "dots in nested names become %2E; for levels as in Spring, add --separator .",
+                    line,
+                );
+            }
+            Format::Json if name.contains(&b':') && self.options.file_name.contains("appsettings") => {
+                self.note("colons are part of a name; for levels as in .NET, add --separator :", line);
+            }
+            _ => {}
+        }
     }
 
     fn top_name<'n>(&mut self, name: &'n [u8], line: u32) -> Result<&'n [u8]> {
@@ -108,6 +176,9 @@ impl<'a> Sink<'a> {
                 format!("the value of {key} has {bytes} bytes, but the limit is {VALUE_BYTES_MAX}; split it");
             return Err(Error::at(path.line, cause));
         }
+        if let Some(name) = path.spring_name.as_ref().filter(|_| !value.trim_ascii().is_empty()) {
+            self.documents.add_spring_key(self.document.entries.len(), name);
+        }
         if path.is_folder && value.is_empty() && !self.options.keep_folders {
             self.dir(path)
         } else if path.key == self.options.under {
@@ -129,6 +200,22 @@ impl<'a> Sink<'a> {
         if self.document.entries.len() == before { self.dir(path) } else { Ok(()) }
     }
 
+    /// Like [`Sink::nest`], for a list that a later document can replace.
+    pub fn list(&mut self, path: &Path, content: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let before = self.document.entries.len();
+        self.nest(path, content)?;
+        self.documents.add_list(before..self.document.entries.len(), path.key.len());
+        Ok(())
+    }
+
+    /// Checks `--document` against the number of documents in the file.
+    pub fn check_document(&self, count: u32) -> Result<()> {
+        if self.options.document > Some(count) {
+            return Err(Error::new(format!("--document can be at most {count} for this file")));
+        }
+        Ok(())
+    }
+
     fn add(&mut self, key: &[u8], value: Option<&[u8]>, line: u32) -> Result<()> {
         check_length(key, line)?;
         let (is_dir, value) = (value.is_none(), value.unwrap_or_default());
@@ -145,6 +232,7 @@ impl<'a> Sink<'a> {
             is_dir,
             action: Action::Created,
             old,
+            makes_room: false,
         });
         Ok(())
     }

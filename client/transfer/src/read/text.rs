@@ -1,19 +1,30 @@
-//! Decodes UTF-8 or UTF-16 piece by piece, and turns all line ends into `\n`. Unlike `dtkv_text::input`, it does not
-//! hold whole lines: etcd prints all keys on one.
+//! Decodes UTF-8, UTF-16 or Latin-1 piece by piece, and turns all line ends into `\n`. Unlike `dtkv_text::input`, it does
+//! not hold whole lines: etcd prints all keys on one.
 
 use super::ReadOptions;
+use super::comments::Comments;
 use crate::error::{Error, Result};
-use encoding_rs::{Decoder, DecoderResult, UTF_8};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use std::io::Read;
 
 const PIECE_BYTES: usize = 256 << 10;
 /// Enough for the longest value, even if each of its bytes is escaped.
 const ITEM_BYTES_MAX: usize = 8 << 20;
 
+/// Whether the file is in Latin-1. Its first characters beyond ASCII decide.
+#[derive(Clone, Copy, PartialEq)]
+enum Latin1 {
+    No,
+    Perhaps,
+    Yes,
+}
+
 pub struct Text<'a> {
     from: &'a mut dyn Read,
     options: &'a ReadOptions,
     decoder: Decoder,
+    latin1: Latin1,
+    comments: Option<Comments>,
     buffer: String,
     consumed: usize,
     bytes_read: u64,
@@ -24,12 +35,14 @@ pub struct Text<'a> {
 
 impl<'a> Text<'a> {
     /// Reads the first piece.
-    pub fn new(from: &'a mut dyn Read, options: &'a ReadOptions) -> Result<Text<'a>> {
+    pub fn new(from: &'a mut dyn Read, options: &'a ReadOptions, allows_latin1: bool) -> Result<Text<'a>> {
         let mut text = Text {
             from,
             options,
             // A byte-order mark overrides the encoding.
             decoder: UTF_8.new_decoder(),
+            latin1: if allows_latin1 { Latin1::Perhaps } else { Latin1::No },
+            comments: None,
             buffer: String::new(),
             consumed: 0,
             bytes_read: 0,
@@ -39,6 +52,17 @@ impl<'a> Text<'a> {
         };
         text.fill()?;
         Ok(text)
+    }
+
+    /// Replaces the comments of JSON by blanks. Call it before anything is consumed.
+    pub fn skip_comments(&mut self) -> Result<()> {
+        self.comments = Some(Comments::default());
+        let head = std::mem::take(&mut self.buffer);
+        self.append(&head)
+    }
+
+    pub fn is_latin1(&self) -> bool {
+        self.latin1 == Latin1::Yes
     }
 
     /// What has been read, but not consumed.
@@ -72,30 +96,72 @@ impl<'a> Text<'a> {
         }
         check_item(self.rest().len(), self.line)?;
         self.buffer.drain(..std::mem::take(&mut self.consumed));
-        let mut bytes = Vec::with_capacity(PIECE_BYTES);
-        self.bytes_read += self.from.take(PIECE_BYTES as u64).read_to_end(&mut bytes)? as u64;
-        self.options.check_size(self.bytes_read)?;
-        self.is_at_end = bytes.len() < PIECE_BYTES;
-
-        // Two bytes of UTF-16 become at most three, and a character may have begun in the last piece.
-        let mut piece = String::with_capacity(2 * bytes.len() + 16);
-        let (result, _) =
-            self.decoder.decode_to_string_without_replacement(&bytes, &mut piece, self.is_at_end);
+        let bytes = self.read_piece()?;
+        let (piece, is_valid) = self.decode(&bytes);
         let new = piece.strip_prefix('\n').filter(|_| self.is_after_return).unwrap_or(&piece);
-        self.buffer += &new.replace("\r\n", "\n").replace('\r', "\n");
+        let appended = self.append(&new.replace("\r\n", "\n").replace('\r', "\n"));
         self.is_after_return = piece.ends_with('\r');
         if let Some(at) = self.buffer.find('\0') {
             let cause = "a zero byte: the file is binary, UTF-32, or UTF-16 without a byte-order mark; save it as UTF-8";
             return Err(Error::at(self.line_at(at), cause));
         }
-        if result != DecoderResult::InputEmpty {
-            let encoding = self.decoder.encoding().name();
-            let cause = format!(
-                "not valid {encoding}: the file is binary, cut, or in an encoding like Latin-1; save it as UTF-8"
-            );
-            return Err(Error::at(self.line_at(self.buffer.len()), cause));
+        if !is_valid {
+            return Err(Error::at(self.line_at(self.buffer.len()), self.why_invalid()));
         }
-        Ok(true)
+        appended.map(|()| true)
+    }
+
+    fn read_piece(&mut self) -> Result<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(PIECE_BYTES);
+        self.is_at_end = self.from.take(PIECE_BYTES as u64).read_to_end(&mut bytes)? < PIECE_BYTES;
+        // Half a character of UTF-8 would look like Latin-1.
+        if self.latin1 != Latin1::No && !self.is_at_end && !bytes[PIECE_BYTES - 1].is_ascii() {
+            self.from.take(3).read_to_end(&mut bytes)?;
+        }
+        self.bytes_read += bytes.len() as u64;
+        self.options.check_size(self.bytes_read)?;
+        Ok(bytes)
+    }
+
+    /// Returns the text up to the first invalid byte, and whether that is all of it.
+    fn decode(&mut self, bytes: &[u8]) -> (String, bool) {
+        if self.latin1 == Latin1::Perhaps && !bytes.is_ascii() {
+            let is_unicode = Encoding::for_bom(bytes).is_some() || first_utf8(bytes).is_some();
+            self.latin1 = if is_unicode { Latin1::No } else { Latin1::Yes };
+        }
+        if self.is_latin1() {
+            let end = first_utf8(bytes).unwrap_or(bytes.len());
+            return (bytes[..end].iter().copied().map(char::from).collect(), end == bytes.len());
+        }
+        // Two bytes of UTF-16 become at most three, and a character may have begun in the last piece.
+        let mut piece = String::with_capacity(2 * bytes.len() + 16);
+        let (result, _) =
+            self.decoder.decode_to_string_without_replacement(bytes, &mut piece, self.is_at_end);
+        (piece, result == DecoderResult::InputEmpty)
+    }
+
+    fn why_invalid(&self) -> String {
+        if self.is_latin1() {
+            return "the file mixes Latin-1 and UTF-8; save it as UTF-8".to_owned();
+        }
+        let encoding = self.decoder.encoding().name();
+        let is_unnamed = self.options.format.or(super::detect::by_name(&self.options.file_name)).is_none();
+        let advice = if is_unnamed { ", or add --format properties if it is Java's" } else { "" };
+        format!(
+            "not valid {encoding}: the file is binary, cut, or has text in an encoding like Latin-1; save it as UTF-8{advice}"
+        )
+    }
+
+    fn append(&mut self, piece: &str) -> Result<()> {
+        let Some(comments) = &mut self.comments else {
+            self.buffer += piece;
+            return Ok(());
+        };
+        self.buffer += &comments.blank(piece);
+        if self.is_at_end {
+            self.buffer += comments.finish()?;
+        }
+        Ok(())
     }
 
     /// The next line without its end, after its number.
@@ -114,6 +180,18 @@ impl<'a> Text<'a> {
             self.line = self.line.saturating_add(u32::from(*c == '\n'));
         }))
     }
+}
+
+/// The offset of the first valid character of UTF-8 beyond ASCII.
+fn first_utf8(bytes: &[u8]) -> Option<usize> {
+    let mut offset = 0;
+    for chunk in bytes.utf8_chunks() {
+        if let Some(at) = chunk.valid().bytes().position(|byte| !byte.is_ascii()) {
+            return Some(offset + at);
+        }
+        offset += chunk.valid().len() + chunk.invalid().len();
+    }
+    None
 }
 
 /// Limits what a reader collects for one key.

@@ -79,6 +79,10 @@ fn invalid(error: &ScanError) -> Error {
     let line = error.marker().line() as u32;
     match error.kind() {
         ErrorKind::RecursionLimitExceeded => too_deep(line),
+        ErrorKind::UnexpectedCharacter { character: '@' } => Error::at(
+            line,
+            "not valid YAML: text that begins with @ needs quotes; quote it, or let Maven fill in its @placeholder@ first",
+        ),
         _ => Error::at(line, format!("not valid YAML: {}", error.info())),
     }
 }
@@ -95,20 +99,14 @@ impl Reader<'_> {
                 continue;
             }
             count += 1;
-            match sink.options.document {
-                None if count > 1 => {
-                    return Err(Error::at(
-                        self.line,
-                        "a second YAML document begins; choose one, as with --document 1",
-                    ));
-                }
-                Some(wanted) if wanted != count => self.skip(&first)?,
-                _ => self.node(first, &sink.root(self.line), sink)?,
+            if sink.options.document.is_some_and(|wanted| wanted != count) {
+                self.skip(&first)?;
+            } else {
+                sink.begin_document(self.line);
+                self.node(first, &sink.root(self.line), sink)?;
             }
         }
-        if sink.options.document > Some(count) {
-            return Err(Error::new(format!("--document can be at most {count} for this file")));
-        }
+        sink.check_document(count)?;
         if let Some(line) = self.tagged {
             sink.note("tags like !name are dropped from here on, and their values imported", line);
         }
@@ -120,7 +118,7 @@ impl Reader<'_> {
             Token::Scalar { text, is_plain: true } if is_null(&text) => sink.value(path, b""),
             Token::Scalar { text, .. } => sink.value(path, &text),
             Token::Map => sink.nest(path, |sink| self.map(path, sink, &mut HashSet::new(), 0)),
-            Token::List => sink.nest(path, |sink| {
+            Token::List => sink.list(path, |sink| {
                 for position in 0u64.. {
                     let Some(first) = self.item()? else { break };
                     self.node(first, &sink.child(path, position.to_string(), self.line)?, sink)?;

@@ -1,5 +1,5 @@
 use super::*;
-use dtkv_transfer::Counts;
+use dtkv_transfer::{Action, Counts, Stage};
 
 const PLAIN: DiffOptions = DiffOptions { prune: false, if_absent: false, partition_depth: 0 };
 const PRUNE: DiffOptions = DiffOptions { prune: true, ..PLAIN };
@@ -84,11 +84,54 @@ fn small_file_does_not_list_the_whole_store() {
     assert_eq!(diff.lookups().into_iter().map(|lookup| lookup.key).collect::<Vec<_>>(), [b"a", b"b"]);
 }
 
+#[test]
+fn difference_is_shown_where_it_is() {
+    let between = |old: &[u8], new: &str| {
+        let mut store = Tree::of("a=1 z=1");
+        store.put(b"k", Some(old.into()));
+        let file = format!(r#"{{"a": 2, "k": {new:?}, "z": 2}}"#);
+        let diff = Diff::new(dtkv_transfer::read(file.as_bytes(), &named("")).unwrap(), PLAIN).unwrap();
+        let found = store.compare(diff.with_differences()).unwrap().difference(b"k").unwrap().unwrap();
+        (found.line, format!("{} {}", found.old, found.new), found.has_more)
+    };
+    let (long, near) = ("é".repeat(500), "é".repeat(19));
+    assert_eq!(between(b"80", "8080"), (1, "80 8080".into(), false));
+    assert_eq!(between(b"a\xff", "ab"), (1, "0x61ff 0x6162".into(), false));
+    assert_eq!(
+        between(format!("{long}\nä").as_bytes(), &format!("{long}\nö")),
+        (2, format!("…{near}\nä …{near}\nö"), false)
+    );
+    assert!(!between(format!("1{long}1").as_bytes(), &format!("2{long}1")).2);
+    assert!(between(format!("1{long}1").as_bytes(), &format!("2{long}2")).2);
+}
+
+/// What a node would count against a quota.
+fn usage(tree: &Tree) -> u64 {
+    tree.nodes().map(|node| 176 + node.key.len() + node.value.map_or(0, |value| value.len())).sum::<usize>()
+        as u64
+}
+
 fn crowded() -> impl Strategy<Value = Tree> {
     trees(keys("a|a-|!|%value"), prop::option::of(bytes("[12]?")))
 }
 
 proptest! {
+    #[test]
+    fn making_room_first_ends_the_same_and_as_estimated(mut store in crowded(), wanted in crowded(), prune: bool) {
+        let plan = store.plan(wanted.export(Format::Jsonl, None).0, &named(""), DiffOptions { prune, ..PLAIN }).unwrap();
+        let (before, sizes, mut usual) = (usage(&store), plan.sizes(), store.clone());
+        usual.apply(&plan, usize::MAX);
+        store.apply_changes(&plan, plan.writes_of(Stage::MakeRoom).chain(plan.removals_of(Stage::MakeRoom)));
+        prop_assert_eq!(usage(&store), before - sizes.freed);
+        let moves = plan.changes().filter(|change| change.as_ref().unwrap().action == Action::Moved);
+        let rest = plan.writes_of(Stage::Rest).chain(plan.removals_of(Stage::Rest));
+        store.apply_changes(&plan, moves.chain(rest).chain(plan.collapses()));
+        prop_assert_eq!(&store, &usual);
+        if plan.counts().moved == 0 {
+            prop_assert_eq!(usage(&store), before - sizes.freed + sizes.added);
+        }
+    }
+
     #[test]
     fn interrupted_import_ends_like_a_whole_one(mut store in crowded(), wanted in crowded(), steps in 0..20usize, prune: bool) {
         let (file, _) = wanted.export(Format::Jsonl, None);

@@ -4,13 +4,22 @@ use prop::option;
 use std::process::Command;
 
 const NAME: &str =
-    r"a|a-|no|<<|key|value|header|dtkv_export|(%|%2E|%20|%0A|%25|[!-\-/-~]|[é😀\u{85}\u{feff}]){1,3}";
+    r"a|a-|no|<<|key|value|header|dtkv_export|(%|%2E|%20|%0A|%25|25|20|[!-\-/-~]|[é😀\u{85}\u{feff}]){1,3}";
 const TEXT: &str = r#"null|~|1\.10|([ \n\\'"$#=:]|[\x00-\x7f]|[é😀\u{85}\u{2028}\u{feff}\u{ffff}]){0,8}"#;
 const BINARY: &str = "(?s-u:.){0,5}";
 
 fn round_trip(tree: &Tree, format: Format) {
     let (file, _) = tree.export(format, None);
     assert_eq!(import(&file, &named("")).as_ref(), Ok(tree), "{file}");
+}
+
+fn with_lists(tree: &Tree, format: Format) -> (String, Exported) {
+    let mut file = Vec::new();
+    let mut exporter =
+        Exporter::with_lists(&mut file, ExportOptions { format, ..ExportOptions::default() }).unwrap();
+    tree.nodes().for_each(|node| exporter.add(&node).unwrap());
+    let exported = exporter.finish().unwrap();
+    (String::from_utf8(file).unwrap(), exported)
 }
 
 proptest! {
@@ -23,6 +32,21 @@ proptest! {
     fn nested_formats_hold_all_text(tree in trees(keys(&format!("{NAME}|%value")), option::of(bytes(TEXT)))) {
         round_trip(&tree, Format::Json);
         round_trip(&tree, Format::Yaml);
+    }
+
+    #[test]
+    fn names_come_back_as_they_went_in(top in "(%|25|20|2E|0A| |a){0,4}", nested in r"(%|25|20|2E|0A| |a|\.){0,4}") {
+        let file = format!("{{\n  \"{top}\": {{\n    \"{nested}\": \"1\"\n  }}\n}}\n");
+        prop_assert_eq!(import(&file, &named("a.json")).unwrap().export(Format::Json, None).0, file);
+    }
+
+    #[test]
+    fn trees_with_lists_come_back(tree in trees(keys("0|0|1|2|00|a"), option::of(bytes(TEXT)))) {
+        for format in [Format::Json, Format::Yaml] {
+            let (file, _) = with_lists(&tree, format);
+            let options = ReadOptions { format: Some(format), ..named("") };
+            prop_assert_eq!(import(&file, &options), Ok(tree.clone()), "{}", file);
+        }
     }
 
     #[test]
@@ -84,5 +108,54 @@ fn shells_read_variables_as_text() {
     for shell in ["sh", "bash"] {
         let output = Command::new(shell).env("LC_ALL", "C").args(["-c", &script]).output().unwrap();
         assert_eq!((output.stdout, output.stderr), (value.into(), Vec::new()), "{shell}");
+    }
+}
+
+#[test]
+fn lists_come_back_in_their_order() {
+    let items: String = (0..12).map(|n| format!("\n  - \"v{n}\"")).collect();
+    let file = format!(
+        "empty: []\ngap:\n  \"0\": \"a\"\n  \"2\": \"b\"\nlong:{items}\nmaps:\n  - a: \"1\"\n    b:\n      - - \"2\"\n  - \"3\"\n"
+    );
+    let tree = import(&file, &named("a.yaml")).unwrap();
+    let (written, exported) = with_lists(&tree, Format::Yaml);
+    assert_eq!(written, file);
+    assert!(exported.notes.concat().ends_with("may have been {} (empty)"));
+    assert!(tree.export(Format::Yaml, None).1.notes.concat().contains("--lists"));
+    assert_eq!(
+        with_lists(&Tree::of("0=a 1.b=c"), Format::Json).0,
+        "[\n  \"a\",\n  {\n    \"b\": \"c\"\n  }\n]\n"
+    );
+    let flat = ExportOptions { format: Format::Properties, ..ExportOptions::default() };
+    assert!(Exporter::with_lists(Vec::new(), flat).is_err());
+}
+
+#[test]
+fn only_names_that_look_like_escapes_get_other_keys() {
+    let file = r#"{"a%2Eb": {"%": 1, "x%20y": 2, "100%": 3, "100%25": 4, "%2F": 5, "%value": 6}}"#;
+    let keys = "a%2Eb.%25=1 a%2Eb.x%2520y=2 a%2Eb.100%=3 a%2Eb.100%25=4 a%2Eb.%2F=5 a%2Eb.%value=6";
+    assert_eq!(import(file, &named("a.json")), Ok(Tree::of(keys)));
+    assert_eq!(import("key,value\nx%20y.%,1", &named("a.csv")), Ok(Tree::of("x%20y.%=1")));
+    let (_, exported) = Tree::of("level.org%2Ehibernate=1").export(Format::Properties, None);
+    assert!(exported.notes.concat().contains("--separator ."));
+}
+
+#[test]
+fn variables_are_quoted_for_all_readers_or_get_a_note() {
+    for (name, value, quoted, note) in [
+        ("A", r#"$a `b` "c" \d"#, r#"'$a `b` "c" \d'"#, None),
+        ("A", r#"it's "x""#, r#""it's \"x\"""#, None),
+        ("A", r"\\host", r#""\\\\host""#, None),
+        ("A", r"C:\", r#""C:\\""#, None),
+        ("A", "${B}", "'${B}'", Some("python-dotenv expands")),
+        ("A", "'$", r#""'\$""#, Some("python-dotenv misreads")),
+        ("A", "'`", r#""'\`""#, Some("python-dotenv and Compose")),
+        ("UID", "1", "'1'", Some("bash cannot")),
+    ] {
+        let mut tree = Tree::default();
+        tree.put(name.as_bytes(), Some(value.into()));
+        let (file, Exported { notes, .. }) = tree.export(Format::Env, None);
+        assert_eq!(file, format!("{name}={quoted}\n"));
+        assert!(note.map_or(notes.is_empty(), |note| notes.concat().starts_with(note)), "{value}: {notes:?}");
     }
 }

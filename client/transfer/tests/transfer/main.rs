@@ -3,12 +3,15 @@
 #![allow(clippy::unwrap_used)]
 
 mod diff;
+mod documents;
 mod export;
 mod names;
 mod read;
 
 use dtkv_contract::Node;
-use dtkv_transfer::{Diff, DiffOptions, Error, ExportOptions, Exported, Exporter, Format, Plan, ReadOptions};
+use dtkv_transfer::{
+    Change, Diff, DiffOptions, Error, ExportOptions, Exported, Exporter, Format, Plan, ReadOptions,
+};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -61,7 +64,10 @@ impl Tree {
     }
 
     fn plan(&self, file: impl AsRef<[u8]>, read: &ReadOptions, options: DiffOptions) -> Result<Plan, Error> {
-        let mut diff = Diff::new(dtkv_transfer::read(file.as_ref(), read)?, options)?;
+        self.compare(Diff::new(dtkv_transfer::read(file.as_ref(), read)?, options)?)
+    }
+
+    fn compare(&self, mut diff: Diff) -> Result<Plan, Error> {
         for lookup in diff.lookups() {
             for node in self.nodes() {
                 let is_below =
@@ -76,9 +82,13 @@ impl Tree {
 
     /// Applies the first steps of a plan.
     fn apply(&mut self, plan: &Plan, steps: usize) {
-        use dtkv_transfer::{Action, Change, own_value};
+        self.apply_changes(plan, plan.changes().take(steps));
+    }
+
+    fn apply_changes(&mut self, plan: &Plan, changes: impl Iterator<Item = std::io::Result<Change>>) {
+        use dtkv_transfer::{Action, own_value};
         let mut moves = plan.moves();
-        for Change { action, key, value, .. } in plan.changes().take(steps).map(Result::unwrap) {
+        for Change { action, key, value, .. } in changes.map(Result::unwrap) {
             match action {
                 Action::Removed => self.remove(&key),
                 Action::Moved => {
@@ -115,6 +125,10 @@ fn import(file: impl AsRef<[u8]>, options: &ReadOptions) -> Result<Tree, Error> 
     let mut tree = Tree::default();
     tree.apply(&tree.plan(file, options, DiffOptions::default())?, usize::MAX);
     Ok(tree)
+}
+
+fn notes(file: impl AsRef<[u8]>, name: &str) -> String {
+    Tree::default().plan(file, &named(name), DiffOptions::default()).unwrap().notes().join("\n")
 }
 
 fn trees(

@@ -39,6 +39,21 @@ const FILES: &[(&str, &str, &str)] = &[
     ),
     ("a.csv", "key,value\na.b,\"1,\"\"2\"\n\nc,\n", "a.b=1,\"2 c="),
     ("a.csv", "Settings;;\n\nNote;\"Value\";Key\n\"x\ny\";1,5;a\n;;\n", "a=1,5"),
+    ("a.csv", "key, value\na, 1\n \n\"b\" , \"x,\"\"y\" \nc,\t\n", "a=1 b=x,\"y c="),
+    ("a.csv", "value ; key\n1,5   ; a\n", "a=1,5"),
+    (
+        "appsettings.json",
+        "// \"é\n/** {\n*/{\"a\": \"http://x/*\\\"//\", // */\n\"l\": [1, /**/ 2,],\n\"m\": {\"n\"/* : */: 1,}, }//",
+        "a=http://x/*\"// l.0=1 l.1=2 m.n=1",
+    ),
+    (".env", "A='it\\'s'\nB='\\'x\\''\nC='C:\\' # c\nD='a\\'\\''b'\n", "A=it's B='x' C=C:\\ D=a\\'b"),
+    (
+        "gateway.json",
+        r#"{"header":{"cluster_id":"7","raft_term":"2"},"kvs":[{"key":"YQ==","mod_revision":"2","value":"MQ=="},{"key":"bA==","lease":"7"}],"count":"2"}"#,
+        "a=1",
+    ),
+    ("a.yml", "--- # web\na:\n  b: 1\n--- # database\na:\n  c: 2\n", "a.b=1 a.c=2"),
+    ("a.properties", "a.b=1\n#---\nspring.config.activate.on-profile=dev\na.b=2\n", "a.b=1"),
     (
         "consul.json",
         r#"[{"key":"app/","flags":0,"value":""},{"key":"app/a.b","flags":0,"value":null},{"key":"e/","flags":0,"value":null}]"#,
@@ -100,9 +115,13 @@ fn notes_point_at_what_may_be_unintended() {
         ("a.env", "export A=1 B=2", "rest of its line"),
         ("a.env", "A=1\\\nB=2", "rest of its line"),
         ("a.csv", "key,value\n#a,1", "no comments"),
+        ("a.csv", "key, value\na, 1", "all rows lose theirs"),
+        ("a.yaml", "level:\n  org.hibernate: debug", "--separator ."),
+        ("appsettings.json", r#"{"Logging:Level": 1}"#, "--separator :"),
+        ("a.json", r#"{"/my%20file": 1}"#, "becomes %25"),
     ] {
-        let notes = Tree::default().plan(file, &named(name), DiffOptions::default()).unwrap().notes();
-        assert!(notes.concat().contains(note), "{file}: {notes:?}");
+        let notes = notes(file, name);
+        assert!(notes.contains(note), "{file}: {notes}");
     }
 }
 
@@ -138,7 +157,15 @@ fn doubtful_files_are_refused_with_line_and_cause() {
     refused("a.csv", "key,value\na,1,5", "line 2: the cells do not match");
     refused("a.csv", "key,value\na,\"1\nb,\"2\"", "line 2: a quote is not closed");
     refused("a.json", "{\"a\": {\"b\": 1},\n\"a.b\": 2}", "line 2: a.b has another value on line 1");
-    refused("a.json", "{\n\"a\": 1,\n}", "line 3: not valid JSON");
+    refused("a.json", "{ /*\n*/ \"a\": 1,\n,}", "line 3: not valid JSON");
+    refused("a.json", "{\"a\": 1}\n/* {\n}", "line 2: a comment is never closed");
+    refused("a.json", "{\"a\": 1 / 2}", "line 1: not valid JSON");
+    refused("a.json", "{\"a\": 1}/", "line 1: text follows");
+    refused(
+        "a.yaml",
+        "a:\n  v: @project.version@",
+        "line 2: not valid YAML: text that begins with @ needs quotes",
+    );
     refused("a.json", "{\n\"a\": 1}\n{}", "line 3: text follows");
     refused("a.json", r#"[{"key": "a", "value": "MQ=="}]"#, "--format consul");
     refused("a.json", r#"{"header":{"raft_term":1},"kvs":[{"key":"YQ=="}]}"#, "--keys-only");
@@ -147,7 +174,7 @@ fn doubtful_files_are_refused_with_line_and_cause() {
         "{\"key\":\"a\",\"value\":1}\n{\"key\":\"b\"}",
         "line 2: an entry has no field \"value\"",
     );
-    refused("a.yaml", "a: 1\n---\nb: 2", "line 3: a second YAML document");
+    refused("a.yaml", "a: 1\n---\na: 2", "line 3: a is also in an earlier document, on line 1");
     refused("a.yaml", "A=1\nB=2", "line 1: a value has no key");
     refused("a.toml", "a = 1\nb = x", "line 2: not valid TOML");
 }
@@ -183,6 +210,43 @@ fn characters_and_line_ends_can_span_the_pieces_of_a_file() {
         assert_eq!(import(file, &named("a.properties")), Ok(Tree::of("a=é😀")));
     }
     refused("a.yaml", format!("a: 1\n#{}\n\0", "x".repeat(300_000)), "line 3: a zero byte");
+}
+
+#[test]
+fn comments_can_span_the_pieces_of_a_file() {
+    for shift in 0..16 {
+        let file = format!("{{{}/**/\"\\\"//\":1,//\n}}", " ".repeat((256 << 10) - 1 - shift));
+        assert_eq!(import(file, &named("a.json")), Ok(Tree::of("\"//=1")));
+    }
+}
+
+#[test]
+fn blanks_in_quotes_stay_in_a_padded_table() {
+    let tree = import("key, value\na, \" x \"\nb, y z ", &named("a.csv")).unwrap();
+    assert!(tree.0.into_values().flatten().eq([&b" x "[..], b"y z"]));
+}
+
+#[test]
+fn properties_may_be_in_latin_1() {
+    let file = b"# Gr\xfc\xdfe\r\na=caf\xe9\r\n";
+    assert_eq!(import(file, &named("a.properties")), Ok(Tree::of("a=café")));
+    assert!(notes(file, "a.properties").contains("read as Latin-1, as in Java (line 2)"));
+    for shift in 0..4 {
+        let comment = format!("#{}\na=", "x".repeat((256 << 10) - 4 - shift));
+        assert_eq!(
+            import([comment.as_bytes(), b"\xe9"].concat(), &named("a.properties")),
+            Ok(Tree::of("a=é"))
+        );
+        assert_eq!(import(comment + "😀", &named("a.properties")), Ok(Tree::of("a=😀")));
+    }
+    refused("-", file, "--format properties");
+    refused("a.properties", b"a=5 \x80", "line 1: neither UTF-8 nor Latin-1");
+    refused("a.properties", b"a=\xc3\xa9\nb=\xe9\n", "line 2: not valid UTF-8");
+    refused(
+        "a.properties",
+        [b"a=\xe9\n#", &[b'x'; 300_000][..], "\nb=é".as_bytes()].concat(),
+        "line 3: the file mixes",
+    );
 }
 
 #[test]
