@@ -60,6 +60,13 @@ async fn they_keep_to_rights_and_limits() -> Result<()> {
     let file = r#"-d '{"a": 1, "b": 2, "c": 3}'"#;
     curl.steps(&[
         (file, "import/shop.own", 200, r#""created":3"#),
+        (
+            "-d 'l: [a]\n---\nspring.profiles: eu\nl: [b]'",
+            "import/shop.own.spring?profile=prod,eu",
+            200,
+            "overrides",
+        ),
+        ("", "export/shop.own.spring?file_format=yaml&lists", 200, r#"l:\n  - \"b\""#),
         (file, "import/shop.shared?dry_run", 200, r#""created":3"#),
         (file, "import/shop.shared", 403, "did_not_happen"),
         (file, "import/shop?dry_run", 403, ""),

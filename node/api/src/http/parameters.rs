@@ -102,8 +102,12 @@ parameters! {
     PREFIX = "prefix", Kind::Text;
     /// Every key in the file begins with this, and loses it.
     STRIP_PREFIX = "strip_prefix", Kind::Text;
-    /// Which document to read, if a YAML file has several.
+    /// Reads only this document of a YAML or properties file, instead of merging them.
     DOCUMENT = "document", Kind::Number(1, u32::MAX as u64);
+    /// The active profiles of Spring Boot, with commas between them. Default: those that the file activates.
+    PROFILE = "profile", Kind::Text;
+    /// In nested JSON and YAML, a directory with exactly the children `0` to `n`, or with none, becomes a list.
+    LISTS = "lists", Kind::Flag;
     /// Only reports what would change.
     DRY_RUN = "dry_run", Kind::Flag;
     /// Reports whole values in `changes`, instead of their first 256 bytes.

@@ -94,11 +94,11 @@ routes! {
         txn::commit, json::<txn::Transaction>() => txn::TransactionResult;
 
     /// Returns the permanent keys of a directory as a file.
-    Export: GET "/v1/groups/{group}/export/{key}" [FILE_FORMAT, SEPARATOR, PREFIX]
+    Export: GET "/v1/groups/{group}/export/{key}" [FILE_FORMAT, SEPARATOR, PREFIX, LISTS]
         export::run, Takes::Nothing => export::ExportResult;
     /// Writes the keys of a file into a directory. It is not atomic, and can be repeated.
     Import: POST "/v1/groups/{group}/import/{key}"
-        [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, DRY_RUN, WHOLE_VALUES, IF_ABSENT, PRUNE, PLAN]
+        [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, PROFILE, DRY_RUN, WHOLE_VALUES, IF_ABSENT, PRUNE, PLAN]
         import::run, Takes::File => import::ImportResult;
 
     /// Shows who holds a lock and who waits for it.

@@ -2,7 +2,7 @@
 
 use super::{BYTES_MAX, Transfer, file_format, text, too_large};
 use crate::http::exchange::Exchange;
-use crate::http::parameters::{PREFIX, SEPARATOR};
+use crate::http::parameters::{LISTS, PREFIX, SEPARATOR};
 use crate::http::problem::ProblemDetails;
 use crate::http::reply::{self, HttpResult};
 use bytes::BufMut;
@@ -16,6 +16,8 @@ use std::io;
 
 /// Leaves room for quoting and base64.
 const FILE_BYTES_MAX: usize = 2 * BYTES_MAX;
+/// To find lists, the exporter keeps a tree of its own.
+const LISTED_NODE_BYTES: usize = 256;
 
 #[derive(Serialize, JsonSchema)]
 pub struct ExportResult {
@@ -42,12 +44,18 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     if nodes.is_empty() {
         return Err(ProblemDetails::from(Code::NotFound).at(&exchange.key));
     }
-    transfer.compute(move || Ok(reply::json(&write(&nodes, options).map_err(refusal)?))).await
+    let has_lists = exchange.query.flag(LISTS);
+    if has_lists {
+        transfer.check_memory(LISTED_NODE_BYTES * nodes.len() + FILE_BYTES_MAX)?;
+    }
+    transfer.compute(move || Ok(reply::json(&write(&nodes, options, has_lists).map_err(refusal)?))).await
 }
 
-fn write(nodes: &[Node], options: ExportOptions) -> io::Result<ExportResult> {
+fn write(nodes: &[Node], options: ExportOptions, has_lists: bool) -> io::Result<ExportResult> {
     let mut file = Vec::new();
-    let mut exporter = Exporter::new((&mut file).limit(FILE_BYTES_MAX).writer(), options)?;
+    let to = (&mut file).limit(FILE_BYTES_MAX).writer();
+    let mut exporter =
+        if has_lists { Exporter::with_lists(to, options)? } else { Exporter::new(to, options)? };
     nodes.iter().try_for_each(|node| exporter.add(node))?;
     let Exported { keys, omitted, notes } = exporter.finish()?;
     Ok(ExportResult { content: String::from_utf8(file).map_err(io::Error::other)?, keys, omitted, notes })

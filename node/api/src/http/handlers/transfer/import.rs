@@ -5,7 +5,7 @@ use super::forecast::Forecast;
 use super::{BYTES_MAX, KEYS_MAX, Transfer, file_format, text};
 use crate::http::exchange::Exchange;
 use crate::http::parameters::{
-    DOCUMENT, DRY_RUN, FILE_NAME, IF_ABSENT, PLAN, PRUNE, SEPARATOR, STRIP_PREFIX, WHOLE_VALUES,
+    DOCUMENT, DRY_RUN, FILE_NAME, IF_ABSENT, PLAN, PROFILE, PRUNE, SEPARATOR, STRIP_PREFIX, WHOLE_VALUES,
 };
 use crate::http::problem::ProblemDetails;
 use crate::http::reply::{self, HttpResult};
@@ -120,6 +120,8 @@ async fn parse(transfer: &Transfer<'_>) -> Result<(Format, Vec<Lookup>, Diff), P
         keys_max: KEYS_MAX,
         ..ReadOptions::default()
     };
+    let names = text(exchange, PROFILE)?;
+    let profiles: Vec<String> = names.iter().flat_map(|names| names.split(',')).map(str::to_owned).collect();
     let comparing = DiffOptions {
         prune: exchange.query.flag(PRUNE),
         if_absent: exchange.query.flag(IF_ABSENT),
@@ -128,7 +130,7 @@ async fn parse(transfer: &Transfer<'_>) -> Result<(Format, Vec<Lookup>, Diff), P
     let file = exchange.body.clone();
     transfer.check_memory((PARSER_BYTES_PER_BYTE * file.len()).min(PARSER_BYTES_MAX))?;
     let work = move || {
-        let document = dtkv_transfer::read(&file[..], &reading)?;
+        let document = dtkv_transfer::read_with_profiles(&file[..], &reading, &profiles)?;
         let (format, diff) = (document.format(), Diff::new(document, comparing)?);
         Ok((format, diff.lookups(), diff))
     };
