@@ -1,7 +1,7 @@
 //! Arguments of the commands for keyspaces.
 
+use super::values::parse_size;
 use clap::{Subcommand, value_parser};
-use dtkv_backup::create::ByteSize;
 use dtkv_client::admin::GiveUp;
 
 #[derive(Debug, Subcommand)]
@@ -32,7 +32,7 @@ Examples:
         /// Let shards split by themselves until there are this many
         #[arg(long, default_value = "none", value_parser = parse_maximum, value_name = "N")]
         max_shards: u32,
-        /// Limit for the size of all shards together, like 8GiB
+        /// Limit for the size of all shards together, like 8GiB, 8Gi or 1G (which is 1000 MB)
         #[arg(long, default_value = "none", value_parser = parse_quota, value_name = "SIZE")]
         quota: u64,
         /// Number of voters of each shard; default: 3, or all nodes if there are fewer
@@ -63,7 +63,7 @@ Examples:
     Set {
         /// Name of the keyspace
         name: String,
-        /// Limit for the size of all shards together, like 8GiB, or none
+        /// Limit for the size of all shards together, like 8GiB, 8Gi or 1G (which is 1000 MB), or none
         #[arg(long, value_parser = parse_quota, value_name = "SIZE", required_unless_present_any = ["shards", "max_shards", "partition_depth"])]
         quota: Option<u64>,
         /// Split shards until there are this many, up to 64
@@ -136,10 +136,10 @@ fn parse_maximum(text: &str) -> Result<u32, &'static str> {
 }
 
 fn parse_quota(text: &str) -> Result<u64, &'static str> {
-    match text.parse::<ByteSize>() {
+    match parse_size(text) {
         _ if text == "none" => Ok(0),
         // People may take 0 for a quota that allows nothing.
-        Ok(ByteSize(bytes @ 1..)) => Ok(bytes as u64),
-        _ => Err("expected a whole number above 0 with a unit, like 512MiB or 8GiB, or none"),
+        Some(bytes @ 1..) => Ok(bytes),
+        _ => Err("expected a size above 0, like 512MiB, 8Gi or 1.5G, or none"),
     }
 }

@@ -23,10 +23,15 @@ atomic; after an interruption, run it again. Values keep the text that was writt
 empty. Dots and blanks in names are escaped (node%2Eexample), and a key that also has children
 keeps its value in the child %value.
 
---prune removes keys only after all writes have succeeded, and never temporary nodes or locks.
+The documents of a YAML or properties file are merged as Spring Boot does it, for the profiles of
+--profile, or else those that the file activates.
+
+--prune removes keys only after all writes have succeeded, unless the quota has no room for both;
+never temporary nodes or locks. An import that would exceed the quota stops before its first write.
 
 Examples:
   dtkv import application.yaml --under app --dry-run
+  dtkv import application.yaml --under app --separator . --profile prod,eu
   dtkv import app.jsonl --under app --prune --yes
   dtkv import defaults.env --under app --if-absent
   dtkv import etcd.json --strip-prefix /
@@ -40,7 +45,7 @@ pub struct ImportArgs {
     /// Format of the file; recognized by its name and content unless given
     #[arg(long, value_parser = one_of(&Format::ALL))]
     pub format: Option<Format>,
-    /// Show every difference with its values, and change nothing
+    /// Show every difference with its values, and the use of the quota; change nothing
     #[arg(long)]
     pub dry_run: bool,
     /// Remove the permanent keys below --under that the file does not have
@@ -58,9 +63,12 @@ pub struct ImportArgs {
     /// Remove this from the beginning of every key in the file
     #[arg(long, value_name = "TEXT")]
     pub strip_prefix: Option<String>,
-    /// Which of several YAML documents to import, counted from 1
+    /// Import only this document of a YAML or properties file, counted from 1
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     pub document: Option<u32>,
+    /// Active profiles of Spring Boot, instead of the file's spring.profiles.active
+    #[arg(long, value_delimiter = ',', value_name = "NAME", conflicts_with = "document")]
+    pub profile: Vec<String>,
     /// Import keys with a lease of etcd or a session of Consul too, as permanent ones
     #[arg(long)]
     pub keep_leased: bool,
@@ -76,7 +84,7 @@ another format cannot hold a value, a note names its key and the exit code is 1.
 and locks are left out. Pages are read one after another, so an export is not a snapshot.
 
 Examples:
-  dtkv export app --format yaml
+  dtkv export app --format yaml --lists
   dtkv -K config export --format jsonl > config.jsonl
   dtkv export app.db --format env > db.env
   dtkv export --separator /")]
@@ -93,4 +101,7 @@ pub struct ExportArgs {
     /// Write flat keys that begin with this
     #[arg(long, value_name = "TEXT")]
     pub prefix: Option<String>,
+    /// In json and yaml, write a directory with exactly the children 0 to n, or with none, as a list
+    #[arg(long, conflicts_with_all = ["separator", "prefix"])]
+    pub lists: bool,
 }

@@ -12,12 +12,16 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use std::io::{self, BufWriter};
 
 pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandError> {
-    let ExportArgs { key, format, separator, prefix } = args;
+    let ExportArgs { key, format, separator, prefix, lists } = args;
     let group = context.group();
     let top = group.get(&key.0).await?.ok_or_else(|| Error::refused(Code::NotFound).context(&key.0))?;
     let options =
         ExportOptions { format, under: key.0.into_bytes(), separator, prefix: prefix.unwrap_or_default() };
-    let mut exporter = Exporter::new(BufWriter::new(io::stdout()), options)?;
+    let to = BufWriter::new(io::stdout());
+    let mut exporter = match lists {
+        true => Exporter::with_lists(to, options).map_err(|error| CommandError::usage(error.to_string()))?,
+        false => Exporter::new(to, options)?,
+    };
     let mut nodes = tree(&group, top);
     let cut = |error| CommandError::from(error).then("The output is incomplete; export again.");
     let mut written = Ok(());

@@ -2,6 +2,7 @@
 
 mod apply;
 mod progress;
+mod quota;
 mod report;
 
 use super::admin::confirm::confirm;
@@ -10,6 +11,7 @@ use crate::args::ImportArgs;
 use crate::context::Context;
 use crate::input::source;
 use crate::output::count;
+use apply::Order;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::v1::{Code, failure::Reason};
@@ -17,6 +19,7 @@ use dtkv_client::{Consistency, Error, Group};
 use dtkv_transfer::{Diff, DiffOptions, Document, Lookup, Plan, ReadOptions};
 use futures::TryStreamExt;
 use progress::Progress;
+use quota::Quota;
 use report::Report;
 
 pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandError> {
@@ -29,20 +32,26 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
     let group = group.with_consistency(Consistency::Linearizable).with_empty_values();
     let document = read(&args)?;
     let format = document.format().name();
-    let plan = compare(&group, document, &args).await?;
+    let keyspace = group.keyspace().await?.unwrap_or_default();
+    let plan = compare(&group, document, keyspace.partition_depth, &args).await?;
     let mut report = Report::new(&plan, format, args.dry_run);
-    if context.is_for_people() {
+    report.quota = quota::compare(context, &keyspace, &plan, &args, &mut report.notes).await;
+    let order = report.quota.as_ref().map_or(Ok(Order::Usual), Quota::order);
+    if context.is_for_people() && (args.dry_run || order.is_ok()) {
         report.print_changes()?;
     }
     print_notes(&report.notes);
-    if !args.dry_run {
-        if report.counts.removed > 0 {
-            let under = if args.under.0.is_empty() { "the root" } else { &args.under.0 };
-            let keys = count(report.counts.removed, "key");
-            confirm(args.yes, &format!("--prune will remove {keys} below {under} in {group}."))?;
-        }
-        report.counts = apply::run(&group, &plan, args.if_absent).await?;
+    if args.dry_run {
+        report.print(context.settings.layout)?;
+        return order.map(|_| Exit::Done);
     }
+    let order = order?;
+    if report.counts.removed > 0 {
+        let under = if args.under.0.is_empty() { "the root" } else { &args.under.0 };
+        let keys = count(report.counts.removed, "key");
+        confirm(args.yes, &format!("--prune will remove {keys} below {under} in {group}."))?;
+    }
+    report.counts = apply::run(&group, &plan, args.if_absent, order).await?;
     report.print(context.settings.layout)?;
     Ok(Exit::Done)
 }
@@ -63,7 +72,7 @@ fn read(args: &ImportArgs) -> Result<Document, CommandError> {
     let bytes = std::fs::metadata(&args.file).map_or(0, |file| file.len());
     options
         .check_size(bytes)
-        .and_then(|()| dtkv_transfer::read(from, &options))
+        .and_then(|()| dtkv_transfer::read_with_profiles(from, &options, &args.profile))
         .map_err(|error| invalid(args, &error))
 }
 
@@ -71,10 +80,17 @@ fn invalid(args: &ImportArgs, error: &dtkv_transfer::Error) -> CommandError {
     source::invalid(&args.file, error).then("Nothing was changed.")
 }
 
-async fn compare(group: &Group, document: Document, args: &ImportArgs) -> Result<Plan, CommandError> {
-    let partition_depth = group.keyspace().await?.map_or(0, |keyspace| keyspace.partition_depth);
+async fn compare(
+    group: &Group,
+    document: Document,
+    partition_depth: u32,
+    args: &ImportArgs,
+) -> Result<Plan, CommandError> {
     let options = DiffOptions { prune: args.prune, if_absent: args.if_absent, partition_depth };
     let mut diff = Diff::new(document, options).map_err(|error| invalid(args, &error))?;
+    if args.dry_run {
+        diff = diff.with_differences();
+    }
     let conflict = |error| CommandError { exit: Exit::Refused, ..invalid(args, &error) };
     let mut progress = Progress::new("compared", None);
     for Lookup { key, is_recursive } in diff.lookups() {

@@ -89,3 +89,37 @@ fn export_fails_if_the_format_loses_a_value() {
     user.fails("export missing", 1, "NOT_FOUND");
     assert_eq!(user.done("export app.port --format env --prefix MY_"), "MY_port='80'\n");
 }
+
+#[test]
+fn dry_run_shows_where_long_values_differ() {
+    let user = User::new();
+    let url = "jdbc:postgresql://orders-primary.databases.svc.cluster.local:5432";
+    user.done(&format!("put url {url}/live"));
+    user.run_with_input(&["put", "text", "-"], b"a b");
+    std::fs::write(user.path("a.yaml"), format!("url: {url}/scratch\ntext: \"a\\nb\"")).unwrap();
+    let preview = r#"~ text = "a b" -> "a\nb"
+~ url = "….cluster.local:5432/live" -> "….cluster.local:5432/scratch" (at byte 67)
+"#;
+    let shown = user.done("import a.yaml --dry-run");
+    assert!(shown.starts_with(preview), "{shown}");
+    let change = user.run("import a.yaml --dry-run -o json").json()["changes"][1].take();
+    assert_eq!(
+        (&change["value"], &change["difference"]["offset"]),
+        (&json!(format!("{url}/scratch")), &json!(66))
+    );
+    assert_eq!(
+        user.run("import a.yaml -o json").json()["changes"][1],
+        json!({"action": "changed", "key": "url"})
+    );
+}
+
+#[test]
+fn a_profile_goes_in_and_its_lists_come_back() {
+    let user = User::new();
+    let file = "hosts: [a, b, c]\n---\nspring.config.activate.on-profile: prod & eu\nhosts: [x, y]\n";
+    std::fs::write(user.path("a.yaml"), file).unwrap();
+    user.done("import a.yaml --under app --profile prod,eu");
+    assert_eq!(user.run("export app --lists").json(), json!({"hosts": ["x", "y"]}));
+    user.fails("import a.yaml --profile=", 2, "--profile takes names");
+    user.fails("export app --lists --format env", 2, "--lists needs the format json or yaml");
+}

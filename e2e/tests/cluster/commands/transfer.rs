@@ -1,8 +1,9 @@
 //! Import and export under the rules of a real store: partitions, temporary nodes, locks and the limits of batches.
 
 use crate::cluster::backups::command::Shell;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use dtkv_e2e::cluster::Cluster;
+use serde_json::Value;
 
 const SCRIPT: &str = r#"
 set -x -o pipefail
@@ -31,6 +32,54 @@ for store in "-g $GROUP" "-K $KEYSPACE"; do
   test "$(dtkv $store export app | tr -d ' \n"')" = '{a:1,empty:{},p1:{},p2:{},value:{b:2}}'
 done
 "#;
+
+/// Each line of `keys` takes about 1.2 KB of the quota.
+const QUOTA_SCRIPT: &str = r#"
+set -x -o pipefail
+export DTKV_TIMEOUT=30s DTKV_KEYSPACE=$KEYSPACE
+keys() { seq $2 | sed "s/.*/$1&.v=$(printf '%0850d' 0)/"; }
+keys old 1500 >old.properties
+keys new 300 >new.properties
+keys next 700 >next.properties
+dtkv keyspace create $KEYSPACE --shards 4 --partition-depth 1 --quota 1 2>&1 | grep 'quota is only 1 byte'
+
+dtkv keyspace set $KEYSPACE --quota 1Mi
+for option in --dry-run --yes; do
+  dtkv import old.properties $option >out 2>&1 && exit 1
+  grep 'exceeds the quota' out
+done
+test "$(dtkv export)" = '{}'
+
+dtkv keyspace set $KEYSPACE --quota 1G
+dtkv import old.properties -o json >imported.json
+dtkv keyspace show -o json >shown.json
+dtkv keyspace set $KEYSPACE --quota 1Mi
+until ! dtkv put probe.v 1 -p; do dtkv rm -r probe; done
+dtkv import new.properties --prune --yes 2>&1 | grep 'removes keys before it writes'
+dtkv export --format properties | sed 1d | sort | cmp - <(sort new.properties)
+
+# It grows, and fits only without the keys that it replaces.
+dtkv import next.properties --prune --dry-run | grep '^quota: '
+dtkv import next.properties --prune --yes
+dtkv export --format properties | sed 1d | sort | cmp - <(sort next.properties)
+"#;
+
+#[tokio::test]
+async fn an_import_fits_into_the_quota_or_changes_nothing() -> Result<()> {
+    let cluster = Cluster::share("transfer-quota", 1).await?;
+    let keyspace = format!("transfer-quota-{}", std::process::id());
+    let mut shell = Shell::new(&cluster)?;
+    shell.set("KEYSPACE", &keyspace);
+    shell.run(QUOTA_SCRIPT).await?;
+    let saved =
+        |name: &str| -> Result<Value> { Ok(serde_json::from_slice(&std::fs::read(shell.path(name))?)?) };
+    let estimated = saved("imported.json")?["quota"]["used_after_bytes"].as_u64();
+    let used = saved("shown.json")?["used_bytes"].as_u64();
+    let is_close = estimated.zip(used).is_some_and(|(estimated, used)| estimated.abs_diff(used) < used / 100);
+    ensure!(is_close, "the import expected {estimated:?} bytes, and the keyspace uses {used:?}");
+    cluster.client().admin().keyspace_destroy(&keyspace).await?;
+    cluster.finish()
+}
 
 #[tokio::test]
 async fn trees_move_between_groups_and_keyspaces_and_prune_spares_what_expires() -> Result<()> {

@@ -20,6 +20,9 @@ use serde_json::{Value, json};
 
 type Outcome = Result<Confirmation, CommandError>;
 
+/// A smaller quota is probably a number whose unit was forgotten.
+const USUAL_QUOTA_BYTES_MIN: u64 = 1 << 20;
+
 const FIXED: &str = "the partition depth is fixed; to change it, create another keyspace and \
                      copy the keys with dtkv backup put-back --from-keyspace";
 
@@ -57,6 +60,7 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
 
 async fn create(context: &Context, new: NewKeyspace) -> Outcome {
     let (entry, is_new) = patient(context).keyspace_create(&new).await.map_err(explained)?;
+    warn_of_small_quota(&entry);
     let (depth, rule) = (entry.partition_depth, "its partition; a transaction or lock stays within one");
     let meaning = match depth {
         0 => "one tree on one shard for good; a transaction or lock can cover any keys".to_owned(),
@@ -88,6 +92,7 @@ async fn set(
     }
     if let Some(quota) = quota {
         entry = admin.keyspace_set_quota(name, quota).await.map_err(explained)?;
+        warn_of_small_quota(&entry);
     }
     if let Some(shards) = shards {
         let progress = |entry: &Keyspace| eprintln!("{} of {shards} shards", entry.shards);
@@ -101,6 +106,16 @@ async fn set(
         format!("keyspace {name} has {}{}", summary(&entry), growth(&entry)),
         json_of(&entry),
     ))
+}
+
+fn warn_of_small_quota(Keyspace { name, quota_bytes, .. }: &Keyspace) {
+    if (1..USUAL_QUOTA_BYTES_MIN).contains(quota_bytes) {
+        eprintln!(
+            "dtkv: warning: the quota is only {}, and each key takes about 200 bytes beside its value. A number without a \
+             unit is bytes; to change the quota, run for example dtkv keyspace set {name} --quota 1GiB",
+            count(*quota_bytes as usize, "byte")
+        );
+    }
 }
 
 fn growth(entry: &Keyspace) -> String {

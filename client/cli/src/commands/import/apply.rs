@@ -5,26 +5,66 @@ use crate::output::show;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::limits::{BATCH_ITEMS_MAX, CREATED_NODE_BYTES};
-use dtkv_client::v1::Code;
+use dtkv_client::v1::{Code, failure::Reason};
 use dtkv_client::{Error, Group, MkdirOptions, PutOptions, TxnOp};
-use dtkv_transfer::{Change, Counts, Move, Plan, own_value};
+use dtkv_transfer::{Change, Counts, Move, Plan, Stage, own_value};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::io;
+use std::time::{Duration, Instant};
 
 /// Hides the round trips, and leaves room for other clients.
 const BATCHES_IN_FLIGHT: usize = 4;
 /// Well below the limits for the size of a batch and for the nodes that it creates.
 const BATCH_WEIGHT_MAX: usize = 2 << 20;
+/// A leader hears of the room that was made in other shards about a second later.
+const ROOM_WAIT: Duration = Duration::from_secs(5);
+const ROOM_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Order {
+    /// Removals come last, so that a failure loses nothing.
+    Usual,
+    /// The quota has room for the new keys only after the others are gone.
+    RoomFirst,
+}
+
+struct Run<'a> {
+    group: &'a Group,
+    plan: &'a Plan,
+    if_absent: bool,
+    /// Until then, a write that the quota refuses is repeated.
+    patient_until: Instant,
+}
 
 /// Returns what has happened, which differs from the plan if other clients have written meanwhile.
-pub async fn run(group: &Group, plan: &Plan, if_absent: bool) -> Result<Counts, CommandError> {
+pub async fn run(group: &Group, plan: &Plan, if_absent: bool, order: Order) -> Result<Counts, CommandError> {
+    let mut run = Run { group, plan, if_absent, patient_until: Instant::now() };
     let mut counts = plan.counts();
-    let written = write(group, plan, if_absent, &mut counts).await;
-    written.map_err(|error| stopped(error, "Some keys may have been written, and none was removed."))?;
-    let pruned = prune(group, plan, &mut counts).await;
-    pruned.map_err(|error| stopped(error, "All keys were written, but not all others were removed."))?;
+    let (stage, state) = match order {
+        Order::Usual => (Stage::All, "Some keys may have been written, and none was removed."),
+        Order::RoomFirst => (Stage::Rest, "Some keys may have been written or removed."),
+    };
+    let unwritten = |error| stopped(error, state);
+    let unpruned = |error| stopped(error, "All keys were written, but not all others were removed.");
+    if order == Order::RoomFirst {
+        run.write(Stage::MakeRoom, &mut counts).await.map_err(unwritten)?;
+        run.remove(Stage::MakeRoom, &mut counts).await.map_err(unwritten)?;
+        run.patient_until = Instant::now() + ROOM_WAIT;
+    }
+    run.move_aside().await.map_err(unwritten)?;
+    run.write(stage, &mut counts).await.map_err(unwritten)?;
+    run.remove(stage, &mut counts).await.map_err(unpruned)?;
+    run.collapse().await.map_err(unpruned)?;
     Ok(counts)
+}
+
+/// Whether one batch is all that is left after making room.
+pub fn is_one_batch(plan: &Plan) -> bool {
+    let has_only_values = |batch: Vec<Change>| batch.iter().all(|change| change.value.is_some());
+    let mut batches = batches(plan.writes_of(Stage::Rest));
+    let is_first_fit = batches.next().is_some_and(|batch| batch.is_ok_and(has_only_values));
+    is_first_fit && batches.next().is_none() && plan.counts().moved == 0
 }
 
 fn stopped(error: CommandError, state: &str) -> CommandError {
@@ -33,81 +73,115 @@ fn stopped(error: CommandError, state: &str) -> CommandError {
     CommandError { exit, ..error }.then(format!("{state} Run the import again for the rest."))
 }
 
-async fn write(group: &Group, plan: &Plan, if_absent: bool, counts: &mut Counts) -> Result<(), CommandError> {
-    for step in plan.moves() {
-        let Move { key, value, index } = step?;
-        let txn = group.txn().then(TxnOp::remove(&key).expect_index(index));
-        let txn = txn.then(TxnOp::put(own_value(&key), value).create_parents());
-        txn.commit().await.map_err(|error| error.context(show(&key)))?;
-    }
-    let mut progress = Progress::new("wrote", Some(counts.created + counts.changed));
-    let send = |batch: io::Result<Vec<Change>>| async move {
-        let batch = batch?;
-        Ok::<_, CommandError>((batch.len(), write_batch(group, &batch, if_absent).await?))
-    };
-    let mut sent = stream::iter(batches(plan.writes())).map(send).buffer_unordered(BATCHES_IN_FLIGHT);
-    while let Some((keys, kept)) = sent.try_next().await? {
-        counts.created -= kept;
-        counts.kept += kept;
-        progress.add(keys);
-    }
-    Ok(())
-}
-
-/// Returns how many keys `if_absent` has kept, because they exist by now.
-async fn write_batch(group: &Group, batch: &[Change], if_absent: bool) -> Result<usize, Error> {
-    let options = PutOptions { create_parents: true, expect_index: if_absent.then_some(0) };
-    // A batch takes neither directories nor conditions. The client packs these calls into frames instead.
-    let (calls, items): (Vec<_>, Vec<_>) =
-        batch.iter().partition(|change| if_absent || change.value.is_none());
-    if !items.is_empty() {
-        let pairs = items.iter().map(|item| (&item.key, item.value.as_deref().unwrap_or_default()));
-        for (item, code) in items.iter().zip(group.batch_put_with(pairs, options).await?.codes) {
-            if !matches!(code, Code::Success | Code::SuccessOverwrite) {
-                return Err(Error::refused(code).context(show(&item.key)));
-            }
+impl Run<'_> {
+    async fn move_aside(&self) -> Result<(), CommandError> {
+        for step in self.plan.moves() {
+            let Move { key, value, index } = step?;
+            let commit = || {
+                let txn = self.group.txn().then(TxnOp::remove(&key).expect_index(index));
+                txn.then(TxnOp::put(own_value(&key), value.clone()).create_parents()).commit()
+            };
+            self.patiently(commit).await.map_err(|error| error.context(show(&key)))?;
         }
+        Ok(())
     }
-    let results = join_all(calls.iter().map(|Change { key, value, .. }| async move {
-        let result = match value {
-            Some(value) => group.put_with(key, value, options).await.map(drop),
-            None => group.mkdir_with(key, MkdirOptions { create_parents: true }).await.map(drop),
+
+    async fn write(&self, stage: Stage, counts: &mut Counts) -> Result<(), CommandError> {
+        let total = (stage == Stage::All).then_some(counts.created + counts.changed);
+        let mut progress = Progress::new("wrote", total);
+        let send = |batch: io::Result<Vec<Change>>| async move {
+            let batch = batch?;
+            Ok::<_, CommandError>((batch.len(), self.write_batch(&batch).await?))
         };
-        match result {
-            Ok(()) => Ok(0),
-            Err(error) if error.code() == Some(Code::CasMismatch) => Ok(1),
-            Err(error) => Err(error.context(show(key))),
+        let batches = batches(self.plan.writes_of(stage));
+        let mut sent = stream::iter(batches).map(send).buffer_unordered(BATCHES_IN_FLIGHT);
+        while let Some((keys, kept)) = sent.try_next().await? {
+            counts.created -= kept;
+            counts.kept += kept;
+            progress.add(keys);
         }
-    }));
-    results.await.into_iter().sum()
-}
+        Ok(())
+    }
 
-async fn prune(group: &Group, plan: &Plan, counts: &mut Counts) -> Result<(), CommandError> {
-    let mut progress = Progress::new("removed", Some(counts.removed));
-    // One batch at a time, because a directory must follow its content.
-    for batch in batches(plan.removals()) {
-        let batch = batch?;
-        let codes = group.batch_remove(batch.iter().map(|item| &item.key)).await?.codes;
-        for (item, code) in batch.iter().zip(codes) {
-            match code {
-                Code::Success | Code::NotFound => {}
-                // Another client has begun to use it since the comparison.
-                Code::HasChildren | Code::NotOwner | Code::IsLockNode => {
-                    counts.removed -= 1;
-                    counts.kept += 1;
+    /// Returns how many keys `if_absent` has kept, because they exist by now.
+    async fn write_batch(&self, batch: &[Change]) -> Result<usize, Error> {
+        let Run { group, if_absent, .. } = *self;
+        let options = PutOptions { create_parents: true, expect_index: if_absent.then_some(0) };
+        // A batch takes neither directories nor conditions. The client packs these calls into frames instead.
+        let (calls, items): (Vec<_>, Vec<_>) =
+            batch.iter().partition(|change| if_absent || change.value.is_none());
+        if !items.is_empty() {
+            let pairs = || items.iter().map(|item| (&item.key, item.value.as_deref().unwrap_or_default()));
+            let codes = self.patiently(|| group.batch_put_with(pairs(), options)).await?.codes;
+            for (item, code) in items.iter().zip(codes) {
+                if !matches!(code, Code::Success | Code::SuccessOverwrite) {
+                    return Err(Error::refused(code).context(show(&item.key)));
                 }
-                code => return Err(Error::refused(code).context(show(&item.key)).into()),
             }
         }
-        progress.add(batch.len());
+        let results = join_all(calls.iter().map(|Change { key, value, .. }| async move {
+            let call = || async move {
+                match value {
+                    Some(value) => group.put_with(key, value, options).await.map(drop),
+                    None => group.mkdir_with(key, MkdirOptions { create_parents: true }).await.map(drop),
+                }
+            };
+            match self.patiently(call).await {
+                Ok(()) => Ok(0),
+                Err(error) if error.code() == Some(Code::CasMismatch) => Ok(1),
+                Err(error) => Err(error.context(show(key))),
+            }
+        }));
+        results.await.into_iter().sum()
     }
-    for step in plan.collapses() {
-        let Change { key, value, .. } = step?;
-        let txn = group.txn().then(TxnOp::remove(own_value(&key))).then(TxnOp::remove(&key));
-        let txn = txn.then(TxnOp::put(&key, value.unwrap_or_default()));
-        txn.commit().await.map_err(|error| error.context(show(&key)))?;
+
+    async fn remove(&self, stage: Stage, counts: &mut Counts) -> Result<(), CommandError> {
+        let mut progress = Progress::new("removed", Some(counts.removed));
+        // One batch at a time, because a directory must follow its content.
+        for batch in batches(self.plan.removals_of(stage)) {
+            let batch = batch?;
+            let codes = self.group.batch_remove(batch.iter().map(|item| &item.key)).await?.codes;
+            for (item, code) in batch.iter().zip(codes) {
+                match code {
+                    Code::Success | Code::NotFound => {}
+                    // Another client has begun to use it since the comparison.
+                    Code::HasChildren | Code::NotOwner | Code::IsLockNode => {
+                        counts.removed -= 1;
+                        counts.kept += 1;
+                    }
+                    code => return Err(Error::refused(code).context(show(&item.key)).into()),
+                }
+            }
+            progress.add(batch.len());
+        }
+        Ok(())
     }
-    Ok(())
+
+    async fn collapse(&self) -> Result<(), CommandError> {
+        for step in self.plan.collapses() {
+            let Change { key, value, .. } = step?;
+            let commit = || {
+                let txn = self.group.txn().then(TxnOp::remove(own_value(&key))).then(TxnOp::remove(&key));
+                txn.then(TxnOp::put(&key, value.clone().unwrap_or_default())).commit()
+            };
+            self.patiently(commit).await.map_err(|error| error.context(show(&key)))?;
+        }
+        Ok(())
+    }
+
+    async fn patiently<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        call: impl Fn() -> F,
+    ) -> Result<T, Error> {
+        loop {
+            match call().await {
+                Err(error)
+                    if error.reason() == Reason::QuotaExceeded && Instant::now() < self.patient_until => {}
+                result => return result,
+            }
+            tokio::time::sleep(ROOM_INTERVAL).await;
+        }
+    }
 }
 
 fn batches(

@@ -1,7 +1,8 @@
 //! Prints the differences and totals of an import. There can be millions, so they are not collected first.
 
+use super::quota::Quota;
 use crate::output::{JsonBytes, Layout, show, show_short};
-use dtkv_transfer::{Action, Change, Counts, Plan};
+use dtkv_transfer::{Action, Change, Counts, Difference, Plan};
 use serde::ser::{Error, SerializeSeq};
 use serde::{Serialize, Serializer};
 use std::collections::HashMap;
@@ -18,24 +19,32 @@ pub struct Report<'a> {
     #[serde(flatten)]
     pub counts: Counts,
     pub notes: Vec<String>,
-    #[serde(rename = "changes", serialize_with = "changes")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota: Option<Quota>,
+    changes: Changes<'a>,
+}
+
+struct Changes<'a> {
     plan: &'a Plan,
+    has_values: bool,
 }
 
 impl<'a> Report<'a> {
     pub fn new(plan: &'a Plan, format: &'static str, dry_run: bool) -> Report<'a> {
-        Report { format, dry_run, counts: plan.counts(), notes: plan.notes(), plan }
+        let changes = Changes { plan, has_values: dry_run };
+        Report { format, dry_run, counts: plan.counts(), notes: plan.notes(), quota: None, changes }
     }
 
     /// Only a dry run shows values, so that the log of a deployment has no secrets.
     pub fn print_changes(&self) -> io::Result<()> {
         to_stdout(|out| {
             let (mut seen, mut hidden) = (HashMap::new(), 0);
-            for change in self.plan.changes() {
+            for change in self.changes.plan.changes() {
                 let change = change?;
                 let nth = *seen.entry(change.action).and_modify(|nth| *nth += 1).or_insert(1);
                 if self.dry_run || nth <= SHOWN_MAX {
-                    writeln!(out, "{}", line(&change, self.dry_run))?;
+                    let difference = self.changes.plan.difference(&change.key)?;
+                    writeln!(out, "{}", line(&change, difference, self.dry_run))?;
                 } else {
                     hidden += 1;
                 }
@@ -49,6 +58,9 @@ impl<'a> Report<'a> {
             if layout == Layout::Json {
                 serde_json::to_writer_pretty(&mut *out, self)?;
                 return writeln!(out);
+            }
+            if let Some(quota) = self.quota.as_ref().filter(|_| self.dry_run) {
+                writeln!(out, "quota: {}", quota.usage())?;
             }
             let Counts { created, changed, same, kept, moved, removed } = self.counts;
             write!(
@@ -66,7 +78,7 @@ impl<'a> Report<'a> {
     }
 }
 
-fn line(change: &Change, has_values: bool) -> String {
+fn line(change: &Change, difference: Option<Difference>, has_values: bool) -> String {
     let (key, own) = (show(&change.key), dtkv_client::names::OWN_VALUE);
     let sign = match change.action {
         Action::Moved => return format!("> {key} moves to {key}.{own}"),
@@ -76,6 +88,9 @@ fn line(change: &Change, has_values: bool) -> String {
         Action::Removed => '-',
         Action::Same | Action::Kept => '=',
     };
+    if let Some(difference) = difference {
+        return format!("{sign} {key} = {}", excerpts(&difference));
+    }
     let quoted = |value: &Vec<u8>| format!("\"{}\"", show_short(value, VALUE_WIDTH));
     let values: Vec<String> = change.old.iter().chain(&change.value).map(quoted).collect();
     match (values.is_empty(), has_values) {
@@ -85,18 +100,52 @@ fn line(change: &Change, has_values: bool) -> String {
     }
 }
 
-fn changes<S: Serializer>(plan: &&Plan, to: S) -> Result<S::Ok, S::Error> {
-    #[derive(Serialize)]
-    struct Item<'a> {
-        action: Action,
-        key: JsonBytes<'a>,
+/// Line ends and tabs are escaped, because they may be all that differs.
+fn excerpts(difference: &Difference) -> String {
+    let escaped = |text: &String| {
+        show(
+            text.replace('\\', r"\\")
+                .replace('\n', r"\n")
+                .replace('\r', r"\r")
+                .replace('\t', r"\t")
+                .as_bytes(),
+        )
+    };
+    let place = match difference.line {
+        1 => format!("byte {}", difference.offset + 1),
+        line => format!("line {line}"),
+    };
+    let remark = match (difference.has_more, difference.is_far()) {
+        (true, _) => format!(" (at {place}, and further on)"),
+        (false, true) => format!(" (at {place})"),
+        (false, false) => String::new(),
+    };
+    format!("\"{}\" -> \"{}\"{remark}", escaped(&difference.old), escaped(&difference.new))
+}
+
+impl Serialize for Changes<'_> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Item<'a> {
+            action: Action,
+            key: JsonBytes<'a>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            value: Option<JsonBytes<'a>>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            old: Option<JsonBytes<'a>>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            difference: Option<Difference>,
+        }
+        let mut list = to.serialize_seq(None)?;
+        for change in self.plan.changes() {
+            let Change { action, key, value, old } = change.map_err(S::Error::custom)?;
+            let difference = self.plan.difference(&key).map_err(S::Error::custom)?;
+            let [value, old] =
+                [&value, &old].map(|it| it.as_deref().filter(|_| self.has_values).map(JsonBytes));
+            list.serialize_element(&Item { action, key: JsonBytes(&key), value, old, difference })?;
+        }
+        list.end()
     }
-    let mut list = to.serialize_seq(None)?;
-    for change in plan.changes() {
-        let Change { action, key, .. } = change.map_err(S::Error::custom)?;
-        list.serialize_element(&Item { action, key: JsonBytes(&key) })?;
-    }
-    list.end()
 }
 
 /// It is not an error if the reader has closed the pipe.

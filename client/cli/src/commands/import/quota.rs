@@ -1,0 +1,89 @@
+//! Compares the plan of an import with the quota of its keyspace, so that the import does not stop halfway.
+
+use super::apply::{Order, is_one_batch};
+use crate::args::ImportArgs;
+use crate::context::Context;
+use crate::output::size;
+use dtkv_cli::error::CommandError;
+use dtkv_client::admin::KeyspaceView;
+use dtkv_client::admin::health::{self, Reports};
+use dtkv_client::v1::{Keyspace, ListKeyspacesResponse};
+use dtkv_transfer::{Plan, Sizes};
+use serde::Serialize;
+
+const UNKNOWN: &str = "not all shards have reported their size, so the import may exceed the quota";
+const ROOM_FIRST: &str = "to stay within the quota, the import removes keys before it writes new ones";
+
+#[derive(Serialize)]
+pub struct Quota {
+    quota_bytes: u64,
+    used_bytes: u64,
+    /// An estimate.
+    used_after_bytes: u64,
+    #[serde(skip)]
+    name: String,
+    /// `None` if the plan does not fit.
+    #[serde(skip)]
+    order: Option<Order>,
+}
+
+/// Returns nothing without a quota, or if it cannot matter.
+pub async fn compare(
+    context: &Context,
+    keyspace: &Keyspace,
+    plan: &Plan,
+    args: &ImportArgs,
+    notes: &mut Vec<String>,
+) -> Option<Quota> {
+    let Sizes { added, freed, .. } = plan.sizes();
+    let quota_bytes = keyspace.quota_bytes;
+    if quota_bytes == 0 || (added == 0 && !args.dry_run) {
+        return None;
+    }
+    let view = view(context, keyspace).await;
+    if view.as_ref().is_none_or(|view| view.is_partial) {
+        notes.push(UNKNOWN.to_owned());
+    }
+    let used_bytes = view?.used_bytes;
+    let lowest = used_bytes.saturating_sub(freed);
+    // A shard that is below the quota accepts a whole batch, even one that takes it beyond.
+    let is_one_request = || keyspace.shards == 1 && !args.if_absent && is_one_batch(plan);
+    let gets_smaller = added <= freed && lowest < quota_bytes;
+    let order = if added == 0 || used_bytes + added <= quota_bytes {
+        Some(Order::Usual)
+    } else {
+        (lowest + added <= quota_bytes || (gets_smaller && is_one_request())).then_some(Order::RoomFirst)
+    };
+    if order == Some(Order::RoomFirst) && plan.counts().removed > 0 {
+        notes.push(ROOM_FIRST.to_owned());
+    }
+    let name = keyspace.name.clone();
+    Some(Quota { quota_bytes, used_bytes, used_after_bytes: lowest + added, name, order })
+}
+
+/// A client that may write keys need not be able to ask every node, so a failure is no error.
+async fn view(context: &Context, keyspace: &Keyspace) -> Option<KeyspaceView> {
+    let groups = context.admin().with_shards().groups().await.ok()?;
+    let listed = ListKeyspacesResponse { keyspaces: vec![keyspace.clone()], ..Default::default() };
+    let reports = Reports::new(&[], &groups).with_keyspaces(listed);
+    KeyspaceView::all(&reports, &health::assess(&reports)).pop()
+}
+
+impl Quota {
+    /// The order in which the plan fits.
+    pub fn order(&self) -> Result<Order, CommandError> {
+        let Quota { name, quota_bytes, used_after_bytes, .. } = self;
+        self.order.ok_or_else(|| {
+            let excess = size(used_after_bytes.saturating_sub(*quota_bytes));
+            let cause = format!("the import exceeds the quota of keyspace {name} by about {excess}: {}", self.usage());
+            CommandError::refused(cause).then(format!(
+                "Nothing was changed. Remove keys, or raise the quota with dtkv keyspace set {name} --quota SIZE."
+            ))
+        })
+    }
+
+    pub fn usage(&self) -> String {
+        let [used, quota, after] = [self.used_bytes, self.quota_bytes, self.used_after_bytes].map(size);
+        format!("{used} of {quota} used, about {after} after the import")
+    }
+}
