@@ -22,8 +22,10 @@ mod cluster {
         mod bench_suite;
         mod console;
         mod credentials;
+        mod following;
         mod hanging_node;
         mod moving_in;
+        mod nginx;
         mod output;
         mod tour;
         mod transfer;

@@ -9,6 +9,7 @@ mod integrity;
 mod keys;
 mod keyspace;
 mod owners;
+mod programs;
 mod rebalance;
 mod restore;
 mod suite;
@@ -25,6 +26,7 @@ pub use integrity::{RepairArgs, SetAsideCommand};
 pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 pub use keyspace::KeyspaceCommand;
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, Partition, TtlArgs, TxnArgs};
+pub use programs::{OnChange, Pace, RenderArgs, RunArgs};
 pub use rebalance::{PlanArgs, RebalanceArgs};
 pub use restore::{BackupGetArgs, FinishRestoreArgs, LsKeysArgs, PutBackArgs, RestoreArgs};
 pub use suite::{Load, SuiteArgs};
@@ -313,6 +315,10 @@ Examples:
   dtkv lock app.backup -- ./backup.sh
   dtkv lock app.job --wait 1m --hold 10s -- sh -c 'dtkv put app.state mine --guard \"$DTKV_GUARD\"'")]
     Lock(LockArgs),
+    /// Run a command with keys as environment variables, and restart it when they change
+    Run(RunArgs),
+    /// Write a file from a template and keys, and keep it up to date
+    Render(RenderArgs),
     /// Run a transaction: conditions, then operations, all or nothing
     #[command(after_help = "\
 Reads FILE or standard input, with a condition or an operation on each line and words quoted as in

@@ -3,7 +3,8 @@
 use crate::args::{BenchArgs, BenchCommand, Cli, Command};
 use crate::commands::credentials::{cert, token, whoami};
 use crate::commands::{
-    admin, backup, batch, bench, console, export, import, keys, lock, overview, owners, shell, txn, watch,
+    self, admin, backup, batch, bench, console, export, import, keys, lock, overview, owners, render, shell,
+    txn, watch,
 };
 use crate::context::Context;
 use crate::settings::{File, Settings, home};
@@ -31,8 +32,10 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
         return completions(shell);
     }
     #[cfg(target_os = "linux")]
-    if matches!(cli.command, Command::Lock(_)) && !lock::front::is_keeper()? {
-        return lock::front::run();
+    if let Some(killed) = with_keeper(&cli.command)
+        && !commands::process::front::is_keeper()?
+    {
+        return commands::process::front::run(killed);
     }
     let file = File::load(cli.global.config.as_deref(), home().as_deref())?;
     let settings = Settings::resolve(&cli.global, file);
@@ -48,6 +51,9 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
         Command::Token(args) => token::run(args, settings.layout),
         Command::Console(args) => runtime.block_on(console::run(&settings, &args)),
         Command::Backup(args) => runtime.block_on(backup::run(&settings, *args)),
+        // These connect by themselves, because they can wait for a store that is away.
+        Command::Run(args) => runtime.block_on(commands::run::run(settings, &args)),
+        Command::Render(args) => runtime.block_on(render::run(settings, &args)),
         // It starts the nodes that it needs.
         Command::Bench(BenchArgs { command: Some(BenchCommand::Suite(args)), .. }) => {
             runtime.block_on(bench::suite::run(&settings, &args))
@@ -56,6 +62,18 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
             let context = Context::connect(settings, is_one_write(&command)).await?;
             dispatch(&context, command).await
         }),
+    }
+}
+
+/// For a command that works in a second process: its result if that process is killed.
+#[cfg(target_os = "linux")]
+fn with_keeper(command: &Command) -> Option<CommandError> {
+    match command {
+        Command::Lock(_) => Some(lock::killed()),
+        Command::Run(_) => Some(commands::process::killed()),
+        // Process 1 has to collect the orphans of its container.
+        Command::Render(_) if std::process::id() == 1 => Some(commands::process::killed()),
+        _ => None,
     }
 }
 
@@ -118,7 +136,11 @@ pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
         Command::Node(command) => Box::pin(admin::node(context, command)),
         Command::Cluster(command) => Box::pin(admin::cluster(context, command)),
         Command::Bench(args) => Box::pin(bench::run(context, args)),
-        Command::Shell | Command::Backup(_) | Command::Completions { .. } => {
+        Command::Shell
+        | Command::Backup(_)
+        | Command::Run(_)
+        | Command::Render(_)
+        | Command::Completions { .. } => {
             Box::pin(async { Err(CommandError::usage("this command does not work in a shell")) })
         }
     }

@@ -1,10 +1,6 @@
-//! `dtkv lock`: runs a command while holding a lock. This is the keeper, which `front` starts.
+//! `dtkv lock`: runs a command while holding a lock. This is the keeper, which `process::front` starts.
 
-mod family;
-#[cfg(target_os = "linux")]
-pub mod front;
-mod processes;
-
+use super::process::{self, Family, Signals, descendants};
 use crate::args::LockArgs;
 use crate::context::Context;
 use crate::settings::Settings;
@@ -12,24 +8,24 @@ use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::v1::Code;
 use dtkv_client::{Error, Group, Lock, LockToken, MkdirOptions};
-use family::Family;
-use nix::sys::signal::Signal;
-use nix::unistd::getppid;
-use std::io::ErrorKind;
-use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, ExitStatus};
-use std::task::Poll;
+use std::process::Command;
 use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
 
-/// Environment variable of the keeper: the id of the process that started it.
-const FRONT: &str = "DTKV_LOCK_FRONT";
 /// The lock was lost and the command was stopped.
 const LOST: Exit = Exit::Program(123);
 /// The lock was not granted in time.
 const NOT_GRANTED: Exit = Exit::Program(124);
-const NOT_RUN: Exit = Exit::Program(126);
-const NOT_FOUND: Exit = Exit::Program(127);
+/// How long remaining processes may take to end after the command, before a message names them.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The result if the keeper was killed.
+#[cfg(target_os = "linux")]
+pub fn killed() -> CommandError {
+    let message =
+        "the process that holds the lock was killed, so the command was killed too. The lock will expire";
+    CommandError { exit: LOST, message: message.into() }
+}
 
 pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError> {
     let mut signals = Signals::new()?;
@@ -39,9 +35,9 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError
     let lock = alone.group().lock(&args.key)?;
     let granted = tokio::select! {
         granted = acquire(alone.group(), &lock, &args) => granted?,
-        signal = signals.next() => {
+        signal = signals.fatal() => {
             lock.unlock().await?;
-            return Ok(exit_of(128 + signal as i32));
+            return Ok(process::exit_of_signal(signal));
         }
     };
     let Some(token) = granted else {
@@ -79,9 +75,10 @@ async fn acquire(group: Group, lock: &Lock, args: &LockArgs) -> Result<Option<Lo
 /// Waits until all processes of the command have ended, and stops them if the lock cannot be kept.
 async fn keep(lock: &Lock, mut family: Family, args: &LockArgs, signals: &mut Signals) -> Exit {
     let renewals = tokio::spawn(renew(lock.clone(), args.hold));
+    let mut is_reported = false;
     let exit = loop {
         tokio::select! {
-            exit = family.gone() => break exit,
+            exit = finished(&mut family, &mut is_reported) => break exit,
             () = ending(lock, args) => {
                 eprintln!("dtkv: {} was lost or cannot be renewed in time; stopping the command", args.key);
                 // Killed processes need a moment to end.
@@ -90,7 +87,7 @@ async fn keep(lock: &Lock, mut family: Family, args: &LockArgs, signals: &mut Si
                 break LOST;
             }
             signal = signals.next() => {
-                if is_front_gone() {
+                if process::is_front_gone() {
                     family.stop(args.grace).await;
                     break LOST;
                 }
@@ -102,6 +99,20 @@ async fn keep(lock: &Lock, mut family: Family, args: &LockArgs, signals: &mut Si
     // No operation of the lock may still run when it is released.
     let _ = renewals.await;
     exit
+}
+
+/// Waits until all processes have ended, and names those that outlast the command once.
+async fn finished(family: &mut Family, is_reported: &mut bool) -> Exit {
+    family.ended().await;
+    if !*is_reported && tokio::time::timeout(PATIENCE, family.gone()).await.is_err() {
+        let ids: Vec<String> = descendants::running().iter().map(|id| format!("process {id}")).collect();
+        let ids = ids.join(", ");
+        eprintln!(
+            "dtkv: the command has ended; holding the lock until the processes that it started end too: {ids}"
+        );
+        *is_reported = true;
+    }
+    family.gone().await
 }
 
 /// Waits until the lock is lost, or so close to expiry that the command needs the remaining time to stop.
@@ -127,18 +138,14 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
         .args(arguments)
         .env("DTKV_LOCK", &args.key)
         .env("DTKV_FENCING_TOKEN", number.to_string())
-        .env("DTKV_GUARD", format!("{}:{number}", args.key))
-        .env_remove(FRONT);
+        .env("DTKV_GUARD", format!("{}:{number}", args.key));
     // The guard is valid only where the lock is.
     if let Some(keyspace) = &context.settings.keyspace {
         command.env("DTKV_KEYSPACE", keyspace).env_remove("DTKV_GROUP");
     } else if std::env::var_os("DTKV_KEYSPACE").is_some_and(|name| !name.is_empty()) {
         command.env("DTKV_GROUP", context.settings.group.to_string()).env_remove("DTKV_KEYSPACE");
     }
-    Family::start(&mut command).map_err(|e| {
-        let exit = if e.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_RUN };
-        CommandError { exit, message: format!("cannot run {program}: {e}") }
-    })
+    Family::start(&mut command)
 }
 
 /// Renews the lock while it is held. If that fails for too long, the lock expires.
@@ -157,11 +164,6 @@ async fn renew(lock: Lock, hold: Duration) {
     }
 }
 
-/// Whether the process that the user started was killed.
-fn is_front_gone() -> bool {
-    std::env::var(FRONT).is_ok_and(|front| front != getppid().to_string())
-}
-
 /// Runs `dtkv lock` as a separate process, for the shell.
 pub async fn run_apart(settings: &Settings, args: &LockArgs) -> Result<Exit, CommandError> {
     // An interrupt from the terminal also reaches the command, which decides what to do with it.
@@ -169,34 +171,5 @@ pub async fn run_apart(settings: &Settings, args: &LockArgs) -> Result<Exit, Com
     let owner = settings.owner.as_ref().map(|owner| ("DTKV_OWNER", owner.to_string()));
     let mut program = tokio::process::Command::new(std::env::current_exe()?);
     program.envs(settings.credentials.variable());
-    Ok(ended(program.args(settings.flags()).args(args.words()).envs(owner).status().await?))
-}
-
-/// The exit code as in shells: that of the program, or 128 plus the number of the signal that ended it.
-fn ended(status: ExitStatus) -> Exit {
-    exit_of(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)))
-}
-
-fn exit_of(code: i32) -> Exit {
-    Exit::Program(u8::try_from(code).unwrap_or(u8::MAX))
-}
-
-/// The signals that are forwarded to the command.
-struct Signals(Vec<(Signal, unix::Signal)>);
-
-impl Signals {
-    fn new() -> std::io::Result<Signals> {
-        let caught = |signal| Ok((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
-        processes::forwarded().map(caught).collect::<std::io::Result<_>>().map(Signals)
-    }
-
-    async fn next(&mut self) -> Signal {
-        std::future::poll_fn(|context| {
-            let mut signals = self.0.iter_mut();
-            let arrived =
-                signals.find_map(|(signal, all)| all.poll_recv(context).is_ready().then_some(*signal));
-            arrived.map_or(Poll::Pending, Poll::Ready)
-        })
-        .await
-    }
+    Ok(process::ended(program.args(settings.flags()).args(args.words()).envs(owner).status().await?))
 }

@@ -145,7 +145,7 @@ fn commands() -> Vec<(String, String)> {
     let about = |command: &clap::Command| command.get_about().map(ToString::to_string).unwrap_or_default();
     Cli::command()
         .get_subcommands()
-        .filter(|command| !matches!(command.get_name(), "shell" | "completions"))
+        .filter(|command| !matches!(command.get_name(), "shell" | "completions" | "run" | "render"))
         .map(|command| (command.get_name().to_string(), about(command)))
         .collect()
 }

@@ -13,6 +13,8 @@ mod lock;
 mod no_backup;
 mod outages;
 mod owners;
+mod render;
+mod run;
 mod settings;
 mod texts;
 mod transfer;

@@ -3,7 +3,7 @@
 
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::wait;
+use nix::sys::wait::{WaitPidFlag, WaitStatus, wait, waitpid};
 use nix::unistd::{Pid, getpid};
 use std::fs;
 
@@ -69,19 +69,18 @@ pub fn kill_all() {
     }
 }
 
-/// The signals that are forwarded to the command.
-pub fn forwarded() -> impl Iterator<Item = Signal> {
-    use Signal::{SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
-    // Under nohup, the command must ignore SIGHUP too. It inherits that only if the signal is not caught
-    // here.
-    let hang_up = (!ignores_hang_up()).then_some(SIGHUP);
-    [SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM].into_iter().chain(hang_up)
-}
-
-fn ignores_hang_up() -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
+/// Collects the children that have ended, and stores the status of `child` if it is among them. Returns true
+/// if none is left: orphans become children of this process, so without children there are no descendants.
+pub fn reap(child: Pid, status: &mut Option<WaitStatus>) -> bool {
+    loop {
+        match waitpid(Pid::from_raw(-1), Some(WaitPidFlag::WNOHANG)) {
+            Ok(WaitStatus::StillAlive) => return false,
+            Ok(ended) if ended.pid() == Some(child) => *status = Some(ended),
+            // The second is a child that a real-time signal has ended.
+            Ok(_) | Err(Errno::EINVAL) => {}
+            Err(_) => return true,
+        }
+    }
 }
 
 #[cfg(test)]

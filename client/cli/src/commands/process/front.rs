@@ -1,27 +1,27 @@
-//! The process that the user starts as `dtkv lock`. It starts the keeper, which holds the lock and runs the
-//! command, forwards signals to the keeper, and exits with its exit code.
+//! The process that the user starts. It starts the keeper, which does the work and runs the command, forwards
+//! signals to the keeper, and exits with its exit code. As process 1, it also collects every orphan.
 //!
-//! There are two processes so that the command never outlives its lock. If this process is killed, the keeper
-//! stops the command before it releases the lock. If the keeper is killed, this process kills the command.
+//! There are two processes so that the command never outlives `dtkv`, or its lock. If this process is killed,
+//! the keeper stops the command before it ends. If the keeper is killed, this process kills the command.
 
-use super::{FRONT, LOST, ended, processes};
+use super::{FRONT, descendants, exit_of_status, signals};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::wait::WaitStatus;
 use nix::unistd::{Pid, getppid};
 use std::io;
-use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, ExitStatus};
+use std::process::Command;
 
 /// Whether this process is the keeper, which then gets SIGTERM when the front ends.
 pub fn is_keeper() -> Result<bool, CommandError> {
     let Ok(front) = std::env::var(FRONT) else { return Ok(false) };
     prctl::set_pdeathsig(Signal::SIGTERM).map_err(io::Error::from)?;
     // With its own name it survives `killall dtkv`, which would otherwise kill both processes at once.
-    prctl::set_name(c"lock-keeper").map_err(io::Error::from)?;
+    prctl::set_name(c"keeper").map_err(io::Error::from)?;
     if front == getppid().to_string() {
         Ok(true)
     } else {
@@ -31,18 +31,18 @@ pub fn is_keeper() -> Result<bool, CommandError> {
     }
 }
 
-/// Runs the same command line again as the keeper.
-pub fn run() -> Result<Exit, CommandError> {
-    processes::adopt_orphans().map_err(io::Error::from)?;
+/// Runs the same command line again as the keeper. `killed` is the result if the command has to be killed.
+pub fn run(killed: CommandError) -> Result<Exit, CommandError> {
+    descendants::adopt_orphans().map_err(io::Error::from)?;
     let mut again = Command::new(std::env::current_exe()?);
     let again = again.args(std::env::args_os().skip(1)).env(FRONT, std::process::id().to_string());
-    let mut keeper = again.spawn()?;
-    let id = Pid::from_raw(keeper.id().cast_signed());
+    let keeper = Pid::from_raw(again.spawn()?.id().cast_signed());
     // Only now, because the keeper would inherit the blocked signals.
     let signals = block_signals().map_err(io::Error::from)?;
+    let mut status = None;
     loop {
-        if let Some(status) = keeper.try_wait()? {
-            return Ok(end_as(status));
+        if descendants::reap(keeper, &mut status) || status.is_some() {
+            return end_as(status).ok_or(killed);
         }
         let arrived = match signals.read_signal() {
             Err(Errno::EINTR) | Ok(None) => continue,
@@ -53,22 +53,22 @@ pub fn run() -> Result<Exit, CommandError> {
         // Signals from a terminal already reach the command.
         if signal != Signal::SIGCHLD && arrived.ssi_code != nix::libc::SI_KERNEL {
             // The keeper may have ended already.
-            let _ = kill(id, signal);
+            let _ = kill(keeper, signal);
         }
     }
 }
 
 fn block_signals() -> nix::Result<SignalFd> {
-    let signals: SigSet = processes::forwarded().chain([Signal::SIGCHLD]).collect();
+    let signals: SigSet = signals::forwarded().chain([Signal::SIGCHLD]).collect();
     signals.thread_block()?;
     SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC)
 }
 
-fn end_as(keeper: ExitStatus) -> Exit {
-    if keeper.signal().is_none() || processes::running().is_empty() {
-        return ended(keeper);
+/// The keeper's exit code; `None` if it was killed and has left processes behind, which are then killed too.
+fn end_as(keeper: Option<WaitStatus>) -> Option<Exit> {
+    if matches!(keeper, Some(WaitStatus::Exited(..))) || descendants::running().is_empty() {
+        return Some(exit_of_status(keeper));
     }
-    eprintln!("dtkv: the process that holds the lock was killed; killing the command. The lock will expire");
-    processes::kill_all();
-    LOST
+    descendants::kill_all();
+    None
 }

@@ -1,0 +1,198 @@
+//! Arguments of `dtkv run` and `dtkv render`, for programs without a library.
+
+use super::values::{Rooted, parse_duration};
+use clap::{ArgGroup, Args};
+use dtkv_client::limits::check_key_or_root;
+use nix::sys::signal::Signal;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+const RUN: &str = "\
+Each value below DIR becomes a variable: with --env app.env, the key app.env.db.url is DB_URL.
+Letters become capitals, and all characters but A-Z and 0-9 become _. Values are passed byte for
+byte, and no shell sees them. A later --env overrides an earlier one, --key overrides both, and all
+override inherited variables. A key cannot set PATH, LD_PRELOAD or the like without --allow.
+
+When the variables change, the command is stopped and started again. If the store is away or refuses,
+or the new variables are not valid, the command keeps running, and the cause is logged. Signals are
+forwarded to the command. When it ends, dtkv stops the processes that it has left, and exits. dtkv
+run works as process 1 of a container.
+
+Exit codes: that of the command, 128 + N if signal N ended it, and
+  126  the command could not be run
+  127  the command was not found
+1 to 3 as for other commands, if the keys could not be read or used; the command was not run.
+
+Examples:
+  dtkv run --env app.env -- ./server
+  dtkv run --env defaults --env production --wait 1m --splay 30s -- ./server
+  dtkv run --key PGPASSWORD=db.password --on-change ignore -- psql";
+
+const RENDER: &str = "\
+Templates are Jinja. They cannot read files or run commands, and they read keys with:
+  get(KEY)      the value
+  exists(KEY)   whether there is a value or a directory
+  ls(DIR)       the children, sorted; each has name, key, value, dir and temporary
+  tree(DIR)     everything below, as nested maps
+A missing key is an error, unless get, ls or tree has a default as its second argument. The filter
+fromjson reads a value as JSON.
+
+FILE is replaced in one step, with its mode and owner, and only after --check has passed. After any
+failure, the last good file stays. A file that is already right causes no reload; a failed reload
+is tried again, also by the next dtkv render. With --follow, the file follows the keys and the
+template, and failures are logged and tried again.
+
+Exit codes:
+  0  the file is up to date
+  1  a key is missing or unusable, the store refused, the result is empty, or the check failed
+  2  the command line or the template is not valid
+  3  the store could not be reached, or the file could not be written
+  4  the file was replaced, but the reload failed
+
+Examples:
+  dtkv render app.conf.j2
+  dtkv render app.conf.j2 app.conf --var zone=eu-1 --mode 640
+  dtkv render nginx.conf.j2 /etc/nginx/nginx.conf --check 'nginx -t -c {}' --reload 'nginx -s reload' --follow";
+
+/// When a command reads the keys again.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct Pace {
+    /// At the start, how long to wait for the store and for missing keys
+    #[arg(long, value_parser = parse_duration, default_value = "0s", value_name = "TIME")]
+    pub wait: Duration,
+    /// After a change, wait until there has been no other for this long
+    #[arg(long, value_parser = parse_duration, default_value = "200ms", value_name = "TIME")]
+    pub settle: Duration,
+    /// The longest time to wait for changes to settle
+    #[arg(long, value_parser = parse_duration, default_value = "2s", value_name = "TIME")]
+    pub max_delay: Duration,
+    /// Then wait a random time up to this, so that not all instances act at once
+    #[arg(long, value_parser = parse_duration, default_value = "0s", value_name = "TIME")]
+    pub splay: Duration,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = RUN, group = ArgGroup::new("source").required(true).multiple(true))]
+pub struct RunArgs {
+    /// Directory whose values become variables; . is the root. Can be repeated
+    #[arg(long, group = "source", value_parser = parse_key, value_name = "DIR")]
+    pub env: Vec<Rooted>,
+    /// One variable from one key. Can be repeated
+    #[arg(long, group = "source", value_parser = parse_named_key, value_name = "NAME=KEY")]
+    pub key: Vec<(String, Rooted)>,
+    /// Put this before the names from --env
+    #[arg(long, value_parser = parse_name, value_name = "TEXT")]
+    pub prefix: Option<String>,
+    /// Keep the small letters of the names from --env
+    #[arg(long)]
+    pub keep_case: bool,
+    /// Let keys set these variables, although they decide which code runs
+    #[arg(long, value_delimiter = ',', value_parser = parse_name, value_name = "NAME")]
+    pub allow: Vec<String>,
+    /// What a change does: restart, ignore, or a signal like HUP, which leaves the variables as they are
+    #[arg(long, value_parser = parse_on_change, default_value = "restart", value_name = "WHAT")]
+    pub on_change: OnChange,
+    /// The signal that stops the command for a restart
+    #[arg(long, value_parser = parse_signal, default_value = "TERM", value_name = "SIGNAL")]
+    pub stop_signal: Signal,
+    /// Time between that signal and SIGKILL
+    #[arg(long, value_parser = parse_duration, default_value = "10s", value_name = "TIME")]
+    pub grace: Duration,
+    #[command(flatten)]
+    pub pace: Pace,
+    /// Command to run, with its arguments
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnChange {
+    Restart,
+    Ignore,
+    Signal(Signal),
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = RENDER)]
+pub struct RenderArgs {
+    /// File with the template
+    pub template: PathBuf,
+    /// File to write; without it, the result is printed
+    pub file: Option<PathBuf>,
+    /// Keep running, and render again when the keys or the template change
+    #[arg(short, long, requires = "file", conflicts_with = "wait")]
+    pub follow: bool,
+    /// Shell command that must accept the new file first; {} is its path
+    #[arg(long, requires = "file", value_parser = parse_check, value_name = "COMMAND")]
+    pub check: Option<String>,
+    /// Shell command to run after the file has changed; {} is its path
+    #[arg(long, requires = "file", value_name = "COMMAND")]
+    pub reload: Option<String>,
+    /// How long the check and the reload may each take, before they are killed
+    #[arg(long, value_parser = parse_duration, default_value = "30s", value_name = "TIME")]
+    pub command_timeout: Duration,
+    /// Mode of the file, like 640; by default it keeps its mode, and a new one follows the umask
+    #[arg(long, requires = "file", value_parser = parse_mode, value_name = "OCTAL")]
+    pub mode: Option<u32>,
+    /// A variable for the template. Can be repeated
+    #[arg(long, value_parser = parse_variable, value_name = "NAME=TEXT")]
+    pub var: Vec<(String, String)>,
+    /// Accept a result that is empty or only white space
+    #[arg(long)]
+    pub allow_empty: bool,
+    #[command(flatten)]
+    pub pace: Pace,
+}
+
+fn parse_key(text: &str) -> Result<Rooted, String> {
+    let Ok(key) = text.parse::<Rooted>();
+    // An empty word is usually a variable that was not set, and must not stand for all keys.
+    match check_key_or_root(key.0.as_bytes()) {
+        Ok(()) if !text.is_empty() => Ok(key),
+        _ => Err("use a dotted key like app.env, or . for the root".into()),
+    }
+}
+
+fn parse_name(text: &str) -> Result<String, String> {
+    let is_valid = text.starts_with(|c: char| !c.is_ascii_digit())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let rule = "a name has letters, digits and _, and does not begin with a digit";
+    if is_valid { Ok(text.to_owned()) } else { Err(rule.into()) }
+}
+
+fn parse_variable(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("there is no = after the name")?;
+    Ok((parse_name(name)?, value.to_owned()))
+}
+
+fn parse_named_key(text: &str) -> Result<(String, Rooted), String> {
+    let (name, key) = parse_variable(text)?;
+    Ok((name, parse_key(&key)?))
+}
+
+fn parse_signal(text: &str) -> Result<Signal, String> {
+    let name = text.to_ascii_uppercase();
+    let name = format!("SIG{}", name.strip_prefix("SIG").unwrap_or(&name));
+    name.parse().map_err(|_| "use the name of a signal, like TERM, HUP or USR1".into())
+}
+
+fn parse_on_change(text: &str) -> Result<OnChange, String> {
+    match text {
+        "restart" => Ok(OnChange::Restart),
+        "ignore" => Ok(OnChange::Ignore),
+        _ => parse_signal(text)
+            .map(OnChange::Signal)
+            .map_err(|_| "use restart, ignore, or the name of a signal, like HUP".into()),
+    }
+}
+
+fn parse_check(text: &str) -> Result<String, String> {
+    let advice = "without {} it would check the old file; put {} where the path of the new one belongs";
+    if text.contains("{}") { Ok(text.to_owned()) } else { Err(advice.into()) }
+}
+
+fn parse_mode(text: &str) -> Result<u32, String> {
+    let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
+    mode.ok_or_else(|| "use three octal digits, like 640".into())
+}

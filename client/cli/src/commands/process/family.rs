@@ -1,0 +1,108 @@
+//! A command and all its descendants.
+
+use super::{FRONT, descendants, exit_of_status};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
+use nix::sys::signal::{SigSet, Signal, kill};
+use nix::sys::wait::WaitStatus;
+use nix::unistd::{Pid, getpgrp, setpgid};
+use std::io::{self, ErrorKind};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::Duration;
+use tokio::signal::unix::{self, SignalKind};
+use tokio::time::timeout;
+
+/// How long to wait for killed processes before checking for new ones.
+const KILL_INTERVAL: Duration = Duration::from_millis(100);
+const NOT_RUN: Exit = Exit::Program(126);
+const NOT_FOUND: Exit = Exit::Program(127);
+
+pub struct Family {
+    command: Pid,
+    /// The process group in which `dtkv` was started.
+    group: Pid,
+    child_exits: unix::Signal,
+    /// The result of the command, once it has ended.
+    status: Option<WaitStatus>,
+}
+
+impl Family {
+    /// Starts the command in the process group of this process, and leaves that group. So signals of a
+    /// terminal reach only the command, and Ctrl-Z does not stop the renewals of a lock.
+    pub fn start(command: &mut Command) -> Result<Family, CommandError> {
+        descendants::adopt_orphans().map_err(io::Error::from)?;
+        let child_exits = unix::signal(SignalKind::child())?;
+        let group = getpgrp();
+        setpgid(Pid::from_raw(0), Pid::from_raw(0)).map_err(io::Error::from)?;
+        Ok(Family { command: spawn(command, group)?, group, child_exits, status: None })
+    }
+
+    /// Starts another command, after all processes have ended.
+    pub fn start_again(&mut self, command: &mut Command) -> Result<(), CommandError> {
+        self.command = spawn(command, self.group)?;
+        self.status = None;
+        Ok(())
+    }
+
+    /// Waits until the command itself has ended, and returns its result.
+    pub async fn ended(&mut self) -> Exit {
+        while !descendants::reap(self.command, &mut self.status) && self.status.is_none() {
+            self.child_exits.recv().await;
+        }
+        exit_of_status(self.status)
+    }
+
+    /// Waits until all processes have ended. Returns the result of the command.
+    pub async fn gone(&mut self) -> Exit {
+        while !descendants::reap(self.command, &mut self.status) {
+            self.child_exits.recv().await;
+        }
+        exit_of_status(self.status)
+    }
+
+    /// Sends a signal to the command only.
+    pub fn signal(&self, signal: Signal) {
+        if self.status.is_none() {
+            let _ = kill(self.command, signal);
+        }
+    }
+
+    /// Forwards a signal. As from a terminal, all processes get those that ask to end; others go to the
+    /// command only.
+    pub fn forward(&self, signal: Signal) {
+        use Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
+        if matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM) {
+            descendants::signal_all(signal);
+        } else {
+            self.signal(signal);
+        }
+    }
+
+    /// Stops all processes. Returns the result of the command.
+    pub async fn stop(&mut self, grace: Duration) -> Exit {
+        descendants::signal_all(Signal::SIGTERM);
+        let mut patience = grace;
+        loop {
+            if let Ok(exit) = timeout(patience, self.gone()).await {
+                return exit;
+            }
+            // This also finds processes that were started meanwhile.
+            descendants::signal_all(Signal::SIGKILL);
+            patience = KILL_INTERVAL;
+        }
+    }
+}
+
+fn spawn(command: &mut Command, group: Pid) -> Result<Pid, CommandError> {
+    // A terminal with the setting `tostop` would stop this process when it writes a message. The command must
+    // not inherit the blocked signal.
+    let background_output = SigSet::from(Signal::SIGTTOU);
+    let _ = background_output.thread_unblock();
+    let child = command.env_remove(FRONT).process_group(group.as_raw()).spawn();
+    let _ = background_output.thread_block();
+    child.map(|child| Pid::from_raw(child.id().cast_signed())).map_err(|e| {
+        let exit = if e.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_RUN };
+        CommandError { exit, message: format!("cannot run {}: {e}", command.get_program().display()) }
+    })
+}

@@ -1,0 +1,209 @@
+//! The functions with which a template reads keys.
+
+use crate::commands::follow::{Reach, Snapshot, Wanted, name_of};
+use dtkv_cli::error::CommandError;
+use dtkv_client::Node;
+use dtkv_client::limits::check_key_or_root;
+use dtkv_client::names::unescape;
+use minijinja::value::Rest;
+use minijinja::{Environment, Error, ErrorKind, Value};
+use parking_lot::Mutex;
+use serde_json::Value as Json;
+use std::sync::Arc;
+use tokio::sync::{mpsc, oneshot};
+
+/// Each takes a watch.
+const WANTED_MAX: usize = 10_000;
+/// Bounds the recursion of `tree`.
+const LEVELS_MAX: usize = 64;
+
+/// Asks for keys that the snapshot lacks.
+pub type Request = (Wanted, oneshot::Sender<Result<Snapshot, CommandError>>);
+
+/// The keys of one pass.
+#[derive(Default)]
+pub struct Keys {
+    /// What the snapshot covers.
+    known: Wanted,
+    pub snapshot: Snapshot,
+    store: Option<mpsc::UnboundedSender<Request>>,
+    /// What the template has asked for.
+    pub wanted: Wanted,
+    /// Whether the snapshot has nodes from several moments.
+    pub is_mixed: bool,
+    pub has_failed_to_read: bool,
+    /// Why a function has ended the pass.
+    pub failure: Option<CommandError>,
+}
+
+type Function = fn(&mut Keys, &[u8], Option<Value>) -> Result<Value, CommandError>;
+
+pub fn add(environment: &mut Environment<'static>, keys: &Arc<Mutex<Keys>>) {
+    let functions: [(&str, Function); 4] = [("get", get), ("exists", exists), ("ls", ls), ("tree", tree)];
+    for (name, function) in functions {
+        let keys = keys.clone();
+        environment.add_function(
+            name,
+            move |key: &str, Rest(mut rest): Rest<Value>| -> Result<Value, Error> {
+                let default = rest.pop();
+                if !rest.is_empty() {
+                    return Err(ErrorKind::TooManyArguments.into());
+                }
+                let mut keys = keys.lock();
+                checked(key).and_then(|key| function(&mut keys, key, default)).map_err(|failure| {
+                    keys.failure = Some(failure);
+                    ErrorKind::InvalidOperation.into()
+                })
+            },
+        );
+    }
+    environment.add_filter("fromjson", from_json);
+}
+
+/// The message does not quote the key, because a value may have been passed by mistake.
+fn checked(key: &str) -> Result<&[u8], CommandError> {
+    let own = if key == "." { "" } else { key }.as_bytes();
+    match check_key_or_root(own) {
+        Ok(()) if !key.is_empty() => Ok(own),
+        _ => Err(CommandError::usage(
+            "the key is not valid; use one like app.db.url, without blanks or empty levels",
+        )),
+    }
+}
+
+impl Keys {
+    pub fn new(known: Wanted, snapshot: Snapshot, store: mpsc::UnboundedSender<Request>) -> Keys {
+        Keys { known, snapshot, store: Some(store), ..Keys::default() }
+    }
+
+    fn find(&mut self, key: &[u8], reach: Reach) -> Result<Option<&Node>, CommandError> {
+        self.wanted.add(key, reach);
+        if self.wanted.iter().len() > WANTED_MAX {
+            return Err(CommandError::usage(format!(
+                "the template reads more than {WANTED_MAX} single keys; read their directory with ls or tree first"
+            )));
+        }
+        if !self.known.covers(key, reach) {
+            self.read(key, reach).inspect_err(|_| self.has_failed_to_read = true)?;
+        }
+        Ok(self.snapshot.get(key))
+    }
+
+    fn read(&mut self, key: &[u8], reach: Reach) -> Result<(), CommandError> {
+        let (answer, nodes) = oneshot::channel();
+        if let Some(store) = &self.store {
+            // If the command is ending, the request is dropped, and so is `answer`.
+            let _ = store.send((Wanted::one(key, reach), answer));
+        }
+        let nodes = nodes.blocking_recv().map_err(|_| CommandError::failed("the command is ending"))??;
+        self.is_mixed = true;
+        self.known.add(key, reach);
+        self.snapshot.add(nodes.into_nodes())
+    }
+
+    /// Whether the directory exists.
+    fn has_directory(&mut self, key: &[u8]) -> Result<bool, CommandError> {
+        match self.find(key, Reach::Tree)? {
+            Some(node) if !node.dir => Err(CommandError::refused(format!(
+                "{} is a value, not a directory; read it with get",
+                name_of(key)
+            ))),
+            node => Ok(node.is_some()),
+        }
+    }
+}
+
+fn get(keys: &mut Keys, key: &[u8], default: Option<Value>) -> Result<Value, CommandError> {
+    match keys.find(key, Reach::Node)? {
+        Some(node) => text(node),
+        None => default.ok_or_else(|| missing(key, "get(KEY, \"text\")")),
+    }
+}
+
+fn exists(keys: &mut Keys, key: &[u8], _: Option<Value>) -> Result<Value, CommandError> {
+    Ok(keys.find(key, Reach::Node)?.is_some().into())
+}
+
+fn ls(keys: &mut Keys, key: &[u8], default: Option<Value>) -> Result<Value, CommandError> {
+    if !keys.has_directory(key)? {
+        return default.ok_or_else(|| missing(key, "ls(DIR, [])"));
+    }
+    Ok(keys.snapshot.children(key).map(child).collect())
+}
+
+fn tree(keys: &mut Keys, key: &[u8], default: Option<Value>) -> Result<Value, CommandError> {
+    if !keys.has_directory(key)? {
+        return default.ok_or_else(|| missing(key, "tree(DIR, {})"));
+    }
+    nested(&keys.snapshot, key, LEVELS_MAX)
+}
+
+fn child(node: &Node) -> Value {
+    // It fails the template only if that uses it. An undefined value would pass `join` as an empty text.
+    let invalid = |failure: CommandError| Error::new(ErrorKind::InvalidOperation, failure.message).into();
+    Value::from_pairs([
+        ("name", Value::from(name(node))),
+        ("key", String::from_utf8_lossy(&node.key).into()),
+        ("value", text(node).unwrap_or_else(invalid)),
+        ("dir", node.dir.into()),
+        ("temporary", node.temp.into()),
+    ])
+}
+
+fn nested(snapshot: &Snapshot, key: &[u8], levels: usize) -> Result<Value, CommandError> {
+    let Some(levels) = levels.checked_sub(1) else {
+        let message =
+            format!("{} is more than {LEVELS_MAX} levels deep in the tree; read it with ls", name_of(key));
+        return Err(CommandError::refused(message));
+    };
+    let mut entries = Vec::new();
+    for node in snapshot.children(key).filter(|node| !node.lock) {
+        let value = if node.dir { nested(snapshot, &node.key, levels)? } else { text(node)? };
+        entries.push((name(node), value));
+    }
+    Ok(Value::from_pairs(entries))
+}
+
+/// The last level of the key, as it was before an import or a library escaped it.
+fn name(node: &Node) -> String {
+    let segment = node.key.rsplit(|byte| *byte == b'.').next().unwrap_or_default();
+    String::from_utf8(unescape(segment)).unwrap_or_else(|_| String::from_utf8_lossy(segment).into_owned())
+}
+
+fn text(node: &Node) -> Result<Value, CommandError> {
+    if node.dir {
+        let message = format!("{} is a directory; read it with ls or tree", name_of(&node.key));
+        return Err(CommandError::refused(message));
+    }
+    let text = std::str::from_utf8(node.value.as_deref().unwrap_or_default());
+    text.map(Value::from).map_err(|_| {
+        CommandError::refused(format!("the value of {} is not UTF-8; store it as text", name_of(&node.key)))
+    })
+}
+
+fn missing(key: &[u8], example: &str) -> CommandError {
+    CommandError::refused(format!(
+        "{} does not exist; create it, or give a default as in {example}",
+        name_of(key)
+    ))
+}
+
+fn from_json(text: &str) -> Result<Value, Error> {
+    // The parser's message has a position, and nothing of the text.
+    let json = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+    json.map(value_of)
+        .map_err(|e| Error::new(ErrorKind::InvalidOperation, format!("the text is not JSON: {e}")))
+}
+
+fn value_of(json: Json) -> Value {
+    match json {
+        Json::Null => ().into(),
+        Json::Bool(is) => is.into(),
+        Json::Number(number) => number.as_i128().map_or_else(|| number.as_f64().into(), Value::from),
+        Json::String(text) => text.into(),
+        Json::Array(items) => items.into_iter().map(value_of).collect(),
+        Json::Object(fields) => {
+            Value::from_pairs(fields.into_iter().map(|(name, json)| (name, value_of(json))))
+        }
+    }
+}

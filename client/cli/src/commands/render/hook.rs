@@ -1,0 +1,117 @@
+//! Runs the commands of `--check` and `--reload`. They get a path, and nothing from the store.
+
+use super::mask::mask;
+use crate::commands::follow::Snapshot;
+use crate::commands::process::FRONT;
+use dtkv_cli::error::CommandError;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe;
+use tokio::process::Command;
+use tokio::time::timeout;
+
+/// How much of the output of a failed check is shown.
+const OUTPUT_BYTES_MAX: usize = 4096;
+/// How long to wait for the end of that output, which a background process can keep open.
+const OUTPUT_PATIENCE: Duration = Duration::from_millis(200);
+
+/// Shows the output only after a failure, and without the values that it quotes.
+pub async fn check(
+    line: &str,
+    file: &Path,
+    limit: Duration,
+    snapshot: &Snapshot,
+) -> Result<(), CommandError> {
+    let (writer, mut reader) = pipe::pipe()?;
+    let mut output = Vec::new();
+    let result = {
+        let mut reading = std::pin::pin!(keep_start(&mut reader, &mut output));
+        let mut running = std::pin::pin!(run(line, file, limit, writer.into_blocking_fd()?));
+        tokio::select! {
+            result = &mut running => {
+                let _ = timeout(OUTPUT_PATIENCE, reading).await;
+                result
+            }
+            _ = &mut reading => running.await,
+        }
+    };
+    let Err(failure) = result else { return Ok(()) };
+    if output.len() == OUTPUT_BYTES_MAX {
+        // Half of a value would not be masked.
+        output.truncate(output.iter().rposition(u8::is_ascii_whitespace).unwrap_or(0));
+    }
+    // The name differs each time, and the same failure is to be logged once.
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let output = mask(String::from_utf8_lossy(&output).trim(), snapshot).replace(&*name, "{}");
+    let error = CommandError::refused(format!("the check {failure}"));
+    Err(if output.is_empty() { error } else { error.then(output) })
+}
+
+/// Reads everything, so that the writer never blocks.
+async fn keep_start(reader: &mut pipe::Receiver, output: &mut Vec<u8>) -> io::Result<()> {
+    let mut start = reader.take(OUTPUT_BYTES_MAX as u64);
+    while start.read_buf(output).await? > 0 {}
+    tokio::io::copy(start.into_inner(), &mut tokio::io::sink()).await.map(drop)
+}
+
+/// The output goes straight to the log, because a server that the command starts inherits it.
+pub async fn reload(line: &str, file: &Path, limit: Duration) -> Result<(), CommandError> {
+    let log = io::stderr().as_fd().try_clone_to_owned()?;
+    run(line, file, limit, log).await.map_err(|failure| {
+        CommandError::unfinished(format!(
+            "{} is written, but the reload {failure}; it is still due",
+            file.display()
+        ))
+    })
+}
+
+/// The error continues a sentence about the command.
+async fn run(line: &str, file: &Path, limit: Duration, output: OwnedFd) -> Result<(), String> {
+    let not_run = |e: io::Error| format!("could not be run with /bin/sh: {e}");
+    let mut child = Command::new("/bin/sh")
+        .arg("-c")
+        .arg(line.replace("{}", &quoted(&std::path::absolute(file).map_err(not_run)?)))
+        .env_remove(FRONT)
+        .stdin(Stdio::null())
+        .stdout(output.try_clone().map_err(not_run)?)
+        .stderr(output)
+        .process_group(0)
+        .spawn()
+        .map_err(not_run)?;
+    let mut group = Unfinished(child.id().map(|id| Pid::from_raw(id.cast_signed())));
+    let Ok(status) = timeout(limit, child.wait()).await else {
+        drop(group);
+        return Err(format!("took longer than --command-timeout ({limit:?}) and was killed"));
+    };
+    group.0 = None;
+    match status.map_err(not_run)? {
+        status if status.success() => Ok(()),
+        status => Err(format!("failed ({status})")),
+    }
+}
+
+/// The process group of a command, which is killed if the command takes too long or `dtkv` ends first.
+struct Unfinished(Option<Pid>);
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        if let Some(group) = self.0 {
+            let _ = killpg(group, Signal::SIGKILL);
+        }
+    }
+}
+
+/// One word for the shell. An ordinary path gets no quotes, so that it also works between the user's own.
+fn quoted(path: &Path) -> String {
+    let path = path.to_string_lossy();
+    if path.chars().all(|c| c.is_alphanumeric() || "/._-+@:".contains(c)) {
+        return path.into_owned();
+    }
+    format!("'{}'", path.replace('\'', r"'\''"))
+}

@@ -1,0 +1,127 @@
+//! Renders a template with the keys of one moment.
+//!
+//! Only rendering shows which keys a template reads. A pass that meets new keys reads them one by one, so its
+//! result is dropped. The next pass begins with a snapshot of them all.
+
+use super::functions::{self, Keys, Request};
+use super::mask::mask;
+use crate::args::RenderArgs;
+use crate::commands::follow::{self, Snapshot, Wanted};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
+use dtkv_client::Group;
+use minijinja::syntax::SyntaxConfig;
+use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+/// Bounds the steps of a pass, and its memory to about 64 bytes for each.
+const FUEL: u64 = 5_000_000;
+const PASSES_MAX: usize = 20;
+
+/// A template without the functions that read keys.
+pub struct Template {
+    name: String,
+    environment: Environment<'static>,
+}
+
+pub struct Rendered {
+    pub text: String,
+    pub snapshot: Snapshot,
+}
+
+pub fn compile(text: &str, args: &RenderArgs) -> Result<Template, CommandError> {
+    let name = args.template.display().to_string();
+    let explained = |error: Error| explain(&name, &error, &Snapshot::default());
+    let syntax =
+        SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).keep_trailing_newline(true).build();
+    let mut environment = Environment::new();
+    environment.set_syntax(syntax.map_err(explained)?);
+    environment.set_undefined_behavior(UndefinedBehavior::Strict);
+    // By default, the extension of the template would decide whether values are quoted.
+    environment.set_auto_escape_callback(|_| AutoEscape::None);
+    // Errors then name what is undefined, in optimized builds too.
+    environment.set_debug(true);
+    environment.set_fuel(Some(FUEL));
+    for (name, value) in &args.var {
+        environment.add_global(name.clone(), value.clone());
+    }
+    environment.add_template_owned(name.clone(), text.to_owned()).map_err(explained)?;
+    Ok(Template { name, environment })
+}
+
+/// `wanted` has the keys that the template is expected to read, and afterwards those that it has read.
+pub async fn render(
+    template: &Template,
+    group: &Group,
+    wanted: &mut Wanted,
+) -> Result<Rendered, CommandError> {
+    for _ in 0..PASSES_MAX {
+        let (known, snapshot) = match follow::read(group, wanted).await {
+            Ok(snapshot) => (wanted.clone(), snapshot),
+            // The template may no longer read the key that was refused. If it does, the pass fails with its line.
+            Err(error) if error.exit == Exit::Refused && wanted.iter().len() > 0 => Default::default(),
+            Err(error) => return Err(error),
+        };
+        let (result, keys) = pass(template, group, known, snapshot).await?;
+        *wanted = keys.wanted;
+        if keys.is_mixed && !keys.has_failed_to_read {
+            continue;
+        }
+        return match result {
+            Ok(text) => Ok(Rendered { text, snapshot: keys.snapshot }),
+            Err(error) => Err(match keys.failure {
+                Some(failure) => failure.at(place(&template.name, &error)),
+                None => explain(&template.name, &error, &keys.snapshot),
+            }),
+        };
+    }
+    // This names the cause if the keys exceed a limit only together.
+    follow::read(group, wanted).await?;
+    Err(CommandError::failed(format!(
+        "the template read other keys in each of {PASSES_MAX} passes; read their directory with ls or tree first"
+    )))
+}
+
+/// Runs the template on a thread of its own, and reads the keys that it asks for.
+async fn pass(
+    template: &Template,
+    group: &Group,
+    known: Wanted,
+    snapshot: Snapshot,
+) -> Result<(Result<String, Error>, Keys), CommandError> {
+    let (store, mut requests) = mpsc::unbounded_channel::<Request>();
+    let keys = Arc::new(Mutex::new(Keys::new(known, snapshot, store)));
+    let (name, mut environment) = (template.name.clone(), template.environment.clone());
+    functions::add(&mut environment, &keys);
+    let mut thread = tokio::task::spawn_blocking(move || environment.get_template(&name)?.render(()));
+    let result = loop {
+        tokio::select! {
+            result = &mut thread => break result,
+            Some((wanted, answer)) = requests.recv() => {
+                let _ = answer.send(follow::read(group, &wanted).await);
+            }
+        }
+    };
+    let result = result.map_err(|_| CommandError::failed("the template engine failed; please report it"))?;
+    let keys = std::mem::take(&mut *keys.lock());
+    Ok((result, keys))
+}
+
+fn place(name: &str, error: &Error) -> String {
+    error.line().map_or_else(|| name.to_owned(), |line| format!("{name}, line {line}"))
+}
+
+/// Leaves out the engine's list of variables, and the values that its message may quote.
+fn explain(name: &str, error: &Error, snapshot: &Snapshot) -> CommandError {
+    let mut what = match error.kind() {
+        ErrorKind::OutOfFuel => format!("the template exceeds the limit of {FUEL} steps; let it do less"),
+        kind => kind.to_string(),
+    };
+    let cause = std::error::Error::source(error).map(ToString::to_string);
+    for detail in error.detail().into_iter().chain(cause.as_deref()) {
+        what += &format!(": {}", mask(detail, snapshot));
+    }
+    CommandError::usage(what).at(place(name, error))
+}

@@ -1,0 +1,143 @@
+//! `dtkv run`: runs a command with keys as its variables. This is the keeper, which `process::front` starts.
+
+mod protected;
+mod variables;
+
+use super::follow::{self, Follower, Reach, Wanted, log};
+use super::process::{self, Family, Signals};
+use crate::args::{OnChange, RunArgs};
+use crate::settings::Settings;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
+use futures::FutureExt;
+use nix::sys::signal::Signal::{SIGINT, SIGQUIT, SIGTERM};
+use std::convert::Infallible;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::process::Command;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+use variables::Variables;
+
+/// How long changes wait after SIGINT or SIGQUIT. Most commands end on those, but some go on.
+const TIME_TO_END: Duration = Duration::from_secs(60);
+
+pub async fn run(settings: Settings, args: &RunArgs) -> Result<Exit, CommandError> {
+    let mut signals = Signals::new()?;
+    let mut follower = Follower::new(settings, args.pace);
+    let variables = tokio::select! {
+        first = follower.first(async |follower| read(follower, args).await) => {
+            first.map_err(|error| error.at("the command was not run"))?
+        }
+        signal = signals.fatal() => return Ok(process::exit_of_signal(signal)),
+    };
+    let family = Family::start(&mut command(args, &variables))?;
+    let (sender, latest) = watch::channel(variables);
+    tokio::select! {
+        result = keep(family, args, latest, signals) => result,
+        never = follow(follower, args, &sender), if args.on_change != OnChange::Ignore => match never {},
+    }
+}
+
+async fn read(follower: &mut Follower, args: &RunArgs) -> Result<Variables, CommandError> {
+    let mut wanted = Wanted::default();
+    args.env.iter().for_each(|directory| wanted.add(directory.0.as_bytes(), Reach::Tree));
+    args.key.iter().for_each(|(_, key)| wanted.add(key.0.as_bytes(), Reach::Node));
+    let group = follower.group().await?;
+    if args.on_change != OnChange::Ignore {
+        follower.watch(&wanted);
+    }
+    variables::from(&follow::read(&group, &wanted).await?, args).map_err(CommandError::refused)
+}
+
+/// Sends the variables after each change, if they are valid.
+async fn follow(mut follower: Follower, args: &RunArgs, latest: &watch::Sender<Variables>) -> Infallible {
+    loop {
+        follower.due().await;
+        match read(&mut follower, args).await {
+            Ok(variables) => {
+                if follower.succeeded() {
+                    log("the variables follow the keys again");
+                }
+                latest.send_replace(variables);
+            }
+            Err(error) => follower.failed(&error.at("the command keeps its variables")),
+        }
+    }
+}
+
+/// Forwards signals and changes to the command until it ends.
+async fn keep(
+    mut family: Family,
+    args: &RunArgs,
+    mut latest: watch::Receiver<Variables>,
+    mut signals: Signals,
+) -> Result<Exit, CommandError> {
+    let mut current = latest.borrow().clone();
+    // A command that was asked to end must not be started again.
+    let (mut is_ending, mut held_until) = (false, Instant::now());
+    loop {
+        tokio::select! {
+            biased;
+            _ = family.ended() => return Ok(family.stop(args.grace).await),
+            signal = signals.next() => {
+                if process::is_front_gone() {
+                    return Ok(stop(&mut family, args).await);
+                }
+                family.signal(signal);
+                is_ending |= signal == SIGTERM;
+                if matches!(signal, SIGINT | SIGQUIT) {
+                    held_until = Instant::now() + TIME_TO_END;
+                }
+            }
+            Some(next) = change(&mut latest, &current, held_until), if !is_ending => {
+                let names = variables::differences(&current, &next);
+                current = next;
+                if let OnChange::Signal(signal) = args.on_change {
+                    log(&format!("{names} changed; sending {signal} to the command"));
+                    family.signal(signal);
+                    continue;
+                }
+                log(&format!("{names} changed; restarting the command"));
+                let exit = stop(&mut family, args).await;
+                if is_asked_to_end(&mut signals) {
+                    return Ok(exit);
+                }
+                current = latest.borrow().clone();
+                family.start_again(&mut command(args, &current))?;
+            }
+        }
+    }
+}
+
+/// Waits until the variables differ from the current ones.
+async fn change(
+    latest: &mut watch::Receiver<Variables>,
+    current: &Variables,
+    not_before: Instant,
+) -> Option<Variables> {
+    sleep_until(not_before).await;
+    latest.wait_for(|latest| latest != current).await.ok().map(|latest| latest.clone())
+}
+
+/// Lets the command stop its own workers first, and then stops what is left.
+async fn stop(family: &mut Family, args: &RunArgs) -> Exit {
+    let began = Instant::now();
+    family.signal(args.stop_signal);
+    let _ = timeout(args.grace, family.ended()).await;
+    family.stop(args.grace.saturating_sub(began.elapsed())).await
+}
+
+/// Takes the signals that have arrived during a restart. The others were meant for the old command.
+fn is_asked_to_end(signals: &mut Signals) -> bool {
+    std::iter::from_fn(|| signals.next().now_or_never())
+        .any(|signal| matches!(signal, SIGINT | SIGQUIT | SIGTERM))
+}
+
+fn command(args: &RunArgs, variables: &Variables) -> Command {
+    let mut words = args.command.iter();
+    let mut command = Command::new(words.next().cloned().unwrap_or_default());
+    command.args(words).envs(variables.iter().map(|(name, value)| (name, OsStr::from_bytes(value))));
+    command
+}

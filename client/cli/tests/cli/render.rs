@@ -1,0 +1,151 @@
+//! `dtkv render` with real files and commands.
+
+use super::run::{Background, put, read, wait_for};
+use super::{Finished, User, signal};
+use dtkv_checker::wait::eventually_blocking;
+use nix::sys::signal::SIGTERM;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::path::Path;
+
+/// Renders a template, which gets the name `t.yaml.j2`.
+fn render(user: &User, template: &str, words: &[&str]) -> Finished {
+    fs::write(user.path("t.yaml.j2"), template).unwrap();
+    user.run_with_input(&[&["render", "t.yaml.j2"], words].concat(), b"")
+}
+
+fn hidden_files(user: &User) -> Vec<String> {
+    let names =
+        fs::read_dir(user.path("")).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| name.starts_with('.')).collect()
+}
+
+#[test]
+fn templates_read_keys_and_values_stay_text() {
+    let user = User::new();
+    put(&user, "app.text", b"{{ 1 + 1 }} <a> \"b\"\nc\0");
+    put(&user, "app.db.port", b"5432");
+    put(&user, "app.next", b"app.db.port");
+    put(&user, "hosts.a%2Eorg", br#"{"port": 80, "tags": ["x"]}"#);
+    put(&user, "hosts.binary", b"\xff");
+    for name in ["c", "d.e", "f"] {
+        put(&user, &format!("hosts.{name}"), b"1");
+    }
+    for (template, wanted) in [
+        ("{{ get('app.text') }}", "{{ 1 + 1 }} <a> \"b\"\nc\0\n"),
+        ("{{ get(get('app.next')) | int + 1 -}}", "5433"),
+        ("{{ get('no', 'x') }} {{ get('no', none) is none }} {{ ls('no', []) | length }}", "x True 0\n"),
+        ("{{ exists('app.db') }} {{ exists('app.no') }} {{ zone }}", "True False a=b\n"),
+        ("{{ ls('hosts') | rejectattr('dir') | map(attribute='name') | join(' ') }}", "a.org binary c f\n"),
+        ("{{ (ls('hosts')[0].value | fromjson).port }} {{ tree('app').db.port }}", "80 5432\n"),
+        (
+            "\u{feff}a\r\n  {% for top in ls('.') %}\r\n  {{ top.key }}\r\n  {% endfor %}\r\n",
+            "a\n  app\n  hosts\n",
+        ),
+    ] {
+        let ran = render(&user, template, &["--var", "zone=a=b"]);
+        assert_eq!((ran.code, ran.out.as_str()), (0, wanted), "{template}: {ran:?}");
+    }
+}
+
+#[test]
+fn every_failure_leaves_the_file_and_names_its_cause_without_values() {
+    let user = User::new();
+    put(&user, "app.password", b"first hunter2hunter2\nsecond-line");
+    put(&user, "app.binary", b"\xff");
+    fs::write(user.path("out"), "good").unwrap();
+    let password = "{{ get('app.password') }}";
+    let nobody = dtkv_checker::ports::free_address().to_string();
+    let cases: [(&str, &[&str], i32, &str); 17] = [
+        ("\n{{ get('app.no') }}", &[], 1, "line 2: app.no does not exist"),
+        ("{% for a in ls('no') %}{% endfor %}x", &[], 1, "no does not exist"),
+        ("{{ get('app', 'x') }}", &[], 1, "is a directory"),
+        ("{{ ls('.') | map(attribute='value') | join }}x", &[], 2, "app is a directory"),
+        ("{{ get('app.binary') }}", &[], 1, "app.binary is not UTF-8"),
+        ("{{ ls('app')[0].value }}", &[], 2, "app.binary is not UTF-8"),
+        ("{{ ls('app') | tojson }}", &[], 2, "app.binary is not UTF-8"),
+        ("{% if exists('no') %}x{% endif %} ", &[], 1, "--allow-empty"),
+        ("{% set p = get('app.password') %}{{ p }}{{ typo }}", &[], 2, "typo"),
+        ("{{ get('app.password') | fromjson }}", &[], 2, "not JSON"),
+        ("{{ get(get('app.password')) }}", &[], 2, "key is not valid"),
+        ("{% for %}", &[], 2, "line 1: syntax error"),
+        ("{% include 'out' %}", &[], 2, "syntax error"),
+        (password, &["--check", "true"], 2, "would check the old file"),
+        (password, &["--check", "cat {}; cut -d' ' -f2 {}; false"], 1, "<value of app.password>"),
+        (password, &["--check", "yes {}", "--command-timeout", "200ms"], 1, "was killed"),
+        (password, &["-e", &nobody, "--timeout", "200ms"], 3, "out was not changed"),
+    ];
+    for (template, words, code, wanted) in cases {
+        let ran = render(&user, template, &[&["out", "--reload", "touch hit"], words].concat());
+        assert!(ran.code == code && ran.err.contains(wanted), "{template}: {ran:?}");
+        assert!(!ran.err.contains("hunter2") && !ran.err.contains("second-line"), "{ran:?}");
+        assert_eq!((read(&user, "out").as_str(), hidden_files(&user)), ("good", vec![]), "{template}");
+    }
+    assert!(!user.path("hit").exists());
+    assert!(render(&user, "x", &["t.yaml.j2"]).err.contains("overwrite its template"));
+    assert!(render(&user, "x", &["."]).err.contains("not a regular file"));
+}
+
+#[test]
+fn endless_template_is_stopped() {
+    let template = "{% for a in range(9999) %}{% set b = 'x' * 1000000 ~ a %}{% endfor %}";
+    let ran = render(&User::new(), template, &[]);
+    assert!(ran.code == 2 && ran.err.contains("5000000 steps"), "{ran:?}");
+}
+
+#[test]
+fn mode_owner_and_link_are_kept_and_an_unchanged_file_is_not_reloaded() {
+    let user = User::new();
+    let real = user.path("it's real");
+    fs::write(&real, "old").unwrap();
+    fs::set_permissions(&real, Permissions::from_mode(0o640)).unwrap();
+    // Only root can give a file away.
+    let _ = chown(&real, Some(12), Some(34));
+    symlink("it's real", user.path("out")).unwrap();
+    let before = real.metadata().unwrap();
+    let words = ["out", "--check", "grep -q new {} && grep -q old out", "--reload", "cat {} >>reloads"];
+    assert_eq!(render(&user, "new", &words).out, "out written and reloaded\n");
+    let after = real.metadata().unwrap();
+    assert_eq!((after.mode(), after.uid(), after.gid()), (before.mode(), before.uid(), before.gid()));
+    assert!(after.ino() != before.ino() && user.path("out").is_symlink());
+    let again = render(&user, "new", &[&words[..], &["--mode", "600", "-o", "json"]].concat());
+    assert_eq!(again.json(), serde_json::json!({"file": "out", "changed": false, "reloaded": false}));
+    assert_eq!((real.metadata().unwrap().mode() & 0o777, read(&user, "reloads").as_str()), (0o600, "new\n"));
+}
+
+#[test]
+fn failed_reload_is_due_until_it_succeeds() {
+    let user = User::new();
+    let stuck = ["out", "--reload", "sleep 1000 & echo $! >id; wait", "--command-timeout", "500ms"];
+    let ran = render(&user, "new", &stuck);
+    assert!(ran.code == 4 && ran.err.contains("out is written, but the reload took longer"), "{ran:?}");
+    let state = Path::new("/proc").join(read(&user, "id").trim()).join("stat");
+    eventually_blocking("the end of the reload", || {
+        !fs::read_to_string(&state).is_ok_and(|it| it.contains(") S "))
+    });
+    let _render =
+        Background::start(&user, &["render", "t.yaml.j2", "out", "--follow", "--reload", "test -e up"]);
+    wait_for(&user, "log", "the reload failed");
+    fs::write(user.path("up"), "").unwrap();
+    wait_for(&user, "log", "out reloaded");
+    assert_eq!(hidden_files(&user), Vec::<String>::new());
+}
+
+#[test]
+fn file_follows_the_keys_and_the_template() {
+    let user = User::new();
+    fs::write(user.path("t"), "{{ get('a') }} {{ get('b') }}").unwrap();
+    let line = ["render", "t", "out", "--follow", "--reload", "cat {} >>reloads"];
+    let mut render = Background::start(&user, &line);
+    wait_for(&user, "log", "a does not exist");
+    user.run_with_input(&["batch"], b"put a 1\nput b 1\nput c 1");
+    wait_for(&user, "reloads", "1 1\n");
+    fs::write(user.path("t"), "{{ get('c' }}").unwrap();
+    wait_for(&user, "log", "syntax error");
+    fs::write(user.path("t"), "c={{ get('c') }}").unwrap();
+    wait_for(&user, "reloads", "c=1\n");
+    put(&user, "c", b"2");
+    wait_for(&user, "reloads", "c=2\n");
+    signal(&render.0, SIGTERM);
+    assert_eq!((render.code(), read(&user, "reloads").as_str()), (Some(0), "1 1\nc=1\nc=2\n"));
+}
