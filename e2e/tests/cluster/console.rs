@@ -39,6 +39,29 @@ async fn it_imports_and_exports_a_directory() -> Result<()> {
 }
 
 #[tokio::test]
+async fn it_shows_the_result_of_whatever_it_begins() -> Result<()> {
+    run_on_shared_cluster("results").await
+}
+
+#[tokio::test]
+async fn it_searches_in_values_and_compares_directories() -> Result<()> {
+    run_on_shared_cluster("find").await
+}
+
+#[tokio::test]
+async fn it_stays_with_the_cluster_and_keyspace_that_it_shows() -> Result<()> {
+    let cluster = with_config("console-places", "the test destroys a keyspace").await?;
+    let other = with_config("console-other", "the test needs a second cluster").await?;
+    let staging = NewKeyspace::new("staging").partition_depth(2).shards(4).replicas(1);
+    cluster.client().admin().keyspace_create(&staging).await?;
+    let mut script = script("places", "http", &cluster, 1);
+    script.env("DTKV_TEST_KEYSPACE", "config");
+    script.env("DTKV_OTHER_ORIGIN", format!("http://{}", other.node(1).client_address()));
+    run(script, cluster).await?;
+    other.finish()
+}
+
+#[tokio::test]
 async fn html_stays_text_and_foreign_pages_cannot_write() -> Result<()> {
     run_on_shared_cluster("foreign").await
 }
@@ -52,13 +75,8 @@ async fn it_scrolls_and_searches_a_million_keys() -> Result<()> {
 
 #[tokio::test]
 async fn it_works_with_only_keyspaces() -> Result<()> {
-    let options = ClusterOptions::new(1, 0).in_plaintext();
-    let cluster = Cluster::start("console-keyspaces", "it has no numbered group", options).await?;
-    let admin = cluster.client().admin();
-    admin.cluster_init(ClusterInit::new(0, 1), |_| {}).await?;
-    for keyspace in [carts(), NewKeyspace::new("config").replicas(1).quota_bytes(64 << 10)] {
-        admin.keyspace_create(&keyspace).await?;
-    }
+    let cluster = with_config("console-keyspaces", "it has no numbered group").await?;
+    cluster.client().admin().keyspace_create(&carts()).await?;
     let mut script = script("keyspaces", "http", &cluster, 1);
     script.env("DTKV_TEST_KEYSPACE", "carts");
     run(script, cluster).await
@@ -113,6 +131,19 @@ fn carts() -> NewKeyspace {
     NewKeyspace::new("carts").partition_depth(2).shards(4).replicas(1)
 }
 
+fn config() -> NewKeyspace {
+    NewKeyspace::new("config").replicas(1).quota_bytes(64 << 10)
+}
+
+/// One node with the keyspace `config`, and no numbered group.
+async fn with_config(name: &str, reason: &str) -> Result<Cluster> {
+    let cluster = Cluster::start(name, reason, ClusterOptions::new(1, 0).in_plaintext()).await?;
+    let admin = cluster.client().admin();
+    admin.cluster_init(ClusterInit::new(0, 1), |_| {}).await?;
+    admin.keyspace_create(&config()).await?;
+    Ok(cluster)
+}
+
 async fn run_on_shared_cluster(name: &str) -> Result<()> {
     host::needs("Chromium");
     let cluster = Cluster::share(&format!("console-{name}"), 1).await?;
@@ -159,6 +190,12 @@ async fn perform(request: &str, cluster: &mut Cluster) -> Result<()> {
         "kill all" => cluster.kill_all(),
         "restart all" => cluster.restart_all().await,
         "revoke tokens" => cluster.set_rules(r#"mode = "enforce""#).await,
+        "create config again" => {
+            let admin = cluster.client().admin();
+            admin.keyspace_destroy("config").await?;
+            admin.keyspace_create(&config()).await?;
+            Ok(())
+        }
         _ => match request.strip_prefix("kill n") {
             Some(node) => cluster.node_mut(node.parse()?).kill(),
             None => bail!("unknown request: {request}"),

@@ -6,12 +6,14 @@ import { statusListeners } from "./api/cluster.js";
 import { forgetToken, storedToken } from "./api/token.js";
 import { clusterName } from "./cluster/name.js";
 import { showKey } from "./lib/key.js";
+import { titleOf } from "./lib/space.js";
 import { currentRoute, href } from "./route.js";
 import { button, fill, h, patch } from "./ui/dom.js";
 
 const PAGES = new Map([
   ["cluster", "Cluster"],
   ["keys", "Keys"],
+  ["compare", "Compare"],
   ["locks", "Locks"],
 ]);
 
@@ -22,8 +24,9 @@ export function createHeader() {
   const cluster = h("strong", { class: "clipped" });
   const badge = h("div", { class: "cluster-name", hidden: true }, h("span", { class: "muted" }, "Cluster "), cluster);
   /** @param {Route} route */
-  function setTitle({ key = "", page }) {
-    document.title = [showKey(key), PAGES.get(page), cluster.textContent, "DtKV"].filter(Boolean).join(" · ");
+  function setTitle({ key = "", space, page }) {
+    const place = space ? [showKey(key), titleOf(space)] : [];
+    document.title = [...place, PAGES.get(page), cluster.textContent, "DtKV"].filter(Boolean).join(" · ");
   }
   statusListeners.add((status) => {
     patch(cluster, clusterName(status));

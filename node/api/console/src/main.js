@@ -5,7 +5,9 @@
 import { readCaller, refreshStatus } from "./api/cluster.js";
 import { ApiError, hasCode } from "./api/http.js";
 import { takeTokenFromAddress } from "./api/token.js";
+import { badLinkPage } from "./bad-link.js";
 import { clusterPage } from "./cluster/page.js";
+import { comparePage } from "./compare/page.js";
 import { createHeader } from "./header.js";
 import { keysPage } from "./keys/page.js";
 import { latestOnly, poll } from "./lib/tasks.js";
@@ -14,6 +16,11 @@ import { currentRoute } from "./route.js";
 import { foreignOriginPage, signInPage } from "./sign-in.js";
 import { h } from "./ui/dom.js";
 import { Notice } from "./ui/notice.js";
+import { outcomes } from "./ui/outcomes.js";
+
+const OTHER_CLUSTER =
+  "now leads to another cluster. This page still shows the earlier one, and changes nothing until that is back. " +
+  "Reload to open the other cluster.";
 
 const header = createHeader();
 const connection = new Notice();
@@ -31,10 +38,12 @@ function createPage(route, caller, signal) {
   if (caller instanceof ApiError) {
     return caller.code === "FOREIGN_ORIGIN" ? foreignOriginPage(caller) : signInPage(followCaller, caller);
   }
+  if (route.fault) return badLinkPage();
   // Without credentials, a caller on the node's own machine may see the cluster but no key.
   const needsToken = route.page !== "cluster" && caller.identity === "anyone" && caller.rights.length === 0;
   if (route.page === "sign-in" || needsToken) return signInPage(followCaller);
   if (route.page === "keys") return keysPage(route, caller, signal);
+  if (route.page === "compare") return comparePage(caller, signal);
   if (route.page === "locks") return locksPage(route, caller, signal);
   return clusterPage(caller, signal);
 }
@@ -45,7 +54,7 @@ function render() {
   header.show(route, accepted);
   if (!caller) return;
   // A page lives as long as these stay the same, so that it keeps its scroll position and focus.
-  const id = JSON.stringify([route.page, route.space, accepted ?? hasCode(caller, "FOREIGN_ORIGIN")]);
+  const id = JSON.stringify([route.page, route.space, route.fault, accepted ?? hasCode(caller, "FOREIGN_ORIGIN")]);
   if (shown?.id !== id) {
     shown = { id, page: createPage(route, caller, nextPage()) };
     main.replaceChildren(shown.page.element);
@@ -69,8 +78,10 @@ async function refreshCaller(signal) {
 /** @param {unknown} [error] */
 function reportConnection(error) {
   const isUnreachable = error instanceof ApiError && error.isUnreachable;
-  main.classList.toggle("outdated", isUnreachable);
+  const isOtherCluster = hasCode(error, "OTHER_CLUSTER");
+  main.classList.toggle("outdated", isUnreachable || isOtherCluster);
   if (isUnreachable) connection.warn(`Cannot reach ${location.host}. This page may be out of date. Trying again…`);
+  else if (isOtherCluster) connection.fail(`${location.host} ${OTHER_CLUSTER}`);
   else connection.report(error);
 }
 
@@ -85,7 +96,7 @@ addEventListener("hashchange", () => {
   render();
 });
 takeTokenFromAddress();
-document.body.append(header.element, connection.element, main);
+document.body.append(header.element, connection.element, outcomes, main);
 render();
 followCaller();
 // Every page needs it, and asking now saves a round trip.

@@ -14,9 +14,22 @@ const TIMEOUT_MS = 15_000;
 /** Long enough for several elections. */
 const RETRY_FOR_MS = 30_000;
 const RETRY_PAUSE_MS = 500;
+const CLUSTER_ID = "Dtkv-Cluster-Id";
 
 /** @type {Failure} */
 const UNREACHABLE = { status: 0, code: "UNREACHABLE", detail: "The node did not respond.", outcome: "unknown" };
+
+/** @type {Failure} */
+const OTHER_CLUSTER = {
+  status: 421,
+  code: "OTHER_CLUSTER",
+  detail: "This address now leads to another cluster than the page shows.",
+  outcome: "did_not_happen",
+};
+
+/** @type {string | null} The first cluster that has answered. A tunnel may lead to another one later. */
+let clusterId = null;
+let isOtherCluster = false;
 
 export class ApiError extends Error {
   /** @param {Failure} failure */
@@ -26,6 +39,8 @@ export class ApiError extends Error {
     this.isUnreachable = status === 0;
     this.isTransient = status === 0 || status === 429 || (status >= 500 && code !== "QUOTA_EXCEEDED");
     this.lacksQuorum = ["GROUP_NOT_READY", "NOT_LEADER", "TIMEOUT"].includes(code);
+    /** The key is not as the request has expected. */
+    this.isConflict = status === 409 || status === 412 || code === "NOT_FOUND";
     this.mayHaveHappened = outcome !== "did_not_happen";
   }
 }
@@ -34,18 +49,29 @@ export class ApiError extends Error {
 export const hasCode = (error, code) => error instanceof ApiError && error.code === code;
 
 /**
- * Starts a request to a path below /v1.
+ * Starts a request to a path below /v1. Nodes of other clusters refuse it. Only a write has a `method`.
  * @param {string} path
  * @param {Options} options
  */
-export function send(path, options) {
+export async function send(path, options) {
+  // A cluster that was restored from ours would accept the write.
+  if (isOtherCluster && options.method) throw new ApiError(OTHER_CLUSTER);
   const token = storedToken();
   const headers = {
     Accept: "application/json",
     ...(token && { Authorization: `Bearer ${token}` }),
+    ...(clusterId && { [CLUSTER_ID]: clusterId }),
     ...options.headers,
   };
-  return fetch(`../v1/${path}`, { ...options, headers, cache: "no-store", redirect: "error" });
+  const response = await fetch(`../v1/${path}`, { ...options, headers, cache: "no-store", redirect: "error" });
+  const answering = response.headers.get(CLUSTER_ID);
+  if (!answering) return response;
+  clusterId ??= answering;
+  isOtherCluster = answering !== clusterId;
+  // A node checks the credentials before the cluster.
+  const hasNoEffect = !options.method || [401, 403, 421].includes(response.status);
+  if (isOtherCluster && hasNoEffect) throw new ApiError(OTHER_CLUSTER);
+  return response;
 }
 
 /**

@@ -218,10 +218,10 @@ export class Store {
     return write(this.#path(parentOf(key), query, "locks"), { method: "DELETE" });
   }
 
-  /** @param {Key} key @param {Query} query @param {AbortSignal} signal */
-  async exportFile(key, query, signal) {
+  /** @param {Key} key @param {Query} query */
+  async exportFile(key, query) {
     const path = this.#path(key, query, "export");
-    return /** @type {ExportResult} */ (await request(path, { signal }, TRANSFER_TIMEOUT_MS));
+    return /** @type {ExportResult} */ (await request(path, {}, TRANSFER_TIMEOUT_MS));
   }
 
   /** @param {Key} key @param {ArrayBuffer} body @param {Query} query @param {AbortSignal} [signal] */
@@ -246,7 +246,7 @@ export class Store {
 /** @param {KeyValue} node @returns {Key} */
 export const keyOf = ({ key, key_base64 }) => (key_base64 ? atob(key_base64) : keyOfText(key));
 
-/** @param {Entry} entry */
+/** @param {KeyValue} node */
 export const bytesOf = ({ value = "", value_base64 }) =>
   value_base64 ? fromBinary(atob(value_base64)) : fromText(value);
 

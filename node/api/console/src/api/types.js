@@ -26,7 +26,7 @@
  * @typedef {Pick<KeyNode, "key" | "key_base64" | "value" | "value_base64">} KeyValue
  * @typedef {{ content: string, keys: number, omitted: number, notes: string[] }} ExportResult
  * @typedef {KeyValue & { action: string, old?: KeyValue }} ImportChange
- * @typedef {Record<"created" | "changed" | "same" | "kept" | "moved" | "removed", number>} ImportCounts
+ * @typedef {Record<"created" | "changed" | "same" | "kept" | "moved" | "removed" | "growth_bytes", number>} ImportCounts
  * @typedef {ImportCounts & { file_format: string, changes: ImportChange[], notes: string[], plan: string }} ImportResult
  */
 

@@ -6,30 +6,33 @@
 import { hasCode } from "../api/http.js";
 import { slashHint } from "../keys/slashes.js";
 import { fromHex, fromText } from "../lib/bytes.js";
-import { jsonFault } from "../lib/json.js";
 import { keyFault, keyOfText, parseKey, showKey } from "../lib/key.js";
 import { partitionRule } from "../lib/space.js";
+import { syntaxCheck } from "../lib/syntax.js";
 import { go } from "../route.js";
 import { ask, createDialog } from "../ui/dialog.js";
 import { choice, field, form, h, patch, textArea, textInput } from "../ui/dom.js";
-import { banner, Notice } from "../ui/notice.js";
+import { banner, mayHaveHappened, Notice, writeFailure } from "../ui/notice.js";
+import { track } from "../ui/outcomes.js";
 
 const KINDS = { text: "Text value", hex: "Binary value, as hex", empty: "Empty value", dir: "Directory" };
 
-/** @type {Map<Space, ReturnType<typeof createFields>>} By space: the fields of a dialog that closed with its page. */
+/** @type {Map<ReturnType<typeof createFields>, Space>} The fields of dialogs that have closed with their page. */
 const interrupted = new Map();
 addEventListener("beforeunload", (event) => interrupted.size > 0 && event.preventDefault());
 
 /** @param {Store} store @param {Key} directory @param {AbortSignal} signal */
 export function askToCreate(store, directory, signal) {
-  const inputs =
-    interrupted.get(store.space) ?? createFields(store.may("write", directory) ? directory : store.writable[0]);
-  interrupted.delete(store.space);
+  const { space } = store;
+  const [earlier] = [...interrupted].find(([, other]) => other === space) ?? [];
+  const inputs = earlier ?? createFields(store.may("write", directory) ? directory : store.writable[0]);
+  interrupted.delete(inputs);
   const { fields, name, advice, kind, value, ttl } = inputs;
   const hasText = () => [name, value, ttl].some((input) => input.value !== input.defaultValue);
-  const dialog = createDialog("New key", signal, { hasText });
+  const dialog = createDialog("New key", signal, { space, hasText, mayBeStored: () => inputs.mayBeStored });
   const notice = new Notice();
   const confirm = h("button", { class: "primary" }, "Create");
+  let isWriting = false;
 
   function check() {
     const key = parseKey(name.value.trim());
@@ -40,37 +43,50 @@ export function askToCreate(store, directory, signal) {
     patch(advice, fault ? banner("warning", fault) : slashHint(key) || (isAbove && h("p", { class: "tip" }, rule)));
   }
 
-  /** @returns {Promise<boolean> | boolean} */
-  function isValueMeant() {
-    const fault = kind.value === "text" && /^\s*(\[\s*)?[[{]\s*"/.test(value.value) && jsonFault(value.value);
+  /** @param {Key} key @returns {Promise<boolean> | boolean} */
+  function isValueMeant(key) {
+    const fault = kind.value === "text" && syntaxCheck(key, "")(value.value);
     if (!fault) return true;
-    const content = banner("error", `This looks like JSON, but is not valid: ${fault}`);
-    return ask(
-      { title: "Create this value?", content, yes: "Save invalid JSON", no: "Keep editing", isRisky: true },
-      signal,
-    );
+    const [content, yes] = [banner("error", fault.text), `Save invalid ${fault.format}`];
+    return ask({ title: "Create this value?", space, content, yes, no: "Keep editing", isRisky: true }, signal);
+  }
+
+  /** @param {Key} key */
+  function write(key) {
+    const query = { parents: true, ttl: keyOfText(ttl.value.trim()) };
+    if (kind.value === "dir") return store.makeDirectory(key, query);
+    return store.put(key, typedValue(kind.value, value.value), 0, query);
   }
 
   async function create() {
-    if (!(await isValueMeant())) return;
     const key = parseKey(name.value.trim());
-    const query = { parents: true, ttl: keyOfText(ttl.value.trim()) };
+    if (!(await isValueMeant(key))) return;
+    isWriting = true;
     try {
-      if (kind.value === "dir") await dialog.waitFor(store.makeDirectory(key, query));
-      else await dialog.waitFor(store.put(key, typedValue(kind.value, value.value), 0, query));
-      if (!dialog.signal.aborted) go({ page: "keys", space: store.space, key });
+      await dialog.waitFor(
+        track({ space, key, doing: "Creating", done: "Created", explain }, write(key), dialog.signal),
+      );
+      if (!dialog.signal.aborted) go({ page: "keys", space, key });
       dialog.close();
     } catch (error) {
-      notice.failWrite(hasCode(error, "CAS_MISMATCH") ? "This key already exists." : error);
+      inputs.mayBeStored ||= mayHaveHappened(error);
+      if (dialog.signal.aborted) interrupted.set(inputs, space);
+      notice.fail(explain(error));
     }
+    isWriting = false;
   }
 
+  // Text that is being written must not come back as if it were unsaved.
+  const keepText = () => signal.aborted && hasText() && !isWriting && interrupted.set(inputs, space);
   name.addEventListener("input", check, { signal: dialog.signal });
-  signal.addEventListener("abort", () => hasText() && interrupted.set(store.space, inputs), { signal: dialog.signal });
+  dialog.signal.addEventListener("abort", keepText);
   check();
   dialog.open(form(create, fields, notice.element, dialog.buttons(confirm)));
   name.setSelectionRange(name.value.length, name.value.length);
 }
+
+/** @param {unknown} error */
+const explain = (error) => writeFailure(hasCode(error, "CAS_MISMATCH") ? "This key already exists." : error);
 
 /** @param {string} kind @param {string} text */
 function typedValue(kind, text) {
@@ -104,5 +120,5 @@ function createFields(directory = "") {
     valueField,
     field("TTL", ttl, "A duration like 30s, 5m or 1h makes the key temporary."),
   ];
-  return { fields, name, advice, kind, value, ttl };
+  return { fields, name, advice, kind, value, ttl, mayBeStored: false };
 }

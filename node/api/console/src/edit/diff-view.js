@@ -3,27 +3,34 @@
 /** @import { Bytes } from "../lib/bytes.js" */
 /** @import { Line } from "../lib/difference.js" */
 /** @import { Key } from "../lib/key.js" */
-import { isSame } from "../lib/bytes.js";
-import { difference, withContext } from "../lib/difference.js";
+/** @import { Content } from "../ui/dom.js" */
+import { isSame, toText } from "../lib/bytes.js";
+import { difference, differingPart, withContext } from "../lib/difference.js";
 import { asHex, editable } from "../lib/editable.js";
 import { number, plural } from "../lib/format.js";
 import { hasSecret, isSecretKey, MASK, mask } from "../lib/secrets.js";
 import { button, h, patch } from "../ui/dom.js";
 import { card, empty, muted } from "../ui/layout.js";
-import { onReveal, textBlocks } from "../ui/text.js";
+import { marked, onReveal, textBlocks } from "../ui/text.js";
 
 const ROWS_PER_STEP = 1000;
 const COARSE = "Too many lines differ to match them. This shows all from the first change to the last.";
+const LAYOUT = "The blanks of the JSON, the line endings or the byte order mark differ too.";
 
-/** @param {string} title @param {Key} key @param {Bytes} before @param {Bytes} after */
+/**
+ * Depends on no view, and masks secrets until one is clicked.
+ * @param {string} title
+ * @param {Key} key Decides whether the whole value is secret.
+ * @param {Bytes} before Empty for a key that does not exist, as is `after`.
+ * @param {Bytes} after
+ */
 export function diffCard(title, key, before, after) {
-  const isHex = editable(before).isHex || editable(after).isHex;
-  const [old, now] = [linesOf(key, before, isHex), linesOf(key, after, isHex)];
+  if (isSame(before, after)) return card(title, "", empty("The value is the same."));
+  const { texts, isHex, hidesLayout } = comparable(before, after);
+  const [old, now] = [linesOf(key, before, texts[0], isHex), linesOf(key, after, texts[1], isHex)];
   const { lines, isCoarse } = difference(old.plain, now.plain);
   const count = (/** @type {Line["kind"]} */ kind) => lines.filter((line) => line.kind === kind).length;
-  if (count("same") === lines.length) {
-    return card(title, "", empty(isSame(before, after) ? "The value is the same." : "Only white space differs."));
-  }
+  const partners = partnersOf(lines);
   const rows = withContext(lines);
   const list = h("div", { class: "difference", tabindex: 0 });
   list.style.setProperty("--digits", String(String(lines.length).length));
@@ -37,11 +44,18 @@ export function diffCard(title, key, before, after) {
     const sides = [kind !== "added" && old.masked[before], kind !== "removed" && now.masked[after]];
     return (!isRevealed && sides.find((masked) => masked && masked !== plain)) || plain || "";
   }
+  /** @param {Line} line */
+  function contentOf(line) {
+    const partner = partners.get(line);
+    if (!partner) return textBlocks(textOf(line));
+    const parts = differingPart(textOf(line), textOf(partner));
+    return parts[0] || parts[2] ? marked(parts) : textBlocks(parts[1]);
+  }
   /** @param {number} count */
   function show(count) {
     patch(
       list,
-      rows.slice(0, count).map((row) => (typeof row === "number" ? gapRow(row) : lineRow(row, textOf(row)))),
+      rows.slice(0, count).map((row) => (typeof row === "number" ? gapRow(row) : lineRow(row, contentOf(row)))),
     );
     more.hidden = count >= rows.length;
   }
@@ -53,12 +67,43 @@ export function diffCard(title, key, before, after) {
   });
   show(ROWS_PER_STEP);
   const summary = muted(`${plural(count("removed"), "line")} removed, ${number(count("added"))} added`);
-  return card(title, [summary, more], list, isCoarse && h("footer", {}, COARSE));
+  return card(
+    title,
+    [summary, more],
+    list,
+    isCoarse && h("footer", {}, COARSE),
+    hidesLayout && h("footer", {}, LAYOUT),
+  );
 }
 
-/** @param {Key} key @param {Bytes} bytes @param {boolean} isHex */
-function linesOf(key, bytes, isHex) {
-  const { text } = isHex ? asHex(bytes) : editable(bytes);
+/**
+ * Both values as one edits them, or exactly as they are stored if that would show no difference.
+ * @param {Bytes} before
+ * @param {Bytes} after
+ * @returns {{ texts: [string, string], isHex: boolean, hidesLayout?: boolean }}
+ */
+function comparable(before, after) {
+  const [old, now] = [editable(before), editable(after)];
+  if (old.isHex || now.isHex) return { texts: [asHex(before).text, asHex(after).text], isHex: true };
+  if (old.text === now.text) return { texts: [toText(before) ?? "", toText(after) ?? ""], isHex: false };
+  const hidesLayout = before.length > 0 && after.length > 0 && !isSame(old.encode(now.text), after);
+  return { texts: [old.text, now.text], isHex: false, hidesLayout };
+}
+
+/** For each line that replaces exactly one other, or is replaced by one: that line. @param {Line[]} lines */
+function partnersOf(lines) {
+  /** @type {Map<Line, Line>} */
+  const partners = new Map();
+  for (const [at, line] of lines.entries()) {
+    const next = lines[at + 1];
+    const isAlone = [at - 1, at + 2].every((at) => (lines[at]?.kind ?? "same") === "same");
+    if (isAlone && line.kind === "removed" && next?.kind === "added") partners.set(line, next).set(next, line);
+  }
+  return partners;
+}
+
+/** @param {Key} key @param {Bytes} bytes @param {string} text @param {boolean} isHex */
+function linesOf(key, bytes, text, isHex) {
   const plain = text ? text.split("\n") : [];
   const isAllSecret = isHex ? hasSecret(key, bytes) : isSecretKey(key);
   return { plain, masked: isAllSecret ? plain.map(() => MASK) : mask(text).split("\n") };
@@ -67,14 +112,14 @@ function linesOf(key, bytes, isHex) {
 /** @param {number} count */
 const gapRow = (count) => h("p", {}, plural(count, "unchanged line"));
 
-/** @param {Line} line @param {string} text */
-function lineRow({ kind, before, after }, text) {
+/** @param {Line} line @param {Content} content */
+function lineRow({ kind, before, after }, content) {
   return h(
     /** @type {const} */ ({ same: "div", removed: "del", added: "ins" })[kind],
     {},
     h("span", {}, kind !== "added" && before + 1),
     h("span", {}, kind !== "removed" && after + 1),
     h("span", {}, { same: "", removed: "−", added: "+" }[kind]),
-    h("div", {}, textBlocks(text)),
+    h("div", {}, content),
   );
 }

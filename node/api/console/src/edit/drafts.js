@@ -1,16 +1,30 @@
-// Unsaved edits. They outlive their view, so that neither a look at another key nor an expired token loses them.
+// Edits, and the saves that they wait for. They outlive their view, so that neither a look at another key nor an expired
+// token loses the text or the result.
 
-/** @import { Entry } from "../api/store.js" */
+/** @import { Entry, Store } from "../api/store.js" */
 /** @import { Bytes } from "../lib/bytes.js" */
 /** @import { Editable } from "../lib/editable.js" */
 /** @import { Key } from "../lib/key.js" */
 /** @import { Space } from "../lib/space.js" */
 import { bytesOf } from "../api/store.js";
 import { editable } from "../lib/editable.js";
+import { mayHaveHappened } from "../ui/notice.js";
+import { track } from "../ui/outcomes.js";
+import { rememberSave } from "./undo.js";
 
 /**
  * @typedef {{ index: number, bytes: Bytes }} Version A key that does not exist has the index 0.
- * @typedef {{ space: Space, key: Key, basis: Version, original: Editable, text: string }} Draft
+ *
+ * @typedef {object} Draft
+ * @property {Space} space
+ * @property {Key} key
+ * @property {Version} basis
+ * @property {Editable} original
+ * @property {string} text
+ * @property {boolean} [isSaving] After a success, this stays until the draft is dropped.
+ * @property {unknown} [failure] Of the last save.
+ * @property {{ text: string, bytes: Bytes }} [doubtful] The last save whose outcome is unknown.
+ * @property {() => void} [onSaveEnd] Set by the latest editor of the draft.
  */
 
 /** @type {Set<Draft>} */
@@ -40,6 +54,23 @@ export const dropDraft = (draft) => drafts.delete(draft);
 
 /** @param {Draft} draft */
 export const isChanged = (draft) => draft.text !== draft.original.text;
+
+/** @param {Store} store @param {Draft} draft @param {Bytes} bytes @param {Version} over @param {AbortSignal} view */
+export async function saveDraft(store, draft, bytes, over, view) {
+  const { space, key, text } = draft;
+  draft.isSaving = true;
+  draft.failure = undefined;
+  try {
+    const write = store.put(key, bytes, over.index, { parents: !over.index });
+    const index = await track({ space, key, doing: "Saving", done: "Saved" }, write, view);
+    if (over.index) rememberSave({ space, key, index, replaced: over.bytes });
+  } catch (error) {
+    draft.isSaving = false;
+    draft.failure = error;
+    if (mayHaveHappened(error)) draft.doubtful = { text, bytes };
+  }
+  draft.onSaveEnd?.();
+}
 
 addEventListener("beforeunload", (event) => {
   if ([...drafts].some(isChanged)) event.preventDefault();

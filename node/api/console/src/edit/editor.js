@@ -2,11 +2,13 @@
 
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Bytes } from "../lib/bytes.js" */
-/** @import { Draft, Version } from "./drafts.js" */
-import { hasCode } from "../api/http.js";
+/** @import { Draft } from "./drafts.js" */
+import { ApiError } from "../api/http.js";
+import { isSame } from "../lib/bytes.js";
 import { dateTime } from "../lib/format.js";
-import { indented, isJsonDocument, jsonFault } from "../lib/json.js";
+import { indented, isJsonDocument } from "../lib/json.js";
 import { showKey } from "../lib/key.js";
+import { syntaxCheck } from "../lib/syntax.js";
 import { ask, askToDiscard } from "../ui/dialog.js";
 import { button, fill, h, patch } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
@@ -14,8 +16,7 @@ import { card, empty, muted } from "../ui/layout.js";
 import { banner, Notice } from "../ui/notice.js";
 import { CodeArea } from "./code-area.js";
 import { diffCard } from "./diff-view.js";
-import { isChanged, isEditable, versionOf } from "./drafts.js";
-import { rememberSave } from "./undo.js";
+import { isChanged, isEditable, saveDraft, versionOf } from "./drafts.js";
 
 export class Editor {
   #save = button("", () => this.#reviewAndSave(), { class: "primary" });
@@ -26,13 +27,12 @@ export class Editor {
   #hint = h("p", { class: "hint grow" });
   #notice = new Notice();
   #conflict = h("div", { tabindex: -1 });
-  #isSaving = false;
-  #hasTriedToSave = false;
   #isWritable = true;
   /** The version that saving replaces. It moves on only when a conflict has shown a newer one. */
   #seen;
   #area;
   #wasJson;
+  #findFault;
   #store;
   #draft;
   #signal;
@@ -46,6 +46,7 @@ export class Editor {
     this.#onClose = onClose;
     this.#seen = draft.basis;
     this.#wasJson = isJsonDocument(draft.original.text);
+    this.#findFault = syntaxCheck(draft.key, draft.original.text);
     this.#area = new CodeArea("New value", draft.text);
     this.#area.input.addEventListener("input", () => this.#onInput());
     this.#area.input.addEventListener("keydown", (event) => this.#onKey(event));
@@ -59,6 +60,8 @@ export class Editor {
       buttons,
     );
     this.#onInput();
+    draft.onSaveEnd = () => (draft.failure ? this.#showFailure() : onClose(true));
+    if (draft.failure) this.#showFailure();
   }
 
   focus() {
@@ -68,26 +71,39 @@ export class Editor {
 
   /** Warns early of a conflict. @param {Entry | null} entry The current state of the key. */
   noteChange(entry) {
+    const draft = this.#draft;
+    if (draft.isSaving) return;
+    const hasChanged = (entry?.update_index ?? 0) !== this.#seen.index;
+    if (
+      entry &&
+      hasChanged &&
+      draft.doubtful?.text === draft.text &&
+      isSame(versionOf(entry).bytes, draft.doubtful.bytes)
+    ) {
+      // The save has happened after all.
+      draft.isSaving = true;
+      this.#onClose(true);
+    }
     this.#isWritable = !entry || isEditable(entry);
     this.#updateButtons();
     if (!this.#isWritable)
       this.#notice.warn("This key is no longer a permanent value, so you cannot save your text here.");
-    else if (!this.#hasTriedToSave && entry?.update_index !== this.#seen.index) {
+    else if (hasChanged && !draft.failure) {
       this.#notice.warn(
         "This key has changed since you began editing. You will see how before anything is overwritten.",
       );
     }
   }
 
-  get #jsonFault() {
-    const fault = this.#wasJson && jsonFault(this.#draft.text);
-    return fault && `This is no longer valid JSON: ${fault}`;
+  get #fault() {
+    const { text, original } = this.#draft;
+    return text && !original.isHex ? this.#findFault(text) : undefined;
   }
 
   #onInput() {
     const draft = this.#draft;
     draft.text = this.#area.input.value;
-    const fault = draft.text ? this.#jsonFault : "The value is empty.";
+    const fault = draft.text ? this.#fault?.text : "The value is empty.";
     patch(this.#hint, fault ? [icon("warning"), " ", fault] : muted(draft.original.note));
     this.#format.disabled = !isJsonDocument(draft.text);
     this.#format.hidden = this.#format.disabled && !this.#wasJson;
@@ -96,11 +112,12 @@ export class Editor {
 
   #updateButtons() {
     const draft = this.#draft;
+    const { isSaving = false } = draft;
     const hasChange = isChanged(draft) || this.#seen !== draft.basis;
-    this.#save.disabled = this.#isSaving || !hasChange || !this.#isWritable || !this.#store.canChange(draft.key);
-    this.#cancel.disabled = this.#isSaving;
-    this.#area.input.readOnly = this.#isSaving;
-    patch(this.#save, this.#isSaving ? "Saving…" : "Review and save");
+    this.#save.disabled = isSaving || !hasChange || !this.#isWritable || !this.#store.canChange(draft.key);
+    this.#cancel.disabled = isSaving;
+    this.#area.input.readOnly = isSaving;
+    patch(this.#save, isSaving ? "Saving…" : "Review and save");
   }
 
   /** @param {KeyboardEvent} event */
@@ -112,51 +129,58 @@ export class Editor {
   }
 
   async #reviewAndSave() {
+    // A conflict that appears during the review must not change what the save replaces.
+    const over = this.#seen;
     try {
       const bytes = this.#draft.original.encode(this.#draft.text);
-      if (await this.#review(bytes)) await this.#write(bytes, this.#seen);
+      if (!(await this.#review(bytes)) || this.#draft.isSaving) return;
+      this.#notice.clear();
+      saveDraft(this.#store, this.#draft, bytes, over, this.#signal);
+      this.#updateButtons();
     } catch (error) {
-      if (hasCode(error, "CAS_MISMATCH")) await this.#showConflict().catch(() => this.#notice.failWrite(error));
-      else this.#notice.failWrite(error);
+      this.#notice.failWrite(error);
     }
-    this.#isSaving = false;
-    this.#updateButtons();
   }
 
   /** @param {Bytes} bytes */
   #review(bytes) {
-    const { key, basis } = this.#draft;
-    const [fault, overwrites] = [this.#jsonFault, this.#seen !== basis];
+    const { space, key, basis, original } = this.#draft;
+    const [fault, overwrites] = [this.#fault, this.#seen !== basis];
+    const unfolds = original.isFolded && !isJsonDocument(this.#draft.text) && this.#draft.text.includes("\n");
     const content = [
-      fault && banner("error", fault),
+      fault && banner("error", fault.text),
+      unfolds && banner("warning", "The value was on one line, and is saved on several."),
       overwrites && banner("warning", "Your text replaces the other change."),
       diffCard("Your change", key, this.#seen.bytes, bytes),
     ];
     const yes =
       (bytes.length === 0 && "Save empty value") ||
-      (fault && "Save invalid JSON") ||
+      (fault && `Save invalid ${fault.format}`) ||
       (overwrites ? "Overwrite" : "Save");
     return ask(
-      { title: `Save ${showKey(key)}?`, content, yes, no: "Keep editing", isRisky: yes !== "Save" },
+      { title: `Save ${showKey(key)}?`, space, content, yes, no: "Keep editing", isRisky: yes !== "Save" },
       this.#signal,
     );
   }
 
-  /** @param {Bytes} bytes @param {Version} over */
-  async #write(bytes, over) {
-    const { space, key } = this.#draft;
-    this.#hasTriedToSave = true;
-    this.#isSaving = true;
+  /** The store reports a conflict with many codes, for example if the directory is gone. The key itself shows it. */
+  async #showFailure() {
+    const { key, failure } = this.#draft;
+    const isConflict = failure instanceof ApiError && failure.isConflict;
+    const theirs = isConflict
+      ? await this.#store.read(key, { limit: 1 }, this.#signal).catch(() => undefined)
+      : undefined;
+    // The conflict may be with an earlier try of this very save.
+    if (theirs) this.noteChange(theirs);
+    if (this.#draft.isSaving) return;
+    if (theirs !== undefined && (theirs?.update_index ?? 0) !== this.#seen.index) this.#showConflict(theirs);
+    else this.#notice.failWrite(failure);
     this.#updateButtons();
-    this.#notice.clear();
-    const index = await this.#store.put(key, bytes, over.index, { parents: !over.index });
-    if (over.index) rememberSave({ space, key, index, replaced: over.bytes });
-    await this.#onClose(true);
   }
 
-  async #showConflict() {
+  /** @param {Entry | null} theirs */
+  #showConflict(theirs) {
     const { key, basis } = this.#draft;
-    const theirs = await this.#store.read(key, { limit: 1 });
     this.#seen = versionOf(theirs);
     const what = theirs ? `changed this key at ${dateTime(theirs.update_time_ms)}` : "removed this key";
     this.#notice.warn(`Not saved: another client ${what}. Adapt your text and save again, or cancel.`);
@@ -165,12 +189,14 @@ export class Editor {
       this.#conflict,
       theirs
         ? diffCard(title, key, basis.bytes, this.#seen.bytes)
-        : card(title, "", empty("The key no longer exists.")),
+        : card(title, "", empty("The key no longer exists. Saving creates it again, with its directories.")),
     );
     this.#conflict.focus();
   }
 
   async #discard() {
-    if (!isChanged(this.#draft) || (await askToDiscard(this.#signal))) this.#onClose(false);
+    const mayBeStored = Boolean(this.#draft.doubtful);
+    const isHarmless = !isChanged(this.#draft) && !mayBeStored;
+    if (isHarmless || (await askToDiscard(this.#signal, mayBeStored))) this.#onClose(false);
   }
 }

@@ -3,7 +3,7 @@
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
 /** @import { Space } from "../lib/space.js" */
-import { hasCode } from "../api/http.js";
+import { ApiError } from "../api/http.js";
 import { number, plural } from "../lib/format.js";
 import { parentOf, showKey } from "../lib/key.js";
 import { actingFor } from "../lib/rights.js";
@@ -12,10 +12,12 @@ import { go, href } from "../route.js";
 import { createDialog } from "../ui/dialog.js";
 import { form, h, patch } from "../ui/dom.js";
 import { Notice } from "../ui/notice.js";
+import { track } from "../ui/outcomes.js";
 
 /** @param {Store} store @param {Key} key @param {AbortSignal} signal */
 export function askToRemove(store, key, signal) {
-  const dialog = createDialog("Remove key", signal);
+  const { space } = store;
+  const dialog = createDialog("Remove key", signal, { space });
   const notice = new Notice();
   const summary = h("p", { role: "status" }, "Counting keys…");
   const confirm = h("button", { class: "danger" }, "Remove");
@@ -36,7 +38,7 @@ export function askToRemove(store, key, signal) {
     }
     const found = await findOwned(store, key, dialog.signal);
     owned = found.owned;
-    if (found.obstacle) patch(summary, refusal(store.space, key, found.obstacle));
+    if (found.obstacle) patch(summary, refusal(space, key, found.obstacle));
     else patch(summary, counted ? consequences(key, below, owned) : "This key no longer exists.");
     confirm.disabled = !counted || Boolean(found.obstacle);
     confirm.hidden = confirm.disabled;
@@ -46,13 +48,13 @@ export function askToRemove(store, key, signal) {
   async function remove() {
     if (!counted) return;
     try {
-      await dialog.waitFor(store.remove(counted, owned?.owner));
+      const task = { space, key, doing: "Removing", done: "Removed" };
+      await dialog.waitFor(track(task, store.remove(counted, owned?.owner), dialog.signal));
       const parent = store.may("read", parentOf(key)) ? parentOf(key) : "";
-      if (!dialog.signal.aborted) go({ page: "keys", space: store.space, key: parent });
+      if (!dialog.signal.aborted) go({ page: "keys", space, key: parent });
       dialog.close();
     } catch (error) {
-      if (!["CAS_MISMATCH", "NOT_OWNER", "IS_LOCK_NODE"].some((code) => hasCode(error, code)))
-        return notice.failWrite(error);
+      if (!(error instanceof ApiError && error.isConflict)) return notice.failWrite(error);
       notice.warn("Nothing was removed, because another client has just written here. Check and confirm again.");
       startCounting();
     }

@@ -5,7 +5,9 @@
 /** @import { Key } from "../lib/key.js" */
 /** @import { Space } from "../lib/space.js" */
 import { bytesOf } from "../api/store.js";
+import { showKey } from "../lib/key.js";
 import { ask } from "../ui/dialog.js";
+import { track } from "../ui/outcomes.js";
 import { diffCard } from "./diff-view.js";
 
 /** @typedef {{ space: Space, key: Key, index: number, replaced: Bytes }} Save */
@@ -28,9 +30,12 @@ export const findSave = (space, { key, update_index }) =>
 export async function askToUndo(store, entry, signal) {
   const save = findSave(store.space, entry);
   if (!save) return false;
-  const content = diffCard("Back to the previous value", entry.key, bytesOf(entry), save.replaced);
-  if (!(await ask({ title: "Undo your last save?", content, yes: "Undo" }, signal))) return false;
-  await store.put(save.key, save.replaced, save.index);
+  const { space, key } = save;
+  const content = diffCard("Back to the previous value", key, bytesOf(entry), save.replaced);
+  if (!(await ask({ title: `Undo your last save of ${showKey(key)}?`, space, content, yes: "Undo" }, signal)))
+    return false;
+  const task = { space, key, doing: "Undoing the save of", done: "Undid the save of" };
+  await track(task, store.put(key, save.replaced, save.index), signal);
   saves = saves.filter((other) => other !== save);
   return true;
 }

@@ -1,12 +1,12 @@
 // The chosen key: it is shown first, and edited only on request.
 
 import { statusListeners } from "../api/cluster.js";
-import { hasCode } from "../api/http.js";
 import { dropDraft, findDraft, isEditable, startDraft } from "../edit/drafts.js";
 import { Editor } from "../edit/editor.js";
 import { askToRelease } from "../edit/release.js";
 import { askToRemove } from "../edit/remove.js";
 import { askToUndo, findSave } from "../edit/undo.js";
+import { href } from "../route.js";
 import { askToExport } from "../transfer/export.js";
 import { askToImport } from "../transfer/import.js";
 /** @import { Entry, Listing, Store } from "../api/store.js" */
@@ -34,14 +34,16 @@ export class Detail {
   #saved = h("span", { role: "status", class: "muted" });
   #facts = h("dl", { class: "facts" });
   #note = h("div");
-  #value = new ValueView(() => this.#render());
   #contents = h("div", {}, empty("Loading…"));
   #body = h("div", { class: "column" }, this.#contents);
   /** @type {Listing | null} */
   #entry = null;
+  #hasRead = false;
   /** @type {Editor | undefined} */
   #editor;
   #readSoon = () => {};
+  #value;
+  #compare;
   #store;
   #signal;
 
@@ -55,8 +57,14 @@ export class Detail {
     this.key = key;
     this.#store = store;
     this.#signal = signal;
+    this.#value = new ValueView(store.space, () => this.#render());
+    this.#compare = h(
+      "a",
+      { class: "button", href: href({ page: "compare", space: store.space, key }), hidden: true },
+      "Compare",
+    );
     const notice = new Notice();
-    const buttons = [this.#undo, this.#edit, this.#export, this.#import, this.#release, this.#remove];
+    const buttons = [this.#undo, this.#edit, this.#compare, this.#export, this.#import, this.#release, this.#remove];
     const actions = h("div", { class: "bar" }, this.#saved, buttons);
     const header = h("header", { class: "bar" }, breadcrumbs(store, key), actions);
     this.element = h(
@@ -82,6 +90,7 @@ export class Detail {
     }
     const update = (/** @type {Listing | null} */ entry) => {
       this.#entry = entry;
+      this.#hasRead = true;
       this.#render();
       onRead(entry);
     };
@@ -89,6 +98,8 @@ export class Detail {
       notice.report(error);
       this.#contents.hidden = Boolean(error) && !this.#entry;
     };
+    // What the user has typed is there even if no node answers.
+    if (findDraft(store.space, key)) this.#render();
     this.#readSoon = follow(store, key, update, { signal, report });
     // The depth and the usage of a keyspace come with the status, which may arrive after the key.
     const onStatus = () => this.#entry && this.#render();
@@ -119,6 +130,7 @@ export class Detail {
   #offerTransfers(entry) {
     const isDirectory = entry?.kind === "dir" && !entry.owner && !entry.isStale;
     const isMissing = !entry && !this.#editor && !this.#store.staleness;
+    this.#compare.hidden = !isDirectory;
     this.#export.hidden = !isDirectory;
     this.#import.hidden = !((isDirectory || isMissing) && this.#store.may("write", this.key));
   }
@@ -148,8 +160,7 @@ export class Detail {
       if (!entry || !(await action(this.#store, entry, this.#signal))) return;
       patch(this.#saved, result);
     } catch (error) {
-      const isLate = ["CAS_MISMATCH", "FENCED"].some((code) => hasCode(error, code));
-      this.#failure.failWrite(isLate ? "Another client has changed this key meanwhile." : error);
+      this.#failure.failWrite(error);
     }
     this.#readSoon();
     this.element.focus();
@@ -158,7 +169,7 @@ export class Detail {
   /** @param {Listing | null} entry */
   #updateBody(entry) {
     if (this.#editor) {
-      this.#editor.noteChange(entry);
+      if (this.#hasRead) this.#editor.noteChange(entry);
       return this.#editor.element;
     }
     if (entry?.kind === "value") {
@@ -185,7 +196,9 @@ export class Detail {
     dropDraft(draft);
     patch(this.#saved, isSaved && "Saved");
     this.#readSoon();
-    this.#render();
+    this.#editor = undefined;
+    if (this.#hasRead) this.#render();
+    else fill(this.#body, this.#contents);
     this.#edit.focus();
   }
 }

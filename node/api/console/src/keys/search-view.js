@@ -4,23 +4,25 @@
 /** @import { Key } from "../lib/key.js" */
 /** @import { Route } from "../route.js" */
 /** @import { Space } from "../lib/space.js" */
-import { number, plural } from "../lib/format.js";
-import { indexOfPart, parseKey, relativeTo, showKey } from "../lib/key.js";
+import { number, plural, size } from "../lib/format.js";
+import { indexOfPart, keyOfText, parseKey, relativeTo, showKey, textOfKey } from "../lib/key.js";
 import { kindOf } from "../lib/space.js";
 import { latestOnly } from "../lib/tasks.js";
 import { adjust, currentRoute, href } from "../route.js";
-import { button, form, h, patch, textInput } from "../ui/dom.js";
+import { button, choice, form, h, patch, textInput } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { linkList } from "../ui/link-list.js";
 import { Notice } from "../ui/notice.js";
 import { Search } from "./search.js";
 import { slashHint } from "./slashes.js";
+import { ValueSearch } from "./value-search.js";
 
 /** A search stops by itself after so many further matches. */
 const MATCHES_PER_RUN = 200;
 
 export class SearchView {
-  #input = textInput({ type: "search", "aria-label": "Search keys", "aria-keyshortcuts": "/" });
+  #input = textInput({ type: "search", "aria-label": "Search", "aria-keyshortcuts": "/" });
+  #within = choice({ "": "Keys", values: "Values" });
   #status = h("p", { role: "status" });
   #progress = h("progress", { "aria-label": "Progress of the search" });
   #stopOrContinue = button("Stop", () => (this.#isRunning ? this.#stop() : this.#run()));
@@ -33,7 +35,7 @@ export class SearchView {
   #directory = "";
   #store;
   #nextRun;
-  form = form(() => this.#submit(), this.#input);
+  form = form(() => this.#submit(), h("div", { class: "search" }, this.#within, this.#input));
 
   /** @param {Store} store @param {AbortSignal} signal */
   constructor(store, signal) {
@@ -49,6 +51,8 @@ export class SearchView {
     );
     const summary = h("div", { class: "tools summary" }, this.#status, this.#progress, buttons);
     this.element = h("div", { class: "column" }, summary, this.#notice.element, this.#matches);
+    this.#within.ariaLabel = "Search in";
+    this.#within.addEventListener("change", () => this.#search && this.#submit());
     this.#input.addEventListener("input", () => this.#input.value || this.#close());
     addEventListener("keydown", (event) => this.#onKey(event), { signal });
   }
@@ -60,29 +64,35 @@ export class SearchView {
   }
 
   /** @param {Route} route */
-  show({ search, below = "" }) {
+  show({ search, below = "", within }) {
+    const [shown, inValues] = [this.#search, within === "values"];
+    const isShown =
+      search === shown?.text && below === (shown?.below ?? "") && inValues === shown instanceof ValueSearch;
     this.element.hidden = !search;
-    if (search !== this.#search?.text || below !== (this.#search?.below ?? "")) this.#begin(search, below);
+    if (!isShown) this.#begin(search, below, inValues);
     for (const link of this.#matches.querySelectorAll("a")) link.ariaCurrent = String(link.hash === location.hash);
   }
 
-  /** @param {Key | undefined} text @param {Key} below */
-  #begin(text, below) {
-    this.#search = text ? new Search(this.#store, below, text) : undefined;
-    this.#input.value = showKey(text ?? "");
+  /** @param {Key | undefined} text @param {Key} below @param {boolean} inValues */
+  #begin(text, below, inValues) {
+    this.#search = text ? new (inValues ? ValueSearch : Search)(this.#store, below, text) : undefined;
+    this.#input.value = (inValues ? textOfKey : showKey)(text ?? "");
+    if (text) this.#within.value = inValues ? "values" : "";
     this.#matches.replaceChildren();
     this.#run();
   }
 
   #submit() {
-    const search = parseKey(this.#input.value.trim());
+    const within = this.#within.value;
+    // Values have no escapes, and their blanks count.
+    const search = within ? keyOfText(this.#input.value) : parseKey(this.#input.value.trim());
     const below = this.#search?.below ?? this.#directory;
-    this.#begin(search, below);
-    adjust({ search, below: search && below });
+    this.#begin(search, below, Boolean(within));
+    adjust({ search, below: search && below, within: search && within });
   }
 
   #close() {
-    adjust({ search: undefined, below: undefined });
+    adjust({ search: undefined, below: undefined, within: undefined });
     this.#input.focus();
   }
 
@@ -90,10 +100,12 @@ export class SearchView {
     const [search, signal] = [this.#search, this.#nextRun()];
     if (!search) return;
     const enough = search.found + MATCHES_PER_RUN;
+    const budget = search instanceof ValueSearch ? search.budget : undefined;
+    budget?.renew();
     this.#isRunning = true;
     this.#notice.clear();
     try {
-      while (!search.isDone && search.found < enough) {
+      while (!search.isDone && search.found < enough && !budget?.isSpent) {
         this.#showProgress(search);
         const matches = await search.next(enough - search.found, signal);
         this.#matches.append(...matches.map((entry) => matchLink(this.#store.space, search, entry)));
@@ -112,7 +124,9 @@ export class SearchView {
   }
 
   /** @param {Search} search */
-  #showProgress({ isDone, found, scanned, known, below, text }) {
+  #showProgress(search) {
+    const { isDone, found, scanned, known, below, text } = search;
+    const inValues = search instanceof ValueSearch;
     const state = !isDone && (this.#isRunning ? "Searching: " : "Stopped: ");
     // Directories above the partitions do not know how many children they have.
     const showsShare = !isDone && !this.#store.isAbove(below);
@@ -120,9 +134,9 @@ export class SearchView {
     patch(
       this.#status,
       state,
-      `${plural(found, "match", "matches")} in ${keys}`,
+      `${plural(found, "match", "matches")} in ${inValues ? `the values (${size(search.budget.bytes)}) of ` : ""}${keys}`,
       below && [" below ", h("code", {}, showKey(below))],
-      isDone && found === 0 && slashHint(text, (search) => ({ ...currentRoute(), search })),
+      isDone && found === 0 && !inValues && slashHint(text, (search) => ({ ...currentRoute(), search })),
     );
     patch(this.#stopOrContinue, this.#isRunning ? "Stop" : "Continue");
     this.#progress.value = scanned / (known || 1);
@@ -143,7 +157,13 @@ export class SearchView {
 }
 
 /** @param {Space} space @param {Search} search @param {Entry} entry */
-function matchLink(space, { text, below }, { key, kind }) {
+function matchLink(space, search, entry) {
+  const [{ text, below }, { key, kind }] = [search, entry];
+  const route = { page: "keys", space, key, search: text, below };
+  if (search instanceof ValueSearch) {
+    const label = h("div", {}, h("code", {}, showKey(relativeTo(below, key) || key)), search.context(entry));
+    return h("a", { href: href({ ...route, within: "values" }) }, icon(kind), label);
+  }
   const name = indexOfPart(relativeTo(below, key), text) >= 0 ? relativeTo(below, key) : key;
   const start = Math.max(0, indexOfPart(name, text));
   const end = start + text.length;
@@ -152,5 +172,5 @@ function matchLink(space, { text, below }, { key, kind }) {
     h("mark", {}, showKey(name.slice(start, end))),
     showKey(name.slice(end)),
   ];
-  return h("a", { href: href({ page: "keys", space, key, search: text, below }) }, icon(kind), h("code", {}, label));
+  return h("a", { href: href(route) }, icon(kind), h("code", {}, label));
 }

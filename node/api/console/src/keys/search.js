@@ -1,6 +1,6 @@
 // A search that advances page by page, so it can stop and continue anywhere.
 
-/** @import { Entry, Store } from "../api/store.js" */
+/** @import { Entry, Query, Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
 import { covers, indexOfPart, partBelow, relativeTo } from "../lib/key.js";
 
@@ -34,21 +34,26 @@ export class Search {
    */
   async next(limit, signal) {
     const [root = ""] = this.#roots;
-    const isFirstPage = !this.#after;
     // The node searches only below a readable prefix. If the prefix itself matches, so does every key in it.
     const rootMatches = indexOfPart(relativeTo(this.below, root), this.text) >= 0;
     // A text with dots may begin above the directory, as the whole name of a key does.
     const search = !rootMatches && (this.text.includes(".") ? partBelow(root, this.text) : this.text);
-    const query = { recursive: true, keys_only: true, search, next: this.#after, limit };
-    const page = await this.#store.read(root, query, signal);
-    this.#after = page?.next;
-    if (!this.#after) this.#roots.shift();
+    const { page, isFirst } = await this.read({ keys_only: true, search, limit }, signal);
     if (!page) return [];
-    const candidates = rootMatches && isFirstPage ? [page, ...page.children] : page.children;
+    const candidates = rootMatches && isFirst ? [page, ...page.children] : page.children;
     const matches = candidates.filter(({ key }) => indexOfPart(key, this.text) >= 0);
     this.scanned += page.scanned ?? 0;
-    this.known += (page.discovered ?? 0) + (isFirstPage ? (page.child_count ?? 0) : 0);
+    this.known += (page.discovered ?? 0) + (isFirst ? (page.child_count ?? 0) : 0);
     this.found += matches.length;
     return matches;
+  }
+
+  /** Reads the next page of a prefix, and says whether it is its first. @param {Query} query @param {AbortSignal} signal */
+  async read(query, signal) {
+    const isFirst = !this.#after;
+    const page = await this.#store.read(this.#roots[0] ?? "", { ...query, recursive: true, next: this.#after }, signal);
+    this.#after = page?.next;
+    if (!this.#after) this.#roots.shift();
+    return { page, isFirst };
   }
 }

@@ -1,12 +1,13 @@
 // A value as text, formatted JSON or hex.
 
 /** @import { Entry } from "../api/store.js" */
+/** @import { Space } from "../lib/space.js" */
 import { bytesOf } from "../api/store.js";
 import { toBinary, toHex } from "../lib/bytes.js";
 import { size } from "../lib/format.js";
 import { formatJson, isJsonDocument } from "../lib/json.js";
-import { showKey } from "../lib/key.js";
 import { hasSecret, isSecretKey, MASK, mask } from "../lib/secrets.js";
+import { fileNameOf } from "../lib/space.js";
 import { sleep } from "../lib/tasks.js";
 import { adjust } from "../route.js";
 import { button, h, patch } from "../ui/dom.js";
@@ -40,8 +41,8 @@ export class ValueView {
   #isRevealed = false;
   #onToggle;
 
-  /** @param {() => void} onToggle Called when the user has revealed or masked the secrets. */
-  constructor(onToggle) {
+  /** @param {Space} space @param {() => void} onToggle Called when the user has revealed or masked the secrets. */
+  constructor(space, onToggle) {
     this.#onToggle = onToggle;
     onReveal(this.#text, () => this.#toggleMask());
     const tabs = h("div", { class: "segments", role: "group", "aria-label": "Format" }, this.#tabs);
@@ -52,7 +53,7 @@ export class ValueView {
       this.#size,
       this.#reveal,
       this.#copy,
-      button("Download", () => download(showKey(this.#entry?.key ?? ""), this.#bytes)),
+      button("Download", () => download(fileNameOf(space, this.#entry?.key ?? ""), this.#bytes)),
     );
     this.element = h("div", { class: "card column value" }, header, this.#text, this.#hex.element);
     this.element.addEventListener("animationend", () => this.element.classList.remove("changed"));

@@ -19,6 +19,9 @@ export function toText(bytes) {
   }
 }
 
+/** Replaces what is not UTF-8. @param {Bytes} bytes */
+export const toLossyText = (bytes) => new TextDecoder().decode(bytes);
+
 /** @param {string} binary One character for each byte. */
 export const fromBinary = (binary) => new Uint8Array(binary.length).map((_, at) => binary.charCodeAt(at));
 

@@ -94,3 +94,22 @@ function traceBack(rounds, allRemovals) {
   }
   return runs.reverse().flat();
 }
+
+/**
+ * Splits a text into the start that it shares with another one, the rest, and the shared end.
+ * @param {string} text
+ * @param {string} other
+ * @returns {[string, string, string]}
+ */
+export function differingPart(text, other) {
+  const shorter = Math.min(text.length, other.length);
+  let head = 0;
+  while (head < shorter && text[head] === other[head]) head++;
+  let tail = 0;
+  while (head + tail < shorter && text.at(-1 - tail) === other.at(-1 - tail)) tail++;
+  // A character stays whole, and so does CRLF.
+  if (/[\ud800-\udbff\r]/.test(text[head - 1] ?? "")) head--;
+  if (tail > 0 && /[\udc00-\udfff\n]/.test(text.at(-tail) ?? "")) tail--;
+  const end = text.length - tail;
+  return [text.slice(0, head), text.slice(head, end), text.slice(end)];
+}

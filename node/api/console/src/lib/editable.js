@@ -4,7 +4,7 @@
 import { fromHex, fromText, toHex, toText } from "./bytes.js";
 import { indented, isJsonDocument, onOneLine } from "./json.js";
 
-/** @typedef {{ text: string, isHex: boolean, note: string, encode: (text: string) => Bytes }} Editable */
+/** @typedef {{ text: string, isHex: boolean, isFolded?: boolean, note: string, encode: (text: string) => Bytes }} Editable */
 
 const BOM = "\ufeff";
 /** A text area would not show these. */
@@ -30,6 +30,7 @@ export function editable(bytes) {
   return {
     text: json?.text ?? text,
     isHex: false,
+    isFolded: Boolean(json),
     note: kept.length > 0 ? `Saving keeps ${kept.join(" and ")}.` : "",
     encode: (edited) => fromText(bom + (json?.fold(edited) ?? edited).replaceAll("\n", ending)),
   };
@@ -40,11 +41,10 @@ function unfolded(stored) {
   const line = stored.trimEnd();
   if (line.includes("\n") || !isJsonDocument(line)) return undefined;
   const text = indented(line);
-  const space = onOneLine(line, "") === line ? "" : " ";
   /** @param {string} edited */
   function fold(edited) {
     if (edited === text) return stored;
-    return isJsonDocument(edited) ? onOneLine(edited, space) + stored.slice(line.length) : edited;
+    return isJsonDocument(edited) ? onOneLine(edited, line) + stored.slice(line.length) : edited;
   }
   return { text, fold };
 }

@@ -1,5 +1,7 @@
 // Formats JSON token by token. JSON.stringify would round big numbers, reorder fields and drop repeated ones.
 
+import { difference } from "./difference.js";
+
 /** @typedef {{ text: string, kind?: "name" | "string" | "literal" }} Token */
 
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/g;
@@ -39,10 +41,36 @@ export const indented = (json) =>
     .map(({ text }) => text)
     .join("");
 
-/** @param {string} json Must be valid. @param {string} space Follows each comma and colon. */
-export function onOneLine(json, space) {
-  const tight = (/** @type {string} */ token) => (token.startsWith('"') ? token : token.replace(/\s/g, ""));
-  return (json.match(TOKEN) ?? [])
-    .map((token) => (token === "," || token === ":" ? token + space : tight(token)))
-    .join("");
+/**
+ * Puts JSON on one line, with the blanks of an earlier version. A new token gets those of the last one in such a place.
+ * @param {string} json Must be valid.
+ * @param {string} model Valid JSON on one line.
+ */
+export function onOneLine(json, model) {
+  const [old, now] = [spacedTokens(model), spacedTokens(json)];
+  const blanks = new Map(old.toReversed().map(({ place, blank }) => [place, blank]));
+  const usual = blanks.get(",") ?? blanks.get(":") ?? "";
+  const { lines } = difference(
+    old.map(({ text }) => text),
+    now.map(({ text }) => text),
+  );
+  let line = "";
+  for (const { kind, before, after } of lines) {
+    const [was, is] = [kind !== "added" && old[before], kind !== "removed" && now[after]];
+    if (was) blanks.set(was.place, was.blank);
+    if (is) line += (blanks.get(is.place) ?? (/^[,:]$/.test(is.place) ? usual : "")) + (was ? was.exact : is.text);
+  }
+  return line;
+}
+
+/** Each token with the blank before it. Its `place` is the mark that this blank belongs to. @param {string} json */
+function spacedTokens(json) {
+  let [previous, end] = ["", 0];
+  return Array.from(json.matchAll(TOKEN), ({ 0: exact, index }) => {
+    const text = exact.startsWith('"') ? exact : exact.replace(/\s/g, "");
+    const place = /^[,:\]}]/.test(text) ? `before ${text}` : previous;
+    const blank = json.slice(end, index);
+    [previous, end] = [text, index + exact.length];
+    return { text, exact, place, blank };
+  });
 }

@@ -1,6 +1,6 @@
 // Keys are bytes, and need not be UTF-8.
 
-import { fromBinary, fromText, toBinary, toHex, toText } from "./bytes.js";
+import { fromBinary, fromText, toBinary, toHex, toLossyText, toText } from "./bytes.js";
 
 /**
  * A string with one character for each byte, so siblings compare as they do in the store. Display it with `showKey`.
@@ -16,6 +16,9 @@ const byteOf = (digits) => String.fromCharCode(Number.parseInt(digits, 16));
 
 /** @param {string} text @returns {Key} */
 export const keyOfText = (text) => toBinary(fromText(text));
+
+/** The inverse of `keyOfText`. @param {Key} key */
+export const textOfKey = (key) => toLossyText(fromBinary(key));
 
 /** For URLs. @param {Key} key */
 export const encodeKey = (key) => key.replace(/[^\w.~-]/g, (byte) => `%${toHex(fromBinary(byte)).toUpperCase()}`);

@@ -13,9 +13,11 @@ const SECRET_KEY = / (api|private|access|secret|signing|encryption|master|accoun
 const HARMLESS =
   / (ttl|timeout|expiry|seconds|ms|days|length|count|limit|enabled|file|path|name|type|url|service|policy|fencing token) $/;
 
-/** @type {[RegExp, string][]} Secrets that need no name: in a URL or header, a JWT, and tokens with a known prefix. */
+/** @type {[RegExp, string][]} Secrets that need no name: in a URL, DSN or header, a JWT, and tokens with a known prefix. */
 const SHAPES = [
   [/(:\/\/[^\s:/"]*:)[^\s/"]+(?=@)/g, `$1${MASK}`],
+  [/(?<![^\s"'=>])([\w.-]+:)(?!\/\/)[^\s"]{1,128}(?=@(?:(?:tcp\d?|unix)?\(|\/))/g, `$1${MASK}`],
+  [/(jdbc:oracle:\w{1,8}:\w{1,128}\/)[^\s"]{1,128}(?=@)/g, `$1${MASK}`],
   [/\b(Bearer )[\w.~+/=-]{8,}/g, `$1${MASK}`],
   [/(?<![\w-])eyJ[\w-]{8,}\.[\w-]+\.[\w-]*/g, MASK],
   [/\b(?:gh[opsu]_|github_pat_|glpat-|xox[abp]-|[sr]k_live_|sk-|hvs\.|AKIA|AIza)[\w-]{16,}/g, MASK],
@@ -24,6 +26,11 @@ const PRIVATE_KEY = /(?<=-----BEGIN [A-Z ]{0,20}PRIVATE KEY(?: BLOCK)?-----).*?(
 const ASSIGNMENT = /(?<![\w./-])([\w.-]+)\\?["']?[ \t]*[:=>][ \t]*/g;
 /** Also for JSON that is broken or cut off. */
 const JSON_TOKEN = /("[^"\\\n]*(?:\\.[^"\\\n]*)*"?)(\s*:)?|[{}[\]]|[^\s{}[\],"]+/g;
+/** One half of a pair, like `name: DB_PASSWORD` and `value: …`, in JSON, YAML, TOML or XML. */
+const PAIR_FIELD =
+  /(?<![\w./-])(?:parameter|option)?_?(name|key|value)["']?[ \t]*[:=>][ \t]*("[^"\\\n]*(?:\\.[^"\\\n]*)*"?|'[^'\n]*'?|[^\s<,}]*)/gi;
+const BETWEEN_PAIRS = /[{}]|\/>|^ *(-|\[)/m;
+const SECTION = /^\s*\[\[?([\w. -]+)\]\]?\s*$/;
 
 /** @param {string} name */
 function isSecretName(name) {
@@ -59,13 +66,31 @@ function parse(json) {
   }
 }
 
+/** The positions of the fields `value` whose field `name` is a secret one. Either may come first. @param {string} text */
+function pairedSecrets(text) {
+  /** @type {Set<number>} */
+  const positions = new Set();
+  /** @type {{ name?: RegExpExecArray, value?: RegExpExecArray }} */
+  let pair = {};
+  let end = 0;
+  for (const field of text.matchAll(PAIR_FIELD)) {
+    const half = field[1]?.toLowerCase() === "value" ? "value" : "name";
+    if (pair[half] || BETWEEN_PAIRS.test(text.slice(end, field.index))) pair = {};
+    pair[half] = field;
+    end = field.index + field[0].length;
+    if (pair.value && isSecretName(pair.name?.[2] ?? "")) positions.add(pair.value.index);
+  }
+  return positions;
+}
+
 /** Everything below a secret name is secret. @param {string} json */
 function maskJson(json) {
   /** @type {boolean[]} For each open bracket. */
   const inSecret = [];
   let isSecret = false;
-  return json.replace(JSON_TOKEN, (token, string, colon) => {
-    if (colon) isSecret = inSecret.at(-1) || isSecretName(string);
+  const paired = pairedSecrets(json);
+  return json.replace(JSON_TOKEN, (token, string, colon, at) => {
+    if (colon) isSecret = inSecret.at(-1) || isSecretName(string) || paired.has(at + 1);
     else if (token === "{" || token === "[") inSecret.push(isSecret);
     else if (token === "}" || token === "]") isSecret = inSecret.pop() ?? false;
     else if (isSecret && !/^(true|false|null|"")$/.test(token)) return `"${MASK}"`;
@@ -78,19 +103,48 @@ function maskJson(json) {
   });
 }
 
-/** Masks the rest of a line after a secret name, and the lines that continue it, as in YAML. @param {string} text */
+/** Masks the rest of a line after a secret name, and the lines that continue it. @param {string} text */
 function maskText(text) {
-  let secretIndent = Infinity;
+  // Most strings of JSON end here.
+  if (!/[:=>]|\S{8}/.test(text)) return text;
   const withoutKeys = text.replace(PRIVATE_KEY, (key) => key.replace(/\S.*/g, MASK));
   const shaped = SHAPES.reduce((masked, [shape, replacement]) => masked.replace(shape, replacement), withoutKeys);
-  return shaped.replace(/.+/g, (line) => {
+  const paired = pairedSecrets(shaped);
+  let secretIndent = Infinity;
+  let inSecretSection = false;
+  /** @type {RegExp | undefined} Matches the last line of a secret that has begun above. */
+  let lastLine;
+  return shaped.replace(/.+/g, (line, at) => {
     const indent = line.search(/[^\s-]/);
     if (indent < 0) return line;
-    if (indent > secretIndent) return line.slice(0, indent) + MASK;
-    const found = [...line.matchAll(ASSIGNMENT)].find(([, name = ""]) => isSecretName(name));
+    if (lastLine || indent > secretIndent) {
+      if (lastLine?.test(line)) lastLine = undefined;
+      return /^\s*("{3}|'{3}|\],?|<\/[\w.-]+>)$/.test(line) ? line : line.slice(0, indent) + MASK;
+    }
+    const section = SECTION.exec(line)?.[1];
+    if (section) inSecretSection = isSecretKey(section);
+    const found = [...line.matchAll(ASSIGNMENT)].find(
+      ({ 1: name = "", index }) => inSecretSection || isSecretName(name) || paired.has(at + index),
+    );
     secretIndent = found ? indent : Infinity;
-    const start = found ? found.index + found[0].length : line.length;
+    if (!found) return line;
+    const start = found.index + found[0].length;
     const rest = line.slice(start);
-    return /^([|>][-+]?|true|false|null|""|"\u2060•+"|[[{])?,?$/.test(rest) ? line : line.slice(0, start) + MASK;
+    lastLine = lastLineOf(found[0], rest);
+    const isHarmless = /^([|>][-+]?|true|false|null|""|"{3}|'{3}|"\u2060•+"|[[{])?,?$/.test(rest);
+    return isHarmless ? line : line.slice(0, start) + MASK;
   });
+}
+
+/**
+ * How a value ends that does not end on its first line, as in TOML, .env, .properties and XML.
+ * @param {string} assignment
+ * @param {string} rest Of that line.
+ */
+function lastLineOf(assignment, rest) {
+  const quote = /^("{3}|'{3}|["'])/.exec(rest)?.[0];
+  if (quote) return rest.includes(quote, quote.length) ? undefined : new RegExp(`(?<!\\\\)${quote}`);
+  if (rest.startsWith("[") && !rest.includes("]")) return /\],?\s*(#|$)/;
+  if (rest.endsWith("\\")) return /[^\\]$/;
+  return !rest && assignment.trimEnd().endsWith(">") ? /<\// : undefined;
 }

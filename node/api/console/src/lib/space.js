@@ -3,7 +3,7 @@
 /** @import { Group, Keyspace, Status } from "../api/types.js" */
 /** @import { Key } from "./key.js" */
 import { plural, size } from "./format.js";
-import { pathTo } from "./key.js";
+import { pathTo, showKey } from "./key.js";
 import { sum } from "./numbers.js";
 
 /**
@@ -19,6 +19,12 @@ export const titleOf = (space) => `${typeof space === "string" ? "Keyspace" : "G
 
 /** @param {Space} space */
 export const shortName = (space) => (typeof space === "string" ? space : `g${space}`);
+
+/** Like "app.db in keyspace config". @param {Space} space @param {Key} key */
+export const placeOf = (space, key) => `${key && `${showKey(key)} in `}${kindOf(space)} ${space}`;
+
+/** For a download, like "config-app.db". @param {Space} space @param {Key} key */
+export const fileNameOf = (space, key) => shortName(space) + (key && `-${showKey(key)}`);
 
 /** Differs for the keyspace "7" and the group 7. @param {Space} space */
 export const uniqueName = (space) => (typeof space === "string" ? `@${space}` : `${space}`);

@@ -2,24 +2,26 @@
 
 /** @import { Query, Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
-import { ApiError } from "../api/http.js";
+import { readStatus } from "../api/cluster.js";
 import { plural, size } from "../lib/format.js";
 import { keyOfText, showKey } from "../lib/key.js";
-import { kindOf } from "../lib/space.js";
 import { sleep } from "../lib/tasks.js";
 import { createDialog } from "../ui/dialog.js";
 import { button, choice, field, fill, h, patch, prose, textInput } from "../ui/dom.js";
-import { banner, Notice, sentence } from "../ui/notice.js";
+import { banner, mayHaveHappened, Notice, sentence } from "../ui/notice.js";
+import { track } from "../ui/outcomes.js";
 import { IMPORTED } from "./formats.js";
-import { preview, summary } from "./preview.js";
+import { preview, quotaWarning, summary } from "./preview.js";
 
 /** The default of limits.request_bytes_max. */
 const FILE_BYTES_MAX = 5 << 20;
 const TYPING_PAUSE_MS = 250;
+const PARTIAL = "A part may have been imported; a new preview shows what is left.";
 
 /** @param {Store} store @param {Key} key @param {AbortSignal} signal */
 export function askToImport(store, key, signal) {
-  const dialog = createDialog(`Import into ${showKey(key) || `${kindOf(store.space)} ${store.space}`}`, signal);
+  const { space } = store;
+  const dialog = createDialog(`Import into ${showKey(key) || "the root"}`, signal, { space });
   const { fields, read } = createFields();
   const notice = new Notice();
   const status = h("div", { role: "status" });
@@ -27,6 +29,7 @@ export function askToImport(store, key, signal) {
   const confirm = button("Import", apply, { class: "primary", disabled: true });
   /** @type {{ body: ArrayBuffer, query: Query } | undefined} */
   let shown;
+  let isPartial = false;
   let comparing = new AbortController();
 
   /** Drops the preview and makes a new one. */
@@ -50,12 +53,22 @@ export function askToImport(store, key, signal) {
     if (file.size > FILE_BYTES_MAX) throw new Error(`The limit is ${size(FILE_BYTES_MAX)}; use \`dtkv import\`.`);
     await sleep(TYPING_PAUSE_MS);
     const body = await file.arrayBuffer().catch(() => Promise.reject("It has changed or moved; choose it again."));
-    const result = await store.importFile(key, body, { ...query, dry_run: true }, current);
+    const result = await store.importFile(key, body, { ...query, dry_run: true, whole_values: true }, current);
+    // For the usage. Without an answer, the last known one has to do.
+    if (store.keyspace) await readStatus().catch(() => {});
+    current.throwIfAborted();
+    const warning = quotaWarning(store.keyspace, result);
+    const written = isPartial ? "This is what is left after the last try." : "Nothing is written yet.";
     shown = { body, query: { ...query, plan: result.plan } };
-    patch(status, `Read as ${IMPORTED[result.file_format]}: ${summary(result)}. Nothing is written yet.`);
-    fill(changes, preview(key, result));
-    patch(confirm, result.removed ? `Import and remove ${plural(result.removed, "key")}` : "Import");
-    confirm.className = result.removed ? "danger" : "primary";
+    patch(status, `Read as ${IMPORTED[result.file_format]}: ${summary(result)}. ${written}`);
+    fill(changes, warning, preview(key, result));
+    patch(
+      confirm,
+      "Import",
+      warning && " anyway",
+      result.removed > 0 && ` and remove ${plural(result.removed, "key")}`,
+    );
+    confirm.className = result.removed || warning ? "danger" : "primary";
     confirm.disabled = result.changes.length === 0;
   }
 
@@ -65,16 +78,20 @@ export function askToImport(store, key, signal) {
     patch(status, "Importing…");
     confirm.disabled = true;
     fields.disabled = true;
+    const task = { space, key, doing: "Importing into", done: "Imported into", ifCut: PARTIAL, explain };
     const importing = store.importFile(key, shown.body, shown.query);
     try {
-      await dialog.waitFor(importing);
-      patch(status, `Imported: ${summary(await importing)}.`);
+      const result = await dialog.waitFor(
+        track(task, importing, dialog.signal, (result) => ({ text: `${summary(result)}.` })),
+      );
+      patch(status, `Imported: ${summary(result)}.`);
       patch(dialog.cancel, "Close");
       confirm.hidden = true;
     } catch (error) {
-      const isPartial = error instanceof ApiError && error.mayHaveHappened;
-      if (isPartial) notice.fail(`${sentence(error)} A part may have been imported. The preview shows what is left.`);
-      else notice.failWrite(error);
+      if (dialog.signal.aborted) return;
+      isPartial ||= mayHaveHappened(error);
+      if (isPartial) patch(dialog.cancel, "Close");
+      notice.fail(explain(error));
       fields.disabled = false;
       refresh();
     }
@@ -88,11 +105,26 @@ export function askToImport(store, key, signal) {
   dialog.open([fields, notice.element, status, changes, dialog.buttons(confirm)]);
 }
 
-function createFields() {
+/** @param {unknown} error */
+const explain = (error) => `${sentence(error)} ${mayHaveHappened(error) ? PARTIAL : "Nothing was changed."}`;
+
+/** Browsers report no change if the same file is chosen again. So the field keeps a file without a path. */
+function fileField() {
   const chooser = h("input", { type: "file" });
+  chooser.addEventListener("input", () => {
+    const copies = new DataTransfer();
+    for (const file of chooser.files ?? []) copies.items.add(new File([file], file.name));
+    chooser.files = copies.files;
+  });
+  return chooser;
+}
+
+function createFields() {
+  const chooser = fileField();
   const format = choice({ "": "Automatic", ...IMPORTED });
   const [separator, prefix] = [textInput({ placeholder: "Automatic" }), textInput({ placeholder: "None" })];
-  const part = h("input", { type: "number", min: 1, placeholder: "The only one" });
+  const part = h("input", { type: "number", min: 1, placeholder: "All" });
+  const profile = textInput({ placeholder: "As in the file" });
   const [ifAbsent, prune] = [h("input", { type: "checkbox" }), h("input", { type: "checkbox" })];
   const fields = h(
     "fieldset",
@@ -104,7 +136,8 @@ function createFields() {
       field("Format", format),
       field("Separator", separator),
       field("Strip prefix", prefix),
-      field("YAML document", part),
+      field("Spring profiles", profile),
+      field("Document", part),
     ),
     h(
       "div",
@@ -120,6 +153,7 @@ function createFields() {
       file_format: format.value,
       separator: keyOfText(separator.value),
       strip_prefix: keyOfText(prefix.value),
+      profile: keyOfText(profile.value.replace(/\s/g, "")),
       document: part.value,
       if_absent: ifAbsent.checked,
       prune: prune.checked,

@@ -1,21 +1,18 @@
 // Shows what an import changes.
 
-/** @import { ImportChange, ImportResult, KeyValue } from "../api/types.js" */
+/** @import { ImportChange, ImportResult, Keyspace } from "../api/types.js" */
+/** @import { Change } from "../edit/change-list.js" */
 /** @import { Key } from "../lib/key.js" */
-/** @import { Column } from "../ui/layout.js" */
-import { keyOf } from "../api/store.js";
-import { number } from "../lib/format.js";
-import { relativeTo, showKey } from "../lib/key.js";
-import { isSecretKey, MASK, mask } from "../lib/secrets.js";
-import { h, patch } from "../ui/dom.js";
-import { card, muted, table } from "../ui/layout.js";
+import { bytesOf, keyOf } from "../api/store.js";
+import { changeList } from "../edit/change-list.js";
+import { number, size } from "../lib/format.js";
+import { relativeTo } from "../lib/key.js";
+import { prose } from "../ui/dom.js";
+import { card, muted } from "../ui/layout.js";
 import { banner, sentence } from "../ui/notice.js";
-import { onReveal, visibleText } from "../ui/text.js";
 
 /** What loses data comes first. */
 const ORDER = ["removed", "changed", "moved", "collapsed", "created"];
-/** Less than the node sends of a longer value. */
-const SHOWN_LENGTH = 80;
 
 /** @param {ImportResult} result */
 export function summary({ created, changed, same, kept, moved, removed }) {
@@ -27,43 +24,30 @@ export function summary({ created, changed, same, kept, moved, removed }) {
 /** @param {Key} directory @param {ImportResult} result */
 export function preview(directory, { changes, notes, created, changed, moved, removed }) {
   const rows = changes.toSorted((a, b) => ORDER.indexOf(a.action) - ORDER.indexOf(b.action));
-  const list = h("div", { class: "changes", tabindex: 0 }, table(columns(directory, false), rows));
-  onReveal(list, () => {
-    patch(list, table(columns(directory, true), rows));
-    list.focus();
-  });
+  const list = changeList("Action", "Before", "After");
+  list.add(rows.map((row) => toChange(directory, row)));
   const total = created + changed + moved + removed;
   const cut = total > rows.length && muted(`${number(rows.length)} of ${number(total)}`);
-  return [...notes.map((note) => banner("warning", sentence(note))), total > 0 && card("Changes", cut, list)];
+  return [...notes.map((note) => banner("warning", sentence(note))), total > 0 && card("Changes", cut, list.element)];
 }
 
-/** @param {Key} directory @param {boolean} isRevealed @returns {Column<ImportChange>[]} */
-function columns(directory, isRevealed) {
-  return [
-    { title: "Action", cell: ({ action }) => h("span", { "data-action": action }, action) },
-    { title: "Key", cell: (change) => h("code", {}, showKey(relativeTo(directory, keyOf(change)))) },
-    { title: "Before", cell: (change) => before(change, isRevealed) },
-    { title: "After", cell: (change) => after(change, isRevealed) },
-  ];
+/** Nothing if the import fits. @param {Keyspace | undefined} keyspace @param {ImportResult} result */
+export function quotaWarning(keyspace, { growth_bytes }) {
+  if (!keyspace?.quota_bytes) return undefined;
+  const free = Math.max(0, keyspace.quota_bytes - keyspace.used_bytes);
+  const text =
+    `This import needs about ${size(growth_bytes)}, but only ${size(free)} of the quota of ${size(keyspace.quota_bytes)} ` +
+    `is free, so it may stop halfway. Remove keys first, or raise the quota with \`dtkv keyspace set ${keyspace.name} --quota\`.`;
+  return growth_bytes > free ? banner("warning", prose(text)) : undefined;
 }
 
-/** @param {ImportChange} change @param {boolean} isRevealed */
-function before({ action, old }, isRevealed) {
-  if (old) return content(old, isRevealed);
-  return action !== "created" && muted(action === "moved" ? "value" : "directory");
-}
-
-/** @param {ImportChange} change @param {boolean} isRevealed */
-function after(change, isRevealed) {
-  if (change.action === "moved") return muted("directory, with the value in %value");
-  return change.action !== "removed" && content(change, isRevealed);
-}
-
-/** @param {KeyValue} node @param {boolean} isRevealed */
-function content({ key, value, value_base64 }, isRevealed) {
-  if (value_base64) return muted("binary");
-  if (!value) return muted(value === "" ? "empty" : "directory");
-  const masked = isSecretKey(key) ? MASK : mask(value);
-  const text = isRevealed ? value : masked;
-  return h("code", {}, visibleText(text.slice(0, SHOWN_LENGTH)), text.length > SHOWN_LENGTH && "…");
+/** @param {Key} directory @param {ImportChange} change @returns {Change} */
+function toChange(directory, change) {
+  const { action, old, value, value_base64 } = change;
+  const key = keyOf(change);
+  const row = { label: action, key, name: relativeTo(directory, key) };
+  if (action === "moved") return { ...row, before: "value", after: "directory, with the value in %value" };
+  const before = old ? bytesOf(old) : "directory";
+  const after = (value ?? value_base64) === undefined ? "directory" : bytesOf(change);
+  return { ...row, before: action === "created" ? undefined : before, after: action === "removed" ? undefined : after };
 }

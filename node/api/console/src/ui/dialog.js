@@ -1,24 +1,37 @@
 // Modal dialogs. The browser traps the focus, closes them on Escape, and restores the focus.
 
 /** @import { Content } from "./dom.js" */
+/** @import { Space } from "../lib/space.js" */
+import { titleOf } from "../lib/space.js";
 import { button, h } from "./dom.js";
+
+/**
+ * @typedef {object} Options
+ * @property {Space} [space] The one that the dialog acts on.
+ * @property {string} [cancelLabel]
+ * @property {() => boolean} [hasText] Cancelling then asks first.
+ * @property {() => boolean} [mayBeStored] Whether a write of that text has had an unknown outcome.
+ */
 
 /**
  * @param {string} title
  * @param {AbortSignal} view The dialog closes with the view that opened it.
- * @param {{ cancelLabel?: string, hasText?: () => boolean }} options Cancelling asks first if the dialog `hasText`.
+ * @param {Options} options
  */
-export function createDialog(title, view, { cancelLabel = "Cancel", hasText } = {}) {
+export function createDialog(title, view, { space, cancelLabel = "Cancel", hasText, mayBeStored } = {}) {
   const element = h("dialog", { "aria-label": title });
   const lifetime = new AbortController();
   const close = () => element.close();
-  const cancel = button(cancelLabel, async () => (!hasText?.() || (await askToDiscard(lifetime.signal))) && close());
+  const cancel = button(cancelLabel, async () => {
+    if (!hasText?.() || (await askToDiscard(lifetime.signal, mayBeStored?.()))) close();
+  });
   /** @param {Event} event */
   function onCancel(event) {
     event.preventDefault();
     cancel.click();
   }
-  element.addEventListener("cancel", onCancel);
+  // A field for files has an event of the same name.
+  element.addEventListener("cancel", (event) => event.target === element && onCancel(event));
   // A page can prevent only the first of two cancel events in a row.
   element.addEventListener("keydown", (event) => event.key === "Escape" && onCancel(event));
   addEventListener("beforeunload", (event) => hasText?.() && event.preventDefault(), { signal: lifetime.signal });
@@ -27,24 +40,30 @@ export function createDialog(title, view, { cancelLabel = "Cancel", hasText } = 
     lifetime.abort();
     element.remove();
   });
+  /** @param {boolean} isLocked */
+  function lock(isLocked) {
+    cancel.disabled = isLocked;
+    for (const input of element.querySelectorAll("input, textarea")) input.toggleAttribute("readonly", isLocked);
+  }
   return {
     close,
     cancel,
-    signal: lifetime.signal,
+    signal: AbortSignal.any([view, lifetime.signal]),
     /** @param {HTMLElement} [confirm] */
     buttons: (confirm) => h("div", { class: "bar end" }, cancel, confirm),
-    /** A write that has been sent cannot be cancelled, so the dialog waits for it. @param {Promise<unknown>} write */
-    async waitFor(write) {
-      cancel.disabled = true;
-      try {
-        await write;
-      } finally {
-        cancel.disabled = false;
-      }
+    /**
+     * A write that has been sent cannot be cancelled or corrected, so the dialog waits for it.
+     * @template T
+     * @param {Promise<T>} write
+     */
+    waitFor(write) {
+      lock(true);
+      return write.finally(() => lock(false));
     },
     /** @param {Content} content */
     open(content) {
-      element.append(h("div", { class: "stack" }, h("h2", {}, title), content));
+      const place = space && h("span", { class: "root clipped" }, titleOf(space));
+      element.append(h("div", { class: "stack" }, h("div", { class: "bar" }, h("h2", {}, title), place), content));
       document.body.append(element);
       element.showModal();
     },
@@ -53,12 +72,12 @@ export function createDialog(title, view, { cancelLabel = "Cancel", hasText } = 
 
 /**
  * Returns whether the user agrees. If that `isRisky`, Enter declines.
- * @param {{ title: string, content: Content, yes: string, no?: string, isRisky?: boolean }} question
+ * @param {{ title: string, space?: Space, content: Content, yes: string, no?: string, isRisky?: boolean }} question
  * @param {AbortSignal} view
  * @returns {Promise<boolean>}
  */
-export function ask({ title, content, yes, no, isRisky }, view) {
-  const dialog = createDialog(title, view, { cancelLabel: no });
+export function ask({ title, space, content, yes, no, isRisky }, view) {
+  const dialog = createDialog(title, view, { space, cancelLabel: no });
   return new Promise((resolve) => {
     function agree() {
       dialog.close();
@@ -74,7 +93,8 @@ export function ask({ title, content, yes, no, isRisky }, view) {
 }
 
 /** @param {AbortSignal} view */
-export function askToDiscard(view) {
-  const content = h("p", {}, "What you have typed is not saved.");
+export function askToDiscard(view, mayBeStored = false) {
+  const doubt = "An earlier try may have stored your text, or may still store it. Discarding does not undo that.";
+  const content = h("p", {}, mayBeStored ? doubt : "What you have typed is not saved.");
   return ask({ title: "Discard your text?", content, yes: "Discard", no: "Keep editing", isRisky: true }, view);
 }

@@ -21,6 +21,7 @@ const PATHS = {
   lock: "M3.5 7h9v6.5h-9z M5.5 7V5a2.5 2.5 0 0 1 5 0v2",
   lock_entry: "M8 2.5a2.5 2.5 0 1 0 .01 0z M3 13.5a5 3.5 0 0 1 10 0",
   temporary: `${RING} M8 4.5V8l2.2 1.5`,
+  busy: `${RING} M5.25 8v.01 M8 8v.01 M10.75 8v.01`,
   closed: "M6.5 4.5L10 8l-3.5 3.5",
   open: "M4.5 6.5L8 10l3.5-3.5",
 };

@@ -1,10 +1,15 @@
 // A place for one message, which screen readers announce.
 
 /** @import { Content } from "./dom.js" */
-import { ApiError } from "../api/http.js";
+import { ApiError, hasCode } from "../api/http.js";
 import { h, patch, prose } from "./dom.js";
 import { icon } from "./icons.js";
 
+/** @typedef {"ok" | "busy" | "warning" | "error"} Severity */
+
+export const UNKNOWN_OUTCOME = "The outcome is unknown: check the key before you try again.";
+/** The node explains these to programs. */
+const LATE = ["CAS_MISMATCH", "FENCED", "NOT_FOUND", "PARENT_DIR_NOT_EXISTS"];
 /** A poll follows this advice of the node by itself. */
 const RETRY_ADVICE = /[;,:.] (try again|retry)\b[^;]*$/i;
 
@@ -27,9 +32,7 @@ export class Notice {
 
   /** @param {unknown} error */
   failWrite(error) {
-    const isUnknown = error instanceof ApiError && error.mayHaveHappened;
-    const outcome = isUnknown ? "The outcome is unknown: check the key before you try again." : "Nothing was changed.";
-    this.#show("error", `${sentence(error)} ${outcome}`);
+    this.#show("error", writeFailure(error));
   }
 
   /** Shows the result of a poll. @param {unknown} [error] */
@@ -46,7 +49,7 @@ export class Notice {
   }
 }
 
-/** @param {"warning" | "error"} severity @param {Content[]} content */
+/** @param {Severity} severity @param {Content[]} content */
 export const banner = (severity, ...content) =>
   h("div", { class: `notice ${severity}` }, icon(severity), h("p", {}, ...content));
 
@@ -54,4 +57,15 @@ export const banner = (severity, ...content) =>
 export function sentence(error) {
   const text = error instanceof Error ? error.message : String(error);
   return text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()).replace(/\.?$/, ".");
+}
+
+/** @param {unknown} error */
+export const mayHaveHappened = (error) => error instanceof ApiError && error.mayHaveHappened;
+
+/** Why a write has failed, and whether it has happened. @param {unknown} error */
+export function writeFailure(error) {
+  if (LATE.some((code) => hasCode(error, code))) {
+    return "Another client has changed or removed this key meanwhile. Nothing was changed.";
+  }
+  return `${sentence(error)} ${mayHaveHappened(error) ? UNKNOWN_OUTCOME : "Nothing was changed."}`;
 }

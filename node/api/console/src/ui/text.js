@@ -10,6 +10,8 @@ const INVISIBLE = /((?:(?![\t\n]|\r\n)[\p{Cc}\p{Bidi_Control}\u200b\ufeff])+)/u;
 const BLOCK = /.{1,8000}(?:\n|$)|.{1,8000}/gsu;
 /** More marks than this in one block would slow the page down. */
 const MARKS_MAX = 100;
+const EXCERPT_LENGTH = 60;
+const CONTEXT_LENGTH = 20;
 
 /** @param {string} text */
 export function visibleText(text) {
@@ -36,3 +38,33 @@ export function onReveal(element, reveal) {
 export function textBlocks(text) {
   return (text.match(BLOCK) ?? []).map((block, at) => h("div", { class: at > 0 && "lazy" }, visibleText(block)));
 }
+
+/** Text with a part that stands out. @param {[string, string, string]} parts */
+export const marked = ([head, part, tail]) => [
+  ...visibleText(head),
+  part && h("mark", {}, visibleText(part)),
+  ...visibleText(tail),
+];
+
+/**
+ * Shortens a text to the surroundings of a part. A mask counts as one character, so that it is never cut.
+ * @param {[string, string, string]} parts
+ * @returns {[string, string, string]}
+ */
+export function excerpt([head, part, tail]) {
+  const before = characters(head.slice(-EXCERPT_LENGTH * MASK.length));
+  const [inside, after] = [beginning(part, EXCERPT_LENGTH), beginning(tail, part ? CONTEXT_LENGTH : EXCERPT_LENGTH)];
+  const start = before.length > 2 * CONTEXT_LENGTH ? `…${before.slice(-CONTEXT_LENGTH).join("")}` : head;
+  return [start, inside, inside === part ? after : ""];
+}
+
+/** @param {string} text @param {number} length */
+function beginning(text, length) {
+  const kept = characters(text.slice(0, length * MASK.length))
+    .slice(0, length)
+    .join("");
+  return kept === text ? text : `${kept}…`;
+}
+
+/** @param {string} text @returns {string[]} */
+const characters = (text) => text.match(/\u2060•{8}|./gsu) ?? [];

@@ -99,6 +99,20 @@ export async function submit(page, label = "Save") {
 /** Presses a button of the topmost dialog. @param {Page} page @param {string} label */
 export const answer = (page, label) => button(page.getByRole("dialog").last(), label).click();
 
+/** @param {Page} page @param {string} name @param {Buffer | string} content */
+export const chooseFile = (page, name, content) =>
+  page
+    .getByLabel("File", { exact: true })
+    .setInputFiles({ name, mimeType: "text/plain", buffer: Buffer.from(content) });
+
+/** Fills in the dialog for a new key, and tries to create it. @param {Page} page @param {string} key @param {string} value */
+export async function create(page, key, value) {
+  await button(page, "New key").click();
+  await page.getByLabel("Key", { exact: true }).fill(key);
+  await page.getByRole("dialog").getByRole("textbox", { name: "Value" }).fill(value);
+  await answer(page, "Create");
+}
+
 /** @param {Page} page */
 export async function checkAccessibility(page) {
   await page.evaluate(tool("axe-core").source);

@@ -5,6 +5,7 @@ import {
   answer,
   button,
   checkAccessibility,
+  create as createValue,
   edit,
   open,
   openKey,
@@ -262,4 +263,48 @@ test("a removal takes only the keys that it has counted", async (page) => {
   await button(dialog, "Remove").click();
   await dialog.waitFor({ state: "detached" });
   assert.equal(await get("single"), undefined);
+});
+
+test("a directory that is removed during an edit is a conflict, and can be created again", async (page) => {
+  await put("gone.deep.key", "original");
+  await openKey(page, "gone.deep.key");
+  await edit(page, "mine");
+  await change("DELETE", "keys/gone?recursive");
+  await submit(page);
+  await sees(page.getByRole("alert"), "another client removed this key");
+  await save(page, "Overwrite");
+  assert.equal(await get("gone.deep.key"), "mine");
+  await edit(page, "again");
+  await save(page);
+  await button(page, "Undo save").click();
+  await change("DELETE", "keys/gone?recursive");
+  await answer(page, "Undo");
+  await sees(page.getByRole("alert"), "changed or removed this key meanwhile");
+});
+
+test("YAML is not broken by accident", async (page) => {
+  const dialog = page.getByRole("dialog");
+  await put("spring", "server:\n  port: 80\n  host: a\n");
+  await openKey(page, "spring");
+  await edit(page, "server:\n  port: 80\n host: a\n");
+  await sees(page.locator(".hint"), "no longer valid YAML: line 3");
+  await page.keyboard.press("Control+Enter");
+  await sees(dialog, "no longer valid YAML");
+  await page.keyboard.press("Enter");
+  await dialog.waitFor({ state: "detached" });
+  await save(page, "Save invalid YAML");
+  await createValue(page, "app.yaml", "a: b: c");
+  await sees(dialog, "not valid YAML: line 1");
+  assert.equal(await get("app.yaml"), undefined);
+  await answer(page, "Save invalid YAML");
+  await seesValue(page, "a: b: c");
+});
+
+test("a change of only blanks or line endings is shown", async (page) => {
+  await put("endings", "a\nb");
+  await openKey(page, "endings");
+  await edit(page, "mine");
+  await put("endings", "a\r\nb");
+  await submit(page);
+  await sees(region(page, "The other change"), String.raw`1−a1+a\u{d}`);
 });

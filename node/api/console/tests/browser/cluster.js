@@ -65,7 +65,7 @@ export async function get(key, encoding) {
   return ok ? bytes.toString(encoding) : undefined;
 }
 
-/** Has the Rust test act on its nodes. @param {"kill leader" | `kill n${number}` | "kill all" | "restart all" | "revoke tokens"} action */
+/** Has the Rust test act on its nodes. @param {"kill leader" | `kill n${number}` | "kill all" | "restart all" | "revoke tokens" | "create config again"} action */
 export async function ask(action) {
   console.error(`request: ${action}`);
   await once(process.stdin.ref(), "data");

@@ -172,6 +172,7 @@ test("every page names the cluster, is accessible, and is no wider than a phone"
     Value: `/keys/${group}/${key}`,
     Children: `/keys/${group}/wide`,
     Locks: `/locks/${group}`,
+    Differences: `/compare/${group}/wide?with=${group}/wide`,
   };
   for (const [name, route] of Object.entries(views)) {
     await open(page, route);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { difference, withContext } from "../../src/lib/difference.js";
+import { difference, differingPart, withContext } from "../../src/lib/difference.js";
 import { range } from "../../src/lib/numbers.js";
 
 /** The length of the longest common subsequence. @param {string[]} a @param {string[]} b @returns {number} */
@@ -35,4 +35,10 @@ test("too many changes give a coarse but true result", () => {
   const old = range(0, 100_000).map(String);
   const { isCoarse, same } = checked(["a", ...old], ["a", ...old.toReversed()]);
   assert.deepEqual([isCoarse, same], [true, 1]);
+});
+
+test("the part in which two texts differ has whole characters", () => {
+  assert.deepEqual(differingPart("port=80;", "port=8080;"), ["port=80", "", ";"]);
+  assert.deepEqual(differingPart("a😀b", "a😁b"), ["a", "😀", "b"]);
+  assert.deepEqual(differingPart("a\r\nb", "a\nb"), ["a", "\r\n", "b"]);
 });

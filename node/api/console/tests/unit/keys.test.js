@@ -26,6 +26,18 @@ test("any key survives a link", () => {
   assert.deepEqual(parseRoute("#nonsense"), { page: "cluster" });
 });
 
+test("a link that names no keyspace is a fault, and never a key of the default one", () => {
+  for (const name of ["@Staging", "staging", "@", "0", "7a", ""]) {
+    for (const page of ["keys", "locks", "compare"]) {
+      const { space, fault } = parseRoute(`#/${page}/${name}/app`);
+      assert.deepEqual([space, fault?.text], [undefined, name]);
+    }
+  }
+  assert.equal(parseRoute("#/key/@a").fault?.part, "page");
+  assert.deepEqual(parseRoute("#/keys/%40a/b"), { page: "keys", space: "a", key: "b" });
+  assert.deepEqual(parseRoute("#/keys/"), { page: "keys" });
+});
+
 test("invalid keys never become paths", () => {
   for (const key of [".", "..", "a.", "a..b", "a b"]) assert.throws(() => checkKey(key));
 });

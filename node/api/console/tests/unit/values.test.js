@@ -42,6 +42,18 @@ test("an edit keeps the layout of stored JSON", () => {
   assert.deepEqual([text, "[\n1,"].map(encode).map(toText), [" [ 1 ]", "[\n1,"]);
 });
 
+test("an edit keeps every blank of JSON on one line, and a new field gets those of its neighbour", () => {
+  const json = ' { "a":1, "s" :"x,  y",\t"e": { },"l":[1 ,2]}';
+  const { text, encode } = editable(fromBinary(json));
+  /** @param {string | RegExp} old @param {string} now */
+  const edited = (old, now) => toText(encode(text.replace(old, now)));
+  for (const [old, now] of Object.entries({ 1: "7", 2: "null", '"s"': '"t"', "x,  y": "" })) {
+    assert.equal(edited(old, now), json.replace(old, now));
+  }
+  assert.equal(edited('"a": 1,', ""), json.replace('"a":1, ', ""));
+  assert.equal(edited("2", "2,\n3"), json.replace("2", "2 ,3"));
+});
+
 test("sizes and durations", () => {
   assert.deepEqual([0, 1023, 1536, 2 ** 20].map(size), ["0 B", "1,023 B", "1.5 KiB", "1 MiB"]);
   assert.deepEqual([-1, 61e3, 3600e3, 90_000e3].map(duration), ["0s", "1m 1s", "1h 0m", "1d 1h"]);

@@ -1,0 +1,101 @@
+// A table of keys that differ between two states. A row shows where its values differ, and opens to all changed lines.
+
+/** @import { Bytes } from "../lib/bytes.js" */
+/** @import { Key } from "../lib/key.js" */
+/** @import { Content } from "../ui/dom.js" */
+import { toText } from "../lib/bytes.js";
+import { differingPart } from "../lib/difference.js";
+import { size } from "../lib/format.js";
+import { showKey } from "../lib/key.js";
+import { isSecretKey, MASK, mask } from "../lib/secrets.js";
+import { button, h, patch } from "../ui/dom.js";
+import { icon } from "../ui/icons.js";
+import { muted } from "../ui/layout.js";
+import { excerpt, marked, onReveal } from "../ui/text.js";
+import { diffCard } from "./diff-view.js";
+
+/**
+ * @typedef {Bytes | string | undefined} Side A value, a word like "directory", or nothing if the key does not exist.
+ *
+ * @typedef {object} Change
+ * @property {string} label Like "created".
+ * @property {Key} key The whole key, which decides whether the values are secret.
+ * @property {Key} name What is shown of it.
+ * @property {Side} before
+ * @property {Side} after
+ * @property {Content} [aside] Appears below the changed lines.
+ */
+
+/** Masking the secrets in many larger values would stall the page. */
+const EXCERPTED_BYTES_MAX = 100_000;
+
+/** @param {string} action @param {string} before @param {string} after The titles of the columns. */
+export function changeList(action, before, after) {
+  const head = [action, "Key", before, after].map((title) => h("th", { scope: "col" }, title));
+  const body = h("tbody");
+  return {
+    element: h("div", { class: "changes table" }, h("table", {}, h("thead", {}, h("tr", {}, head)), body)),
+    /** @param {Change[]} changes */
+    add: (changes) => body.append(...changes.map(changeRow)),
+  };
+}
+
+/** @param {Change} change */
+function changeRow(change) {
+  const { label, key, name, before, after, aside } = change;
+  const title = h("code", {}, showKey(name));
+  const hasValue = typeof before === "object" || typeof after === "object";
+  const opener = button([icon("closed"), title], toggle, { class: "opener", "aria-expanded": "false" });
+  const cells = [h("td"), h("td")];
+  const tone = (before === undefined && "added") || (after === undefined && "removed") || "changed";
+  const row = h("tr", { class: tone }, h("td", {}, label), h("td", {}, hasValue ? opener : title), cells);
+  /** @type {HTMLElement | undefined} */
+  let details;
+
+  function toggle() {
+    const bytes = (/** @type {Side} */ side) => (typeof side === "object" ? side : new Uint8Array());
+    const lines = () => diffCard(showKey(name), key, bytes(before), bytes(after));
+    details ??= h("tr", { class: "details" }, h("td", { colspan: 4 }, lines(), aside));
+    if (details.isConnected) details.remove();
+    else row.after(details);
+    opener.ariaExpanded = String(details.isConnected);
+  }
+  /** @param {boolean} isRevealed */
+  function show(isRevealed) {
+    const sides = excerpts(change, isRevealed);
+    for (const [at, cell] of cells.entries()) patch(cell, sides[at]);
+  }
+
+  onReveal(row, () => {
+    show(true);
+    opener.focus();
+  });
+  show(false);
+  return row;
+}
+
+/** @param {Change} change @param {boolean} isRevealed @returns {Content[]} */
+function excerpts({ key, before, after }, isRevealed) {
+  if ([before, after].some((side) => side && side.length > EXCERPTED_BYTES_MAX)) {
+    return [before, after].map((side) => side && muted(typeof side === "object" ? size(side.length) : side));
+  }
+  const texts = [before, after].map((side) => {
+    const text = typeof side === "object" ? toText(side) : undefined;
+    if (!text || isRevealed) return text;
+    return isSecretKey(key) ? MASK : mask(text);
+  });
+  return [before, after].map((side, at) => {
+    const [text, other] = [texts[at], texts[1 - at]];
+    if (typeof side !== "object") return side && muted(side);
+    if (!text) return muted(text === "" ? "empty" : "binary");
+    return h("code", {}, marked(excerpt(partsOf(text, other))));
+  });
+}
+
+/** @param {string} text @param {string | undefined} other @returns {[string, string, string]} */
+function partsOf(text, other) {
+  if (!other) return ["", "", text];
+  // Then a secret differs.
+  const start = text === other ? Math.max(0, text.indexOf(MASK)) : undefined;
+  return start === undefined ? differingPart(text, other) : [text.slice(0, start), "", text.slice(start)];
+}

@@ -1,0 +1,28 @@
+// Bounds what one click makes the nodes send. A search in values and a comparison read every value below a directory.
+
+/** @import { Entry } from "../api/store.js" */
+
+const KEYS_MAX = 50_000;
+const BYTES_MAX = 16 << 20;
+
+export class Budget {
+  #keys = 0;
+  /** Of the keys and values. A character of text counts as one. */
+  bytes = 0;
+  #renewedAt = 0;
+
+  /** @param {Pick<Entry, "key" | "value" | "value_base64">[]} entries */
+  spend(entries) {
+    this.#keys += entries.length;
+    for (const { key, value, value_base64 } of entries) this.bytes += key.length + (value ?? value_base64 ?? "").length;
+  }
+
+  get isSpent() {
+    return this.#keys >= KEYS_MAX || this.bytes - this.#renewedAt >= BYTES_MAX;
+  }
+
+  renew() {
+    this.#keys = 0;
+    this.#renewedAt = this.bytes;
+  }
+}

@@ -1,0 +1,103 @@
+// Follows every write and export to its end. If the user has left its view, the result appears above every page.
+
+/** @import { Key } from "../lib/key.js" */
+/** @import { Space } from "../lib/space.js" */
+/** @import { Severity } from "./notice.js" */
+import { hasCode } from "../api/http.js";
+import { placeOf } from "../lib/space.js";
+import { href } from "../route.js";
+import { button, h, prose } from "./dom.js";
+import { banner, UNKNOWN_OUTCOME, writeFailure } from "./notice.js";
+
+/**
+ * @typedef {object} Task
+ * @property {Space} space
+ * @property {Key} key
+ * @property {string} doing The words before the key, like "Saving".
+ * @property {string} done The same afterwards, like "Saved".
+ * @property {string} [ifCut] What it means if a reload interrupts the task.
+ * @property {(error: unknown) => string} [explain] Why it has failed, and what has happened.
+ *
+ * @typedef {{ text: string, isWarning?: boolean }} Remark
+ */
+
+/** Holds the running tasks for the next page of this tab. They have keys, but no values. */
+const ITEM = "dtkv-unfinished";
+
+export const outcomes = h("div", { role: "alert", class: "outcomes" });
+/** @type {Set<Task>} */
+const running = new Set();
+/** @type {Map<Task, HTMLElement>} */
+const rows = new Map();
+
+/**
+ * Returns the result of the work, which the caller shows as long as its view lives.
+ * @template T
+ * @param {Task} task
+ * @param {Promise<T>} work
+ * @param {AbortSignal} view
+ * @param {(result: T) => Remark} [describe]
+ */
+export async function track(task, work, view, describe) {
+  const onLeave = () => show(task, "busy", task.doing, "…");
+  dismissEarlierTries(task);
+  running.add(task);
+  remember();
+  view.addEventListener("abort", onLeave);
+  let isAnswered = true;
+  try {
+    const result = await work;
+    const { text = "", isWarning = false } = describe?.(result) ?? {};
+    if (view.aborted) show(task, isWarning ? "warning" : "ok", task.done, `. ${text}`);
+    return result;
+  } catch (error) {
+    const { explain = writeFailure } = task;
+    if (view.aborted) show(task, "error", task.doing, ` ended with an error. ${explain(error)}`);
+    isAnswered = !hasCode(error, "UNREACHABLE");
+    throw error;
+  } finally {
+    view.removeEventListener("abort", onLeave);
+    running.delete(task);
+    // A reload may be what has ended the request.
+    if (isAnswered) remember();
+  }
+}
+
+/** @param {Task} task @param {Severity} severity @param {string} verb @param {string} rest */
+function show(task, severity, verb, rest) {
+  const { space, key } = task;
+  const link = h("a", { href: href({ page: "keys", space, key }) }, placeOf(space, key));
+  const row = banner(severity, `${verb} `, link, prose(rest));
+  if (severity !== "busy") row.append(button("Dismiss", () => dismiss(task)));
+  dismiss(task);
+  rows.set(task, row);
+  outcomes.prepend(row);
+}
+
+/** @param {Task} task */
+function dismiss(task) {
+  rows.get(task)?.remove();
+  rows.delete(task);
+}
+
+/** @param {Task} task */
+function dismissEarlierTries({ doing, space, key }) {
+  for (const other of rows.keys()) {
+    if (other.doing === doing && other.space === space && other.key === key && !running.has(other)) dismiss(other);
+  }
+}
+
+function remember() {
+  if (running.size > 0) sessionStorage.setItem(ITEM, JSON.stringify([...running]));
+  else sessionStorage.removeItem(ITEM);
+}
+
+addEventListener("beforeunload", (event) => {
+  remember();
+  if (running.size > 0) event.preventDefault();
+});
+
+for (const task of /** @type {Task[]} */ (JSON.parse(sessionStorage.getItem(ITEM) ?? "[]"))) {
+  show(task, "warning", task.doing, ` was under way when the page was left. ${task.ifCut ?? UNKNOWN_OUTCOME}`);
+}
+remember();
