@@ -62,6 +62,15 @@ dtkv export --format properties | sed 1d | sort | cmp - <(sort new.properties)
 dtkv import next.properties --prune --dry-run | grep '^quota: '
 dtkv import next.properties --prune --yes
 dtkv export --format properties | sed 1d | sort | cmp - <(sort next.properties)
+
+# A single shard takes one batch even if it stays above its quota.
+export DTKV_KEYSPACE=$KEYSPACE-one
+dtkv keyspace create $DTKV_KEYSPACE
+dtkv import next.properties
+dtkv keyspace set $DTKV_KEYSPACE --quota 100KiB
+dtkv import new.properties --prune --yes
+dtkv export --format properties | sed 1d | sort | cmp - <(sort new.properties)
+dtkv keyspace destroy $DTKV_KEYSPACE --yes
 "#;
 
 #[tokio::test]
