@@ -1,8 +1,7 @@
 //! Arguments of the commands that move replicas by a plan.
 
-use super::values::parse_duration;
+use super::values::{parse_duration, parse_size};
 use clap::{Args, value_parser};
-use dtkv_backup::create::ByteSize;
 use std::time::Duration;
 
 #[derive(Debug, Args)]
@@ -37,8 +36,7 @@ pub struct RebalanceArgs {
 }
 
 fn parse_split_size(text: &str) -> Result<u64, &'static str> {
-    let bytes = text.parse().ok().map(|ByteSize(bytes)| bytes as u64);
-    bytes.filter(|bytes| *bytes >= 1 << 20).ok_or("expected a size of at least 1MiB, like 512MiB")
+    parse_size(text).filter(|bytes| *bytes >= 1 << 20).ok_or("expected a size of at least 1MiB, like 512MiB")
 }
 
 fn parse_busy_time(text: &str) -> Result<Duration, &'static str> {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use clap::ValueEnum;
 use dtkv_client::LockToken;
-pub use dtkv_client::text::parse_duration;
+pub use dtkv_client::text::{parse_duration, parse_size};
 use dtkv_client::v1::Consistency;
 use serde::{Deserialize, Deserializer};
 use std::convert::Infallible;
@@ -72,21 +72,6 @@ impl FromStr for Rooted {
     fn from_str(text: &str) -> Result<Rooted, Infallible> {
         Ok(Rooted(if text == "." { String::new() } else { text.to_string() }))
     }
-}
-
-/// Reads `4096`, `1G`, `1.5 GB`, `8Gi` or `512MiB`, in either case. As in Kubernetes, only a unit with `i` is a power of 1024.
-pub fn parse_size(text: &str) -> Option<u64> {
-    let text = text.trim().to_ascii_lowercase();
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let unit = unit.strip_suffix('b').unwrap_or(unit);
-    let (letter, base): (&str, u128) = unit.strip_suffix('i').map_or((unit, 1000), |letter| (letter, 1024));
-    let power = ["", "k", "m", "g", "t", "p"].iter().position(|known| *known == letter)?;
-    let (whole, fraction) = number.trim().split_once('.').unwrap_or((number.trim(), ""));
-    if power == 0 && (base == 1024 || !fraction.is_empty()) {
-        return None;
-    }
-    let scaled = format!("{whole}{fraction}").parse::<u128>().ok()?.checked_mul(base.pow(power as u32))?;
-    u64::try_from(scaled / 10u128.checked_pow(fraction.len() as u32)?).ok()
 }
 
 /// Writes a duration so that [`parse_duration`] can read it.
@@ -184,21 +169,6 @@ mod tests {
         );
         for bad in ["", "5", "s", "5 s", "5w", "1h30", "-1s", "1.2.3s"] {
             assert!(parse_duration(bad).is_err(), "{bad}");
-        }
-    }
-
-    #[test]
-    fn sizes_are_read_as_people_write_them() {
-        for (texts, bytes) in [
-            (["1G", "1gb", "1000 MB"], 1_000_000_000),
-            (["8Gi", "8GiB", "8 gib"], 8 << 30),
-            (["1536", "1536B", "1.5Ki"], 1536),
-            (["0.5TiB", ".5Ti", "512Gi"], 512 << 30),
-        ] {
-            assert_eq!(texts.map(parse_size), [Some(bytes); 3], "{texts:?}");
-        }
-        for bad in ["", "G", ".G", "-1G", "1,5G", "1.5", "1.2.3G", "1i", "1GG", "1e9", "1Gbit", "99999Pi"] {
-            assert_eq!(parse_size(bad), None, "{bad}");
         }
     }
 

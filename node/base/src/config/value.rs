@@ -1,6 +1,7 @@
 //! The types of settings, and how each is read and shown.
 
 use super::LogFilter;
+use dtkv_text::text::parse_size;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -98,9 +99,7 @@ impl fmt::Display for ByteSize {
 impl FromStr for ByteSize {
     type Err = String;
     fn from_str(text: &str) -> Result<ByteSize, String> {
-        let found = UNITS.iter().find_map(|(name, size)| Some((text.strip_suffix(name)?, *size)));
-        let (digits, size) = found.unwrap_or((text, 1));
-        let number = digits.trim().parse::<usize>().ok().and_then(|n| n.checked_mul(size));
+        let number = parse_size(text).and_then(|bytes| usize::try_from(bytes).ok());
         number.map(ByteSize).ok_or_else(|| "expected bytes, like 67108864 or \"64MiB\"".to_owned())
     }
 }
@@ -273,15 +272,20 @@ mod tests {
 
     #[test]
     fn byte_sizes_are_read_and_shown_with_their_unit() {
-        for (text, bytes) in
-            [("64MiB", 64 << 20), ("1GiB", 1 << 30), ("1025", 1025), ("3 KiB", 3072), ("0", 0)]
-        {
+        for (text, bytes) in [
+            ("64MiB", 64 << 20),
+            ("1Gi", 1 << 30),
+            ("1M", 1_000_000),
+            ("1025", 1025),
+            ("3 KiB", 3072),
+            ("0", 0),
+        ] {
             let size: ByteSize = text.parse().expect("a size");
             assert_eq!(size, ByteSize(bytes));
             assert_eq!(size.to_string().parse(), Ok(size));
         }
         assert_eq!(ByteSize(1025).to_string(), "1025B");
-        for bad in ["", "-1", "64MB", "MiB", "99999999999GiB"] {
+        for bad in ["", "-1", "64Mbit", "MiB", "99999999999GiB"] {
             assert!(bad.parse::<ByteSize>().is_err(), "{bad}");
         }
     }
