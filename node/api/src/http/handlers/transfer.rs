@@ -4,8 +4,8 @@
 
 mod apply;
 pub mod export;
-mod forecast;
 pub mod import;
+mod old_values;
 
 use crate::access::Need;
 use crate::admission::slot::TakenSlot;

@@ -1,7 +1,7 @@
 //! Compares a file with a directory, and reports the differences.
 
 use super::apply::Steps;
-use super::forecast::Forecast;
+use super::old_values::OldValues;
 use super::{BYTES_MAX, KEYS_MAX, Transfer, file_format, text};
 use crate::http::exchange::Exchange;
 use crate::http::parameters::{
@@ -39,7 +39,7 @@ pub struct ImportResult {
     moved: usize,
     removed: usize,
     /// About how much the writes add to the usage of a keyspace, before any key is removed.
-    growth_bytes: usize,
+    growth_bytes: u64,
     /// The first 100 of each action.
     changes: Vec<ImportChange>,
     /// For people: what was left out or interpreted.
@@ -158,19 +158,18 @@ fn compare(
     let plan = diff.finish();
     let steps = Steps::of(&plan, nodes)?;
     let (mut changes, mut seen) = (Vec::new(), HashMap::<Action, usize>::new());
-    let mut forecast = Forecast::of(nodes);
+    let old_values = OldValues::new(nodes);
     for change in plan.changes() {
         let change = change?;
         let count = seen.entry(change.action).or_default();
         *count += 1;
         if *count <= SHOWN_MAX {
-            changes.push(ImportChange::new(&change, forecast.old_value(&change), is_whole));
+            changes.push(ImportChange::new(&change, old_values.of(&change), is_whole));
         }
-        forecast.add(&change);
     }
     let Counts { created, changed, same, kept, moved, removed } = plan.counts();
+    let growth_bytes = plan.sizes().added;
     let (file_format, notes, plan) = (format.name(), plan.notes(), steps.digest());
-    let growth_bytes = forecast.growth_bytes();
     Ok((
         ImportResult {
             file_format,
