@@ -5,7 +5,7 @@
 /** @import { Content } from "../ui/dom.js" */
 import { toText } from "../lib/bytes.js";
 import { differingPart } from "../lib/difference.js";
-import { size } from "../lib/format.js";
+import { number, size } from "../lib/format.js";
 import { showKey } from "../lib/key.js";
 import { isSecretKey, MASK, mask } from "../lib/secrets.js";
 import { button, h, patch } from "../ui/dom.js";
@@ -79,22 +79,35 @@ function excerpts({ key, before, after }, isRevealed) {
   if ([before, after].some((side) => side && side.length > EXCERPTED_BYTES_MAX)) {
     return [before, after].map((side) => side && muted(typeof side === "object" ? size(side.length) : side));
   }
-  const texts = [before, after].map((side) => {
-    const text = typeof side === "object" ? toText(side) : undefined;
-    if (!text || isRevealed) return text;
-    return isSecretKey(key) ? MASK : mask(text);
-  });
+  const plain = [before, after].map((side) => (typeof side === "object" ? toText(side) : undefined));
+  const texts = plain.map((text) => (!text || isRevealed ? text : masked(key, text)));
+  const ending = plain.every((text) => !text || text.includes("\r\n")) ? /\r?\n/ : "\n";
+  const { line, note } = firstDifference(plain[0], plain[1]);
   return [before, after].map((side, at) => {
-    const [text, other] = [texts[at], texts[1 - at]];
     if (typeof side !== "object") return side && muted(side);
-    if (!text) return muted(text === "" ? "empty" : "binary");
-    return h("code", {}, marked(excerpt(partsOf(text, other))));
+    if (!texts[at]) return muted(texts[at] === "" ? "empty" : "binary");
+    const [own = "", other] = [texts[at], texts[1 - at]].map((text) => text && (text.split(ending)[line] ?? ""));
+    const isMultiline = plain.some((text) => text?.trimEnd().includes("\n")) || line > 0;
+    return [h("code", {}, marked(excerpt(partsOf(own, other)))), isMultiline && h("small", {}, note)];
   });
+}
+
+/** Keeps the lines. @param {Key} key @param {string} text */
+const masked = (key, text) => (isSecretKey(key) ? text.replace(/.+/g, MASK) : mask(text));
+
+/** The line to show of two texts, and a note on the others. @param {string} [before] @param {string} [after] */
+function firstDifference(before, after) {
+  if (!before || !after)
+    return { line: 0, note: `line 1 of ${number((before || after || "").trimEnd().split("\n").length)}` };
+  const [old, now] = [before.split("\n"), after.split("\n")];
+  const differing = (old.length > now.length ? old : now).flatMap((_, at) => (old[at] === now[at] ? [] : at));
+  const [line = 0] = differing;
+  return { line, note: `line ${number(line + 1)}${differing.length > 1 ? ", and more below" : ""}` };
 }
 
 /** @param {string} text @param {string | undefined} other @returns {[string, string, string]} */
 function partsOf(text, other) {
-  if (!other) return ["", "", text];
+  if (other === undefined) return ["", "", text];
   // Then a secret differs.
   const start = text === other ? Math.max(0, text.indexOf(MASK)) : undefined;
   return start === undefined ? differingPart(text, other) : [text.slice(0, start), "", text.slice(start)];

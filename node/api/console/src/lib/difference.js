@@ -107,7 +107,11 @@ export function differingPart(text, other) {
   while (head < shorter && text[head] === other[head]) head++;
   let tail = 0;
   while (head + tail < shorter && text.at(-1 - tail) === other.at(-1 - tail)) tail++;
-  // A character stays whole, and so does CRLF.
+  // A word stays whole unless it is very long, and so do a character and CRLF.
+  if (text !== other) {
+    head -= /\b\w{1,16}$/.exec(text.slice(Math.max(0, head - 17), head))?.[0].length ?? 0;
+    tail -= /^\w{1,16}\b/.exec(text.slice(text.length - tail, text.length - tail + 17))?.[0].length ?? 0;
+  }
   if (/[\ud800-\udbff\r]/.test(text[head - 1] ?? "")) head--;
   if (tail > 0 && /[\udc00-\udfff\n]/.test(text.at(-tail) ?? "")) tail--;
   const end = text.length - tail;

@@ -112,8 +112,8 @@ test("an import that exceeds the quota gets a warning first", async (page) => {
   await chooseFile(page, "fits.env", file(100));
   await sees(dialog, "100 created");
   assert.doesNotMatch(await dialog.innerText(), /quota/);
-  await chooseFile(page, "much.env", file(2000));
-  await sees(dialog, /needs about [\d.]+ KiB, but only .* of the quota of 64 KiB is free/);
+  await chooseFile(page, "much.env", file(8000));
+  await sees(dialog, /needs about [\d.]+ MiB, but only .* of the quota of 64 KiB is free/);
   await answer(page, "Import anyway");
   await sees(dialog, /A part may have been imported.*what is left after the last try/);
   assert.doesNotMatch(await dialog.innerText(), /Nothing is written/);

@@ -37,8 +37,8 @@ test("too many changes give a coarse but true result", () => {
   assert.deepEqual([isCoarse, same], [true, 1]);
 });
 
-test("the part in which two texts differ has whole characters", () => {
-  assert.deepEqual(differingPart("port=80;", "port=8080;"), ["port=80", "", ";"]);
-  assert.deepEqual(differingPart("a😀b", "a😁b"), ["a", "😀", "b"]);
-  assert.deepEqual(differingPart("a\r\nb", "a\nb"), ["a", "\r\n", "b"]);
+test("the part in which two texts differ has whole words and characters", () => {
+  assert.deepEqual(differingPart("port=80;", "port=8080;"), ["port=", "80", ";"]);
+  assert.deepEqual(differingPart(" 😀 ", " 😁 "), [" ", "😀", " "]);
+  assert.deepEqual(differingPart(",\r\n,", ",\n,"), [",", "\r\n", ","]);
 });
