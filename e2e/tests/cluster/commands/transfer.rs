@@ -1,8 +1,9 @@
 //! Import and export under the rules of a real store: partitions, temporary nodes, locks and the limits of batches.
 
 use crate::cluster::backups::command::Shell;
+use crate::cluster::security::callers::rules;
 use anyhow::{Result, ensure};
-use dtkv_e2e::cluster::Cluster;
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use serde_json::Value;
 
 const SCRIPT: &str = r#"
@@ -71,6 +72,17 @@ dtkv keyspace set $DTKV_KEYSPACE --quota 100KiB
 dtkv import new.properties --prune --yes
 dtkv export --format properties | sed 1d | sort | cmp - <(sort new.properties)
 dtkv keyspace destroy $DTKV_KEYSPACE --yes
+
+# The new keys would fit if each directory above the partitions were in only one shard.
+export DTKV_KEYSPACE=$KEYSPACE-deep
+dtkv keyspace create $DTKV_KEYSPACE --shards 8 --partition-depth 2
+dtkv import new.properties
+printf '%s\n' t{1..200}.k{1..8}=1 >deep.properties
+dtkv keyspace set $DTKV_KEYSPACE --quota 400000
+dtkv import deep.properties --prune --yes >out 2>&1 && exit 1
+grep 'exceeds the quota' out
+dtkv export --format properties | sed 1d | sort | cmp - <(sort new.properties)
+dtkv keyspace destroy $DTKV_KEYSPACE --yes
 "#;
 
 #[tokio::test]
@@ -87,6 +99,35 @@ async fn an_import_fits_into_the_quota_or_changes_nothing() -> Result<()> {
     let is_close = estimated.zip(used).is_some_and(|(estimated, used)| estimated.abs_diff(used) < used / 100);
     ensure!(is_close, "the import expected {estimated:?} bytes, and the keyspace uses {used:?}");
     cluster.client().admin().keyspace_destroy(&keyspace).await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn an_import_that_may_not_write_makes_no_room() -> Result<()> {
+    let options = ClusterOptions::new(1, 1).with_rules();
+    let cluster = Cluster::start("transfer-rights", "it has rules", options).await?;
+    let token = cluster.keys().token("shop")?;
+    let rule = |prefix: &str, verb: &str| {
+        format!(
+            "[[allow]]\nwho = ['token:shop']\nkeyspaces = ['shop']\nprefix = '{prefix}'\nverbs = ['{verb}']\n"
+        )
+    };
+    let mut shell = Shell::new(&cluster)?;
+    shell.set("DTKV_KEYSPACE", "shop");
+    shell.set("DTKV_TIMEOUT", "30s");
+    shell.set("SHOP", cluster.keys().path("shop"));
+    shell.run("dtkv keyspace create shop --quota 300000").await?;
+    shell
+        .run("printf 'app.old.keep=1\\napp.old.v=%0200000d' 0 >old.properties; dtkv import old.properties")
+        .await?;
+    shell.run("printf 'app.old.keep=1\\napp.new=%0200000d' 0 >new.properties").await?;
+    let allowed =
+        rule("", "read") + &rule("app.old", "write") + "[[allow]]\nwho = ['token:shop']\nverbs = ['operate']";
+    cluster.set_rules(&(rules("enforce", &[], &[&token]) + &allowed)).await?;
+    shell
+        .fails("dtkv --credentials $SHOP import new.properties --prune --yes", 1, "Nothing was changed")
+        .await?;
+    shell.run("dtkv --credentials $SHOP get app.old.v >value").await?;
     cluster.finish()
 }
 

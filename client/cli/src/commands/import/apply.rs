@@ -1,12 +1,13 @@
 //! Applies the plan of an import.
 
+use super::is_forbidden;
 use super::progress::Progress;
 use crate::output::show;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::limits::{BATCH_ITEMS_MAX, CREATED_NODE_BYTES};
 use dtkv_client::v1::{Code, failure::Reason};
-use dtkv_client::{Error, Group, MkdirOptions, PutOptions, TxnOp};
+use dtkv_client::{Error, Group, MkdirOptions, PutOptions, RemoveOptions, TxnOp};
 use dtkv_transfer::{Change, Counts, Move, Plan, Stage, own_value};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -48,6 +49,7 @@ pub async fn run(group: &Group, plan: &Plan, if_absent: bool, order: Order) -> R
     let unwritten = |error| stopped(error, state);
     let unpruned = |error| stopped(error, "All keys were written, but not all others were removed.");
     if order == Order::RoomFirst {
+        run.check_rights().await.map_err(|error| error.then("Nothing was changed."))?;
         run.write(Stage::MakeRoom, &mut counts).await.map_err(unwritten)?;
         run.remove(Stage::MakeRoom, &mut counts).await.map_err(unwritten)?;
         run.patient_until = Instant::now() + ROOM_WAIT;
@@ -74,6 +76,24 @@ fn stopped(error: CommandError, state: &str) -> CommandError {
 }
 
 impl Run<'_> {
+    /// Fails if a rule forbids a step of the plan. The store checks the rights for a removal whose condition is never met.
+    async fn check_rights(&self) -> Result<(), CommandError> {
+        let never = RemoveOptions { expect_index: Some(u64::MAX), ..RemoveOptions::default() };
+        for batch in batches(self.plan.changes()) {
+            let batch = batch?;
+            let results =
+                join_all(batch.iter().map(|change| self.group.remove_with(&change.key, never))).await;
+            for (change, result) in batch.iter().zip(results) {
+                if let Some(error) =
+                    result.err().filter(|error| is_forbidden(error) || error.code().is_none())
+                {
+                    return Err(error.context(show(&change.key)).into());
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn move_aside(&self) -> Result<(), CommandError> {
         for step in self.plan.moves() {
             let Move { key, value, index } = step?;

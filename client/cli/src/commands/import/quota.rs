@@ -7,9 +7,12 @@ use crate::output::size;
 use dtkv_cli::error::CommandError;
 use dtkv_client::admin::KeyspaceView;
 use dtkv_client::admin::health::{self, Reports};
+use dtkv_client::keyspace::partition;
+use dtkv_client::limits::CREATED_NODE_BYTES;
 use dtkv_client::v1::{Keyspace, ListKeyspacesResponse};
-use dtkv_transfer::{Plan, Sizes};
+use dtkv_transfer::{Action, Plan, Sizes};
 use serde::Serialize;
+use std::collections::HashMap;
 
 const UNKNOWN: &str = "not all shards have reported their size, so the import may exceed the quota";
 const ROOM_FIRST: &str = "to stay within the quota, the import removes keys before it writes new ones";
@@ -22,6 +25,8 @@ pub struct Quota {
     used_after_bytes: u64,
     #[serde(skip)]
     name: String,
+    #[serde(skip)]
+    is_partial: bool,
     /// `None` if the plan does not fit.
     #[serde(skip)]
     order: Option<Order>,
@@ -44,21 +49,47 @@ pub async fn compare(
     if view.as_ref().is_none_or(|view| view.is_partial) {
         notes.push(UNKNOWN.to_owned());
     }
-    let used_bytes = view?.used_bytes;
+    let KeyspaceView { used_bytes, is_partial, .. } = view?;
     let lowest = used_bytes.saturating_sub(freed);
+    let fits = added == 0 || used_bytes + added <= quota_bytes;
+    // Removals cannot be undone, so they come first only if the rest is sure to fit.
+    let used_after_bytes = lowest + added + if fits { 0 } else { copies_bytes_max(plan, keyspace) };
     // A shard that is below the quota accepts a whole batch, even one that takes it beyond.
     let is_one_request = || keyspace.shards == 1 && !args.if_absent && is_one_batch(plan);
     let gets_smaller = added <= freed && lowest < quota_bytes;
-    let order = if added == 0 || used_bytes + added <= quota_bytes {
+    let order = if fits {
         Some(Order::Usual)
     } else {
-        (lowest + added <= quota_bytes || (gets_smaller && is_one_request())).then_some(Order::RoomFirst)
+        let fits_later = used_after_bytes <= quota_bytes || (gets_smaller && is_one_request());
+        (fits_later && !is_partial).then_some(Order::RoomFirst)
     };
     if order == Some(Order::RoomFirst) && plan.counts().removed > 0 {
         notes.push(ROOM_FIRST.to_owned());
     }
     let name = keyspace.name.clone();
-    Some(Quota { quota_bytes, used_bytes, used_after_bytes: lowest + added, name, order })
+    Some(Quota { quota_bytes, used_bytes, used_after_bytes, name, is_partial, order })
+}
+
+/// A directory above the partitions has a copy in every shard that has a key below it. The plan counts only one.
+fn copies_bytes_max(plan: &Plan, keyspace: &Keyspace) -> u64 {
+    if keyspace.shards == 1 || keyspace.partition_depth < 2 {
+        return 0;
+    }
+    let mut partitions_below: HashMap<Vec<u8>, u32> = HashMap::new();
+    let mut last = Vec::new();
+    for change in plan.writes().flatten().filter(|change| change.action == Action::Created) {
+        // The keys of a partition follow one another.
+        let new = partition::of(&change.key, keyspace.partition_depth).filter(|own| **own != *last);
+        let Some(new) = new else { continue };
+        for end in (0..new.len()).filter(|end| new[*end] == b'.') {
+            *partitions_below.entry(new[..end].to_vec()).or_default() += 1;
+        }
+        last = new.to_vec();
+    }
+    let bytes = |(directory, partitions): (Vec<u8>, u32)| {
+        (CREATED_NODE_BYTES + directory.len()) as u64 * u64::from(partitions.min(keyspace.shards))
+    };
+    partitions_below.into_iter().map(bytes).sum()
 }
 
 /// A client that may write keys need not be able to ask every node, so a failure is no error.
@@ -74,6 +105,13 @@ impl Quota {
     pub fn order(&self) -> Result<Order, CommandError> {
         let Quota { name, quota_bytes, used_after_bytes, .. } = self;
         self.order.ok_or_else(|| {
+            if self.is_partial && used_after_bytes <= quota_bytes {
+                let cause = format!(
+                    "the import fits into keyspace {name} only if it removes keys first, and not all shards have \
+                     reported their size"
+                );
+                return CommandError::refused(cause).then("Nothing was changed. Check dtkv status, and try again.");
+            }
             let excess = size(used_after_bytes.saturating_sub(*quota_bytes));
             let cause = format!("the import exceeds the quota of keyspace {name} by about {excess}: {}", self.usage());
             CommandError::refused(cause).then(format!(
