@@ -20,6 +20,12 @@ pub fn print(report: &impl Report, layout: Layout) -> io::Result<()> {
     Ok(())
 }
 
+/// Writes a line to standard error. A log that has gone away must not end the process, as `eprintln!` would.
+pub fn log(message: &str) {
+    use std::io::Write;
+    let _ = std::io::stderr().write_all(format!("dtkv: {}\n", show(message.as_bytes())).as_bytes());
+}
+
 /// Makes bytes safe for a terminal: control characters become escapes as in `$'…'`, and bytes that are not
 /// UTF-8 become `0x` and hex digits.
 pub fn show(bytes: &[u8]) -> String {

@@ -22,7 +22,7 @@ pub fn main() -> Exit {
 /// Prints a failure on standard error and returns its exit code.
 pub fn report(result: Result<Exit, CommandError>) -> Exit {
     result.unwrap_or_else(|error| {
-        eprintln!("dtkv: {}", output::show(error.message.as_bytes()));
+        output::log(&error.message);
         error.exit
     })
 }

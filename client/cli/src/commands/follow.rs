@@ -11,7 +11,7 @@ pub use snapshot::{Reach, Snapshot, Wanted, name_of};
 
 use crate::args::{Freshness, Pace};
 use crate::context::Context;
-use crate::output::show;
+use crate::output::log;
 use crate::settings::Settings;
 use bytes::Bytes;
 use dtkv_cli::error::CommandError;
@@ -136,12 +136,6 @@ impl Follower {
             }
         }
     }
-}
-
-/// Writes a line to standard error. A log that has gone away must not end the process, as `eprintln!` would.
-pub fn log(message: &str) {
-    use std::io::Write;
-    let _ = std::io::stderr().write_all(format!("dtkv: {}\n", show(message.as_bytes())).as_bytes());
 }
 
 /// The time before the next attempt, which doubles with each failure.

@@ -3,6 +3,7 @@
 use super::process::{self, Family, Signals, descendants};
 use crate::args::LockArgs;
 use crate::context::Context;
+use crate::output::log;
 use crate::settings::Settings;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
@@ -11,6 +12,7 @@ use dtkv_client::{Error, Group, Lock, LockToken, MkdirOptions};
 use std::process::Command;
 use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
+use tokio::sync::oneshot;
 
 /// The lock was lost and the command was stopped.
 const LOST: Exit = Exit::Program(123);
@@ -49,7 +51,7 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError
         Err(error) => Err(error),
     };
     if let Err(error) = lock.close().await {
-        eprintln!("dtkv: could not release {}; it stays locked until it expires: {error}", args.key);
+        log(&format!("could not release {}; it stays locked until it expires: {error}", args.key));
     }
     result
 }
@@ -80,10 +82,11 @@ async fn keep(lock: &Lock, mut family: Family, args: &LockArgs, signals: &mut Si
         tokio::select! {
             exit = finished(&mut family, &mut is_reported) => break exit,
             () = ending(lock, args) => {
-                eprintln!("dtkv: {} was lost or cannot be renewed in time; stopping the command", args.key);
+                let message = format!("{} was lost or cannot be renewed in time; stopping the command", args.key);
                 // Killed processes need a moment to end.
                 let left = lock.lease_left() * 3 / 4;
-                family.stop(if left.is_zero() { args.grace } else { left.min(args.grace) }).await;
+                let grace = if left.is_zero() { args.grace } else { left.min(args.grace) };
+                tokio::join!(family.stop(grace), log_apart(message));
                 break LOST;
             }
             signal = signals.next() => {
@@ -107,12 +110,23 @@ async fn finished(family: &mut Family, is_reported: &mut bool) -> Exit {
     if !*is_reported && tokio::time::timeout(PATIENCE, family.gone()).await.is_err() {
         let ids: Vec<String> = descendants::running().iter().map(|id| format!("process {id}")).collect();
         let ids = ids.join(", ");
-        eprintln!(
-            "dtkv: the command has ended; holding the lock until the processes that it started end too: {ids}"
-        );
         *is_reported = true;
+        log_apart(format!(
+            "the command has ended; holding the lock until the processes that it started end too: {ids}"
+        ))
+        .await;
     }
     family.gone().await
+}
+
+/// Standard error may be a full pipe, which must not keep the command from being stopped.
+async fn log_apart(message: String) {
+    let (done, written) = oneshot::channel();
+    std::thread::spawn(move || {
+        log(&message);
+        let _ = done.send(());
+    });
+    let _ = tokio::time::timeout(PATIENCE, written).await;
 }
 
 /// Waits until the lock is lost, or so close to expiry that the command needs the remaining time to stop.

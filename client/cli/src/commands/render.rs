@@ -6,11 +6,12 @@ mod hook;
 mod mask;
 mod source;
 mod template;
+mod turn;
 
-use super::follow::{Follower, Wanted, log};
+use super::follow::{Follower, Wanted};
 use super::process::{self, Signals};
 use crate::args::{Layout, RenderArgs};
-use crate::output;
+use crate::output::{self, log};
 use crate::settings::Settings;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
@@ -21,6 +22,7 @@ use std::convert::Infallible;
 use std::path::Path;
 use template::Rendered;
 use tokio::sync::Notify;
+use turn::Turn;
 
 pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandError> {
     let mut signals = Signals::new()?;
@@ -112,9 +114,11 @@ impl Job<'_> {
     /// Brings the file up to date, and runs the reload that this or an earlier change needs.
     async fn update(&mut self, follower: &mut Follower, file: &Path) -> Result<Done, CommandError> {
         let target = Target::find(file)?;
+        let unchanged = |error: CommandError| error.at(format!("{} was not changed", file.display()));
+        let _turn = Turn::take(target.lock_path(), self.args.command_timeout).await.map_err(unchanged)?;
         let changed = self.replace(follower, &target).await;
         let reloaded = self.reload(&target, file).await;
-        match (changed.map_err(|error| error.at(format!("{} was not changed", file.display()))), reloaded) {
+        match (changed.map_err(unchanged), reloaded) {
             (Ok(changed), Ok(reloaded)) => Ok(Done { changed, reloaded }),
             (Err(error), Err(reload)) => Err(error.then(reload)),
             (Err(error), _) | (_, Err(error)) => Err(error),

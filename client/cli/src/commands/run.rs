@@ -3,9 +3,10 @@
 mod protected;
 mod variables;
 
-use super::follow::{self, Follower, Reach, Wanted, log};
-use super::process::{self, Family, Signals};
+use super::follow::{self, Follower, Reach, Wanted};
+use super::process::{self, Family, INTERRUPTED, Signals};
 use crate::args::{OnChange, RunArgs};
+use crate::output::log;
 use crate::settings::Settings;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
@@ -32,6 +33,7 @@ pub async fn run(settings: Settings, args: &RunArgs) -> Result<Exit, CommandErro
         }
         signal = signals.fatal() => return Ok(process::exit_of_signal(signal)),
     };
+    signals.add(INTERRUPTED)?;
     let family = Family::start(&mut command(args, &variables))?;
     let (sender, latest) = watch::channel(variables);
     tokio::select! {
@@ -85,9 +87,11 @@ async fn keep(
                 if process::is_front_gone() {
                     return Ok(stop(&mut family, args).await);
                 }
-                family.signal(signal);
+                if signal != INTERRUPTED {
+                    family.signal(signal);
+                }
                 is_ending |= signal == SIGTERM;
-                if matches!(signal, SIGINT | SIGQUIT) {
+                if matches!(signal, SIGINT | SIGQUIT | INTERRUPTED) {
                     held_until = Instant::now() + TIME_TO_END;
                 }
             }
@@ -132,7 +136,7 @@ async fn stop(family: &mut Family, args: &RunArgs) -> Exit {
 /// Takes the signals that have arrived during a restart. The others were meant for the old command.
 fn is_asked_to_end(signals: &mut Signals) -> bool {
     std::iter::from_fn(|| signals.next().now_or_never())
-        .any(|signal| matches!(signal, SIGINT | SIGQUIT | SIGTERM))
+        .any(|signal| matches!(signal, SIGINT | SIGQUIT | SIGTERM | INTERRUPTED))
 }
 
 fn command(args: &RunArgs, variables: &Variables) -> Command {

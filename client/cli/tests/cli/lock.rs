@@ -177,10 +177,7 @@ fn interrupt_from_a_terminal_reaches_the_command_once() {
     let script = "trap \"echo interrupted >>\\$HOME/notes\" INT; echo ready >>$HOME/notes; \
                   until test -e $HOME/stop; do sleep 0.02; done; exit 7";
     let line = format!("exec {} lock l -- sh -c '{script}'", env!("CARGO_BIN_EXE_dtkv"));
-    let mut terminal = Command::new("script");
-    terminal.args(["-qec", &line, "/dev/null"]).env_clear().env("HOME", user.home.path());
-    terminal.env("DTKV_ENDPOINTS", &user.fake.address).stdin(Stdio::piped()).stdout(Stdio::null());
-    let mut terminal = terminal.spawn().unwrap();
+    let mut terminal = user.in_terminal(&line);
     for lines in 1..=2 {
         eventually_blocking("the notes of the command", || notes().len() >= lines);
         terminal.stdin.as_mut().unwrap().write_all(b"\x03").unwrap();
@@ -189,6 +186,35 @@ fn interrupt_from_a_terminal_reaches_the_command_once() {
     std::fs::write(user.home.path().join("stop"), "").unwrap();
     assert_eq!(terminal.wait().unwrap().code(), Some(7));
     assert_eq!(notes(), ["ready", "interrupted", "interrupted"]);
+}
+
+#[test]
+fn hang_up_of_a_terminal_reaches_the_command() {
+    let user = User::new();
+    let notes = notes(&user);
+    let script = "echo ready >>$HOME/notes; exec sleep 1000";
+    let line =
+        format!("exec env --default-signal=HUP {} lock l -- sh -c '{script}'", env!("CARGO_BIN_EXE_dtkv"));
+    let mut terminal = user.in_terminal(&line);
+    eventually_blocking("the notes of the command", || !notes().is_empty());
+    terminal.kill().unwrap();
+    terminal.wait().unwrap();
+    eventually_blocking("the release", || user.world.owners.lock().places(1, "l") == 0);
+}
+
+#[test]
+fn command_is_stopped_although_standard_error_is_closed_or_full() {
+    for is_closed in [true, false] {
+        let user = User::new();
+        let notes = notes(&user);
+        let script = "trap '' PIPE; echo $$ >>$HOME/notes; yes >&2; exec sleep 1000";
+        let mut holder = hold(&user, "l", &["--hold", "1s", "--", "sh", "-c", script]);
+        drop(holder.stderr.take_if(|_| is_closed));
+        eventually_blocking("the notes of the command", || !notes().is_empty());
+        user.world.owners.lock().steal(1, "l");
+        eventually_blocking("the end of the command", || !is_running(&notes()[0]));
+        assert_eq!(holder.wait().unwrap().code(), Some(123));
+    }
 }
 
 #[test]

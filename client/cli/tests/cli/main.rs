@@ -50,6 +50,14 @@ impl Finished {
 }
 
 impl User {
+    /// Starts a line of the shell in a terminal of its own, which gets what is written to the child.
+    fn in_terminal(&self, line: &str) -> Child {
+        let mut terminal = Command::new("script");
+        terminal.args(["-qec", line, "/dev/null"]).env_clear().env("HOME", self.home.path());
+        terminal.env("DTKV_ENDPOINTS", &self.fake.address).stdin(Stdio::piped()).stdout(Stdio::null());
+        terminal.spawn().unwrap()
+    }
+
     fn new() -> User {
         let (world, mut nodes) = World::start(1, 2);
         world.cluster_ids.lock().insert(1, CLUSTER_ID.into());

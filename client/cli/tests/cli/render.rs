@@ -53,10 +53,14 @@ fn every_failure_leaves_the_file_and_names_its_cause_without_values() {
     let user = User::new();
     put(&user, "app.password", b"first hunter2hunter2\nsecond-line");
     put(&user, "app.binary", b"\xff");
+    put(&user, "app.word", b"hunter2");
+    put(&user, "app.odd", b"hunter2<\\&");
     fs::write(user.path("out"), "good").unwrap();
     let password = "{{ get('app.password') }}";
     let nobody = dtkv_checker::ports::free_address().to_string();
-    let cases: [(&str, &[&str], i32, &str); 17] = [
+    let cases: [(&str, &[&str], i32, &str); 19] = [
+        ("{{ get(get('app.word')) }}", &[], 1, "<value of app.word> does not exist"),
+        ("{{ get('app.odd') | tojson }}", &["--check", "cat {}; false"], 1, "<value of app.odd>"),
         ("\n{{ get('app.no') }}", &[], 1, "line 2: app.no does not exist"),
         ("{% for a in ls('no') %}{% endfor %}x", &[], 1, "no does not exist"),
         ("{{ get('app', 'x') }}", &[], 1, "is a directory"),
@@ -128,7 +132,21 @@ fn failed_reload_is_due_until_it_succeeds() {
     wait_for(&user, "log", "the reload failed");
     fs::write(user.path("up"), "").unwrap();
     wait_for(&user, "log", "out reloaded");
-    assert_eq!(hidden_files(&user), Vec::<String>::new());
+    eventually_blocking("the end of the update", || hidden_files(&user).is_empty());
+}
+
+#[test]
+fn renders_of_one_file_take_turns() {
+    let user = User::new();
+    fs::write(user.path("first"), "old").unwrap();
+    let check = "echo began >checking; until test -e go; do sleep 0.02; done # {}";
+    let mut first = Background::start(&user, &["render", "first", "out", "--check", check]);
+    wait_for(&user, "checking", "began");
+    let second = render(&user, "new", &["out", "--command-timeout", "200ms"]);
+    assert!(second.code != 0 && second.err.contains("another dtkv render"), "{second:?}");
+    fs::write(user.path("go"), "").unwrap();
+    assert_eq!((first.code(), read(&user, "out").as_str()), (Some(0), "old\n"));
+    assert_eq!(render(&user, "new", &["out"]).code, 0);
 }
 
 #[test]

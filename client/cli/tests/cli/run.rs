@@ -4,6 +4,7 @@ use super::{User, signal};
 use dtkv_checker::wait::eventually_blocking;
 use nix::sys::signal::{SIGTERM, SIGUSR1, SIGWINCH};
 use std::fs::{self, File};
+use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Stdio};
 
@@ -163,4 +164,20 @@ fn signal_during_a_restart_ends_it() {
     signal(&run.0, SIGTERM);
     fs::write(user.path("stop"), "").unwrap();
     assert_eq!((run.code(), read(&user, "notes").as_str()), (Some(5), "one\nstopping\n"));
+}
+
+#[test]
+fn interrupt_from_a_terminal_during_a_restart_ends_it() {
+    let user = User::new();
+    put(&user, "app.a", b"1");
+    let script = "trap \"echo stopping >$HOME/state\" TERM; trap \"sleep 0.5; exit 7\" INT; echo $A >>$HOME/starts; \
+                  while :; do sleep 0.02; done";
+    let mut terminal =
+        user.in_terminal(&format!("exec {} run --env app -- sh -c '{script}'", env!("CARGO_BIN_EXE_dtkv")));
+    wait_for(&user, "starts", "1");
+    put(&user, "app.a", b"2");
+    wait_for(&user, "state", "stopping");
+    terminal.stdin.as_mut().unwrap().write_all(b"\x03").unwrap();
+    let status = eventually_blocking("the end of dtkv", || terminal.try_wait().unwrap());
+    assert_eq!((status.code(), read(&user, "starts").as_str()), (Some(7), "1\n"));
 }

@@ -7,6 +7,9 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, wait, waitpid};
 use nix::unistd::{Pid, getpid};
 use std::fs;
 
+/// In `/proc/ID/stat`, between the parent and the number of threads.
+const WORDS_BEFORE_THREADS: usize = 15;
+
 struct Process {
     id: i32,
     parent: i32,
@@ -18,8 +21,11 @@ impl Process {
     fn read(stat: &str) -> Option<Process> {
         let (id, _) = stat.split_once(' ')?;
         let mut words = stat.rsplit_once(')')?.1.split_whitespace();
-        let has_ended = matches!(words.next()?, "Z" | "X");
-        Some(Process { id: id.parse().ok()?, parent: words.next()?.parse().ok()?, has_ended })
+        let (state, parent) = (words.next()?, words.next()?);
+        // The state is that of the first thread, which others can outlive.
+        let has_other_threads = words.nth(WORDS_BEFORE_THREADS).is_some_and(|threads| threads != "1");
+        let has_ended = matches!(state, "Z" | "X") && !has_other_threads;
+        Some(Process { id: id.parse().ok()?, parent: parent.parse().ok()?, has_ended })
     }
 }
 
@@ -93,5 +99,13 @@ mod tests {
         assert_eq!((process.id, process.parent, process.has_ended), (42, 41, false));
         assert!(Process::read("43 (c) Z 42 42").unwrap().has_ended);
         assert!(Process::read("").is_none());
+    }
+
+    #[test]
+    fn a_process_has_ended_only_with_its_last_thread() {
+        let stat =
+            |threads: u32| format!("43 (c) Z 42 43 43 0 -1 4227084 9 0 0 0 1 0 0 0 20 0 {threads} 0 7");
+        assert!(Process::read(&stat(1)).unwrap().has_ended);
+        assert!(!Process::read(&stat(2)).unwrap().has_ended);
     }
 }

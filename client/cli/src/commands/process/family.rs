@@ -94,6 +94,15 @@ impl Family {
     }
 }
 
+impl Drop for Family {
+    fn drop(&mut self) {
+        // The front takes an exit of the keeper as a sign that nothing is left.
+        if std::thread::panicking() {
+            descendants::kill_all();
+        }
+    }
+}
+
 fn spawn(command: &mut Command, group: Pid) -> Result<Pid, CommandError> {
     // A terminal with the setting `tostop` would stop this process when it writes a message. The command must
     // not inherit the blocked signal.

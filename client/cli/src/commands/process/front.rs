@@ -4,7 +4,7 @@
 //! There are two processes so that the command never outlives `dtkv`, or its lock. If this process is killed,
 //! the keeper stops the command before it ends. If the keeper is killed, this process kills the command.
 
-use super::{FRONT, descendants, exit_of_status, signals};
+use super::{FRONT, INTERRUPTED, descendants, exit_of_status, signals};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use nix::errno::Errno;
@@ -12,7 +12,7 @@ use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::WaitStatus;
-use nix::unistd::{Pid, getppid};
+use nix::unistd::{Pid, getpid, getppid, getsid};
 use std::io;
 use std::process::Command;
 
@@ -50,11 +50,22 @@ pub fn run(killed: CommandError) -> Result<Exit, CommandError> {
             Ok(Some(arrived)) => arrived,
         };
         let signal = Signal::try_from(arrived.ssi_signo.cast_signed()).map_err(io::Error::from)?;
-        // Signals from a terminal already reach the command.
-        if signal != Signal::SIGCHLD && arrived.ssi_code != nix::libc::SI_KERNEL {
+        if let Some(signal) = for_keeper(signal, arrived.ssi_code == nix::libc::SI_KERNEL) {
             // The keeper may have ended already.
             let _ = kill(keeper, signal);
         }
+    }
+}
+
+/// Most signals from a terminal already reach the command, and must not reach it twice.
+fn for_keeper(signal: Signal, is_from_terminal: bool) -> Option<Signal> {
+    match signal {
+        Signal::SIGCHLD => None,
+        _ if !is_from_terminal => Some(signal),
+        Signal::SIGINT | Signal::SIGQUIT => Some(INTERRUPTED),
+        // At first, only the leader of the session learns of a hang-up.
+        Signal::SIGHUP if getsid(None) == Ok(getpid()) => Some(signal),
+        _ => None,
     }
 }
 

@@ -8,8 +8,13 @@ pub struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
     pub fn new() -> std::io::Result<Signals> {
-        let caught = |signal| Ok((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
-        forwarded().map(caught).collect::<std::io::Result<_>>().map(Signals)
+        forwarded().map(catch).collect::<std::io::Result<_>>().map(Signals)
+    }
+
+    /// Catches one more.
+    pub fn add(&mut self, signal: Signal) -> std::io::Result<()> {
+        self.0.push(catch(signal)?);
+        Ok(())
     }
 
     pub async fn next(&mut self) -> Signal {
@@ -31,6 +36,10 @@ impl Signals {
             }
         }
     }
+}
+
+fn catch(signal: Signal) -> std::io::Result<(Signal, unix::Signal)> {
+    Ok((signal, unix::signal(SignalKind::from_raw(signal as i32))?))
 }
 
 pub fn forwarded() -> impl Iterator<Item = Signal> {

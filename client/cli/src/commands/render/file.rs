@@ -129,6 +129,11 @@ impl Target {
         self.path.parent().unwrap_or(Path::new("/"))
     }
 
+    /// The file that a [`Turn`](super::turn::Turn) locks.
+    pub fn lock_path(&self) -> PathBuf {
+        self.directory().join(self.hidden_name("lock"))
+    }
+
     fn note(&self) -> PathBuf {
         self.directory().join(self.hidden_name("reload"))
     }

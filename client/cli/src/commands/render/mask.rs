@@ -17,8 +17,9 @@ pub fn mask(message: &str, snapshot: &Snapshot) -> String {
         let value = String::from_utf8_lossy(node.value.as_deref().unwrap_or_default());
         let lines = value.lines().map(str::trim).filter(|line| line.len() >= BYTES_MIN);
         let words = value.split(|c: char| c.is_whitespace() || "\"';,{}".contains(c));
-        for part in lines.chain(words.filter(|word| word.len() >= WORD_BYTES_MIN)) {
-            for (start, _) in message.match_indices(part) {
+        let parts = lines.chain(words.filter(|word| word.len() >= WORD_BYTES_MIN));
+        for part in parts.flat_map(|part| [part.to_owned(), as_in_json(part)]) {
+            for (start, _) in message.match_indices(&part) {
                 let range = start..start + part.len();
                 if is_masked[range.clone()].contains(&false) {
                     is_masked[range.clone()].fill(true);
@@ -36,4 +37,12 @@ pub fn mask(message: &str, snapshot: &Snapshot) -> String {
         }
     }
     masked + &message[done..]
+}
+
+/// As the filter `tojson` writes it, without the quotes.
+fn as_in_json(text: &str) -> String {
+    let quoted = serde_json::Value::from(text).to_string();
+    let escape =
+        |c: char| if "<>&'".contains(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() };
+    quoted[1..quoted.len() - 1].chars().map(escape).collect()
 }

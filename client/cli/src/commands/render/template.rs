@@ -72,7 +72,11 @@ pub async fn render(
         return match result {
             Ok(text) => Ok(Rendered { text, snapshot: keys.snapshot }),
             Err(error) => Err(match keys.failure {
-                Some(failure) => failure.at(place(&template.name, &error)),
+                Some(CommandError { exit, message }) => {
+                    // A value may have been taken for a key.
+                    let message = mask(&message, &keys.snapshot);
+                    CommandError { exit, message }.at(place(&template.name, &error))
+                }
                 None => explain(&template.name, &error, &keys.snapshot),
             }),
         };

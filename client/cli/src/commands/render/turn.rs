@@ -1,0 +1,48 @@
+//! Lets one `dtkv render` at a time work on a file. Otherwise an older result could replace a newer one, and the reload of
+//! one could pass for that of the other.
+
+use dtkv_cli::error::CommandError;
+use std::fs::{self, File, Metadata, TryLockError};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A locked file, which is removed when the turn ends.
+pub struct Turn {
+    path: PathBuf,
+    _locked: File,
+}
+
+impl Turn {
+    /// `None` if the directory or its file system allows no lock. A write that fails for the same cause says why.
+    pub async fn take(path: PathBuf, patience: Duration) -> Result<Option<Turn>, CommandError> {
+        let began = Instant::now();
+        let mut options = File::options();
+        options.append(true).create(true).mode(0o600).custom_flags(nix::libc::O_NOFOLLOW);
+        let inode = |metadata: std::io::Result<Metadata>| metadata.ok().map(|metadata| metadata.ino());
+        while began.elapsed() < patience {
+            let Ok(file) = options.open(&path) else { return Ok(None) };
+            match file.try_lock() {
+                // The last holder may have removed the file since it was opened.
+                Ok(()) if inode(file.metadata()) == inode(path.metadata()) => {
+                    return Ok(Some(Turn { path, _locked: file }));
+                }
+                Ok(()) | Err(TryLockError::WouldBlock) => sleep(POLL_INTERVAL).await,
+                Err(TryLockError::Error(_)) => return Ok(None),
+            }
+        }
+        Err(CommandError::failed(format!(
+            "another dtkv render has worked on it for longer than --command-timeout ({patience:?}); try again"
+        )))
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        // A file that stays does no harm.
+        let _ = fs::remove_file(&self.path);
+    }
+}
