@@ -19,7 +19,7 @@ use std::process::ExitStatus;
 /// Environment variable of the keeper: the id of the process that started it. Commands must not inherit it.
 pub const FRONT: &str = "DTKV_FRONT";
 
-/// Tells the keeper that a terminal has asked the command to end. Unless it is caught, this signal does nothing.
+/// Notifies the keeper that a terminal has asked the command to end. Unless it is caught, this signal does nothing.
 pub const INTERRUPTED: Signal = Signal::SIGURG;
 
 /// Whether the process that the user started was killed.
