@@ -146,14 +146,15 @@ async fn write_unary(group: Group, ops: Bytes) -> Result<OpResult, Error> {
     let (group, ops) = (&group, &ops);
     let first = packed::ops(ops).next().and_then(Result::ok);
     let response = if first.is_some_and(|op| op.kind == Kind::Remove) {
-        let request = v1::BatchRemoveRequest { guard: guard(group), ..remove_request(group.id(), ops) };
+        let request =
+            v1::BatchRemoveRequest { guard: group.guard_message(), ..remove_request(group.id(), ops) };
         let call = move |mut kv: Kv, attempt: Attempt| {
             let request = v1::BatchRemoveRequest { session: attempt.session.clone(), ..request.clone() };
             async move { kv.batch_remove(attempt.wrap(request)).await }
         };
         group.unary_write(call).await?
     } else {
-        let request = v1::BatchPutRequest { guard: guard(group), ..put_request(group.id(), ops) };
+        let request = v1::BatchPutRequest { guard: group.guard_message(), ..put_request(group.id(), ops) };
         let call = move |mut kv: Kv, attempt: Attempt| {
             let request = v1::BatchPutRequest { session: attempt.session.clone(), ..request.clone() };
             async move { kv.batch_put(attempt.wrap(request)).await }
@@ -162,11 +163,6 @@ async fn write_unary(group: Group, ops: Bytes) -> Result<OpResult, Error> {
     };
     let codes = response.codes.iter().map(|code| u8::try_from(*code).unwrap_or(u8::MAX)).collect();
     Ok(OpResult { index: response.index, lag_ms: None, answer: OpAnswer::Batch(response.code(), codes) })
-}
-
-fn guard(group: &Group) -> Option<v1::Guard> {
-    let token = group.guard.as_ref()?;
-    Some(v1::Guard { lock: token.lock().clone(), fencing_token: token.fencing_token() })
 }
 
 fn put_request(group_id: u32, ops: &Bytes) -> v1::BatchPutRequest {

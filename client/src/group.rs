@@ -11,7 +11,7 @@ use crate::answer::{
 };
 use crate::check::check;
 use crate::dispatch::frame::{ManyResults, Waiter};
-use crate::dispatch::lane::{LaneKind, Size, of_kind};
+use crate::dispatch::lane::{LaneKind, Size, Terms, of_kind};
 use crate::dispatch::{Handle, ended};
 use crate::error::Error;
 use crate::packed::{Kind, Op};
@@ -57,6 +57,7 @@ pub struct Group {
     pub(crate) timeout: Duration,
     pub(crate) guard: Option<LockToken>,
     pub(crate) allow_empty: bool,
+    pub(crate) reason: Option<Arc<str>>,
 }
 
 #[derive(Clone)]
@@ -99,6 +100,7 @@ impl Group {
             timeout,
             guard: None,
             allow_empty: false,
+            reason: None,
         }
     }
 
@@ -166,6 +168,14 @@ impl Group {
     #[must_use]
     pub fn with_empty_values(mut self) -> Group {
         self.allow_empty = true;
+        self
+    }
+
+    /// Returns the same group, whose writes give this reason. The [history](Group::history) and the audit show it. A reason
+    /// of more than 512 bytes fails them. Writes with different reasons share no frame, so keep one for many writes.
+    #[must_use]
+    pub fn with_reason(mut self, reason: &str) -> Group {
+        self.reason = (!reason.is_empty()).then(|| reason.into());
         self
     }
 
@@ -379,7 +389,7 @@ impl Group {
         if let Some(shard) = shard {
             self.handle.shared().send(
                 shard.lane(self.lane_kind(op.kind)),
-                shard.terms(timeout),
+                Terms { reason: self.reason.as_ref(), ..shard.terms(timeout) },
                 op,
                 size,
                 waiter,

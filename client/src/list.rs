@@ -35,7 +35,7 @@ impl Group {
 
 async fn page(group: &Group, key: Bytes, options: ListOptions) -> Result<Page, Error> {
     check_key_or_root(&key).map_err(Error::refused)?;
-    group.read_at(&key, |group| read_page(group, key.clone(), options.clone())).await
+    group.call_at(&key, |group| read_page(group, key.clone(), options.clone())).await
 }
 
 async fn read_page(group: Group, key: Bytes, options: ListOptions) -> Result<Page, Error> {

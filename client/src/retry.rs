@@ -53,6 +53,7 @@ pub(crate) fn decide(error: &Error, is_repeatable: bool, attempt: u32) -> Next {
         | Reason::WrongShard
         | Reason::QuotaExceeded
         | Reason::CrossPartition
+        | Reason::NoHistory
         | Reason::AbovePartition => Next::Fail,
     }
 }

@@ -136,7 +136,7 @@ impl Group {
             shards.shard_of(shards.map(Lookup::Cached).await?, key).await?;
         }
         let key = self.partition.as_deref().unwrap_or_default();
-        self.read_at(key, |group| group.read_owned(client_id, options.clone())).await
+        self.call_at(key, |group| group.read_owned(client_id, options.clone())).await
     }
 
     async fn read_owned(self, client_id: [u8; 16], options: ListOptions) -> Result<Page, Error> {

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let descriptors = protox::compile(["dtkv/peer/v1/peer.proto", "dtkv/peer/v1/split.proto"], ["proto"])?;
+    let files = ["dtkv/peer/v1/peer.proto", "dtkv/peer/v1/split.proto", "dtkv/peer/v1/journal.proto"];
+    let descriptors = protox::compile(files, ["proto"])?;
     tonic_prost_build::configure()
         .bytes(".")
         .codec_path("crate::peer_codec::PeerCodec")

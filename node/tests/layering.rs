@@ -24,7 +24,7 @@ const CRATES: [(&str, Layers<'static>); 5] = [
             &["lib"],
         ]),
     ),
-    ("machine", Layers(&[&["tree", "session"], &["machine", "watch"], &["lib"]])),
+    ("machine", Layers(&[&["journal"], &["tree", "session"], &["machine", "watch"], &["lib"]])),
     ("net", Layers(&[&["audit", "peer_access", "tls"], &["accept"], &["transport"], &["lib"]])),
     ("raft", Layers(&[&["group"], &["store"], &["lib"]])),
     (

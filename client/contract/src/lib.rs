@@ -9,6 +9,9 @@ pub mod cost;
 pub mod details;
 #[doc(hidden)]
 pub mod first_index;
+pub mod history;
+#[doc(hidden)]
+pub mod key;
 pub mod keyspace;
 pub mod leaders;
 pub mod limits;
@@ -17,6 +20,7 @@ mod node;
 pub mod operation;
 mod owner_label;
 pub mod packed;
+pub mod plan;
 #[doc(hidden)]
 pub mod records;
 #[doc(hidden)]

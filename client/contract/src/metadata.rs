@@ -18,6 +18,8 @@ pub const ERRORS_FAILURE: &str = "failure";
 pub const OWNER_NAME: &str = "dtkv-owner-name";
 /// The host for that label; percent-encoded.
 pub const HOST: &str = "dtkv-host";
+/// Why the caller writes, for the history and the audit; percent-encoded.
+pub const REASON: &str = "dtkv-reason";
 
 /// The name of the keyspace that a call is for, instead of a group id.
 pub const KEYSPACE: &str = "dtkv-keyspace";

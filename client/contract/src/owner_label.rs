@@ -16,10 +16,15 @@ impl OwnerLabel {
 }
 
 fn part(text: &str) -> String {
-    let changes_direction = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let is_cut = text.len() > PART_BYTES_MAX;
     let kept = if is_cut { &text[..text.floor_char_boundary(PART_BYTES_MAX - 3)] } else { text };
-    kept.replace(|c: char| c.is_control() || changes_direction(c), "?") + if is_cut { "..." } else { "" }
+    printable(kept) + if is_cut { "..." } else { "" }
+}
+
+/// Replaces what could disturb a terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let changes_direction = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.replace(|c: char| c.is_control() || changes_direction(c), "?")
 }
 
 impl fmt::Display for OwnerLabel {

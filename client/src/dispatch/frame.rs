@@ -101,6 +101,7 @@ pub(crate) struct Frame {
     pub sequence: Option<u64>,
     /// Generation of the group for which the number was taken; 0 if unknown.
     pub generation: u64,
+    pub reason: Option<Arc<str>>,
     entries: Vec<Entry>,
     last_failure: Option<Error>,
     /// The first unknown outcome, after which every attempt is a retry.
@@ -117,6 +118,7 @@ pub(crate) struct Contents {
     pub timeout: Duration,
     pub deadline: Instant,
     pub stamp: Option<(Arc<Stamp>, LaneKind)>,
+    pub reason: Option<Arc<str>>,
 }
 
 impl Frame {
@@ -135,6 +137,7 @@ impl Frame {
             entries: contents.entries,
             last_failure: None,
             stamp: contents.stamp,
+            reason: contents.reason,
             unknown: None,
         }
     }
@@ -252,6 +255,7 @@ impl Frame {
             entries,
             last_failure: self.last_failure.clone(),
             stamp: self.stamp.clone(),
+            reason: self.reason.clone(),
             unknown: None,
         };
         self.ops = Ops::Sent(bytes.slice(..at));
@@ -299,6 +303,7 @@ impl Frame {
             timeout: self.timeout,
             deadline: self.deadline,
             stamp: self.stamp.clone(),
+            reason: self.reason.clone(),
         };
         (
             Some(Frame { last_failure: self.last_failure.clone(), ..Frame::new(contents, self.place) }),
@@ -332,7 +337,7 @@ impl Frame {
         if let (Some((stamp, kind)), Waiter::Call(_) | Waiter::Done(_)) = (&self.stamp, &waiter)
             && let (Some(keeper), Some(Ok(op))) = (stamp.keeper.upgrade(), packed::ops(ops).nth(at as usize))
         {
-            return keeper.repack(stamp, &op, waiter, *kind, self.deadline);
+            return keeper.repack(stamp, &op, waiter, *kind, self.deadline, self.reason.clone());
         }
         waiter.fail(error.clone());
     }

@@ -104,6 +104,8 @@ pub(crate) struct Terms<'a> {
     pub timeout: Duration,
     /// `None` for a group that is called by its id.
     pub stamp: Option<&'a Arc<Stamp>>,
+    /// Why the writes are made.
+    pub reason: Option<&'a Arc<str>>,
 }
 
 /// Options of all lanes.
@@ -387,6 +389,7 @@ impl State {
                 && open.ops.len() + size.bytes <= FRAME_BYTES_TARGET
                 && open.timeout == terms.timeout
                 && open.stamp.as_ref().map(|(stamp, _)| Arc::as_ptr(stamp)) == terms.stamp.map(Arc::as_ptr)
+                && open.reason.as_ref() == terms.reason
         });
         if !fits {
             self.close_open();
@@ -394,7 +397,7 @@ impl State {
     }
 
     #[inline]
-    fn opened(&mut self, kind: LaneKind, Terms { timeout, stamp }: Terms<'_>) -> &mut Contents {
+    fn opened(&mut self, kind: LaneKind, Terms { timeout, stamp, reason }: Terms<'_>) -> &mut Contents {
         let (last_bytes, last_entries) = (self.last_bytes, self.last_entries);
         let is_numbered = self.numbering.is_some();
         self.open.get_or_insert_with(|| {
@@ -410,6 +413,7 @@ impl State {
                 timeout,
                 deadline: Instant::now() + timeout,
                 stamp: stamp.map(|stamp| (stamp.clone(), kind)),
+                reason: reason.cloned(),
             }
         })
     }

@@ -483,6 +483,7 @@ impl Outgoing {
             timeout_ms: timeout_ms(frame.deadline, now),
             generation: frame.generation,
             shard_stamp: frame.stamp().map_or(0, |stamp| stamp.value),
+            reason: frame.reason.as_deref().unwrap_or_default().to_owned(),
         };
         match self.pipe.keep(self.stream, lane, frame, more, now) {
             Ok(id) => {

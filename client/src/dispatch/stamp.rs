@@ -5,8 +5,8 @@ use super::lane::LaneKind;
 use crate::error::Error;
 use crate::packed::Op;
 use crate::v1::failure::Reason;
-use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -19,7 +19,15 @@ pub(crate) trait MapKeeper: Send + Sync {
     fn doubt(&self);
 
     /// Sends an operation again, by a newer map.
-    fn repack(&self, stamp: &Stamp, op: &Op<'_>, waiter: Waiter, kind: LaneKind, deadline: Instant);
+    fn repack(
+        &self,
+        stamp: &Stamp,
+        op: &Op<'_>,
+        waiter: Waiter,
+        kind: LaneKind,
+        deadline: Instant,
+        reason: Option<Arc<str>>,
+    );
 }
 
 /// What the client takes a group for. A frame keeps its stamp through all attempts.

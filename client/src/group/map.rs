@@ -34,7 +34,7 @@ impl Shard {
 
     #[inline]
     pub fn terms(&self, timeout: Duration) -> Terms<'_> {
-        Terms { timeout, stamp: self.stamp.as_ref() }
+        Terms { timeout, stamp: self.stamp.as_ref(), reason: None }
     }
 
     /// As requests carry it.

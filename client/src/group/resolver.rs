@@ -295,11 +295,19 @@ impl MapKeeper for Resolver {
         }
     }
 
-    fn repack(&self, stamp: &Stamp, op: &Op<'_>, waiter: Waiter, kind: LaneKind, deadline: Instant) {
+    fn repack(
+        &self,
+        stamp: &Stamp,
+        op: &Op<'_>,
+        waiter: Waiter,
+        kind: LaneKind,
+        deadline: Instant,
+        reason: Option<Arc<str>>,
+    ) {
         let Some(handle) = self.client.upgrade() else { return waiter.fail(dropped()) };
         let lookup = if stamp.is_outdated() { Lookup::Cached } else { Lookup::Fresh };
         let group = Group::of_keyspace(&handle, &self.name).with_consistency(kind.consistency());
-        if let Some(shards) = group.shards(deadline) {
+        if let Some(shards) = (Group { reason, ..group }).shards(deadline) {
             shards.send_again(op, waiter, lookup);
         }
     }

@@ -40,15 +40,15 @@ impl Group {
         Some(Shards { group: self.clone(), resolver: resolver.clone(), deadline })
     }
 
-    /// Calls `read` with the group that has a key. Above the partitions it gets the keyspace, which a node reads.
-    pub(crate) async fn read_at<T, F>(&self, key: &[u8], read: impl Fn(Group) -> F) -> Result<T, Error>
+    /// Calls `call` with the group that has a key. Above the partitions it gets the keyspace, which a node can read.
+    pub(crate) async fn call_at<T, F>(&self, key: &[u8], call: impl Fn(Group) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let Some(shards) = self.shards(self.deadline()) else { return read(self.clone()).await };
+        let Some(shards) = self.shards(self.deadline()) else { return call(self.clone()).await };
         let mut map = shards.map(Lookup::Cached).await?;
         loop {
-            match read(shards.group_of(map.shard_of(key))).await {
+            match call(shards.group_of(map.shard_of(key))).await {
                 Err(cause) if is_misdirected(&cause) => map = shards.after(&map, &cause).await?,
                 result => return result,
             }

@@ -6,12 +6,13 @@ use crate::connection::Connection;
 use crate::dispatch::lane::Lane;
 use crate::dispatch::stamp::Stamp;
 use crate::error::Error;
-use crate::metadata::{KEYSPACE, SHARD_STAMP};
+use crate::metadata::{KEYSPACE, REASON, SHARD_STAMP};
 use crate::retry;
 use crate::route::{Wanted, Way};
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
 use crate::v1::{self, Code, Consistency};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +39,7 @@ pub(crate) struct Attempt {
     deadline: Instant,
     /// The name of the keyspace, or the stamp of the shard.
     metadata: Option<(&'static str, AsciiMetadataValue)>,
+    reason: Option<Arc<str>>,
     /// Writes: the client, and the number if writes are numbered.
     pub session: Option<v1::Session>,
 }
@@ -52,6 +54,10 @@ impl Attempt {
         if let Some((name, value)) = self.metadata.clone() {
             request.metadata_mut().insert(name, value);
         }
+        let encode = |reason: &str| utf8_percent_encode(reason, NON_ALPHANUMERIC).to_string().parse().ok();
+        if let Some(reason) = self.reason.as_deref().and_then(encode) {
+            request.metadata_mut().insert(REASON, reason);
+        }
         request
     }
 }
@@ -65,6 +71,16 @@ pub(crate) trait WriteAnswer {
 }
 
 impl WriteAnswer for v1::BatchWriteResponse {
+    fn whole(&self) -> Code {
+        self.code()
+    }
+
+    fn lowest_sequence(&self) -> Option<u64> {
+        self.lowest_sequence
+    }
+}
+
+impl WriteAnswer for v1::ApplyResponse {
     fn whole(&self) -> Code {
         self.code()
     }
@@ -132,6 +148,11 @@ impl Group {
         Ok(name.parse().ok().map(|name| (KEYSPACE, name)))
     }
 
+    pub(crate) fn guard_message(&self) -> Option<v1::Guard> {
+        let token = self.guard.as_ref()?;
+        Some(v1::Guard { lock: token.lock().clone(), fencing_token: token.fencing_token() })
+    }
+
     fn stamp(&self) -> Option<&Stamp> {
         self.shard()?.stamp.as_deref()
     }
@@ -147,8 +168,8 @@ impl Group {
         if let metadata @ Some(_) = &self.keyspace_metadata()? {
             let (shared, call) = (self.handle.shared(), &call);
             let ask = |way: Way, left| async move {
-                let attempt =
-                    Attempt { way: way.clone(), left, deadline, metadata: metadata.clone(), session: None };
+                let (metadata, reason) = (metadata.clone(), self.reason.clone());
+                let attempt = Attempt { way: way.clone(), left, deadline, metadata, reason, session: None };
                 let response = call(shared.channels.kv(&way.address)?, attempt).await;
                 response.map(Response::into_inner).map_err(|status| call_error(&way.address, &status))
             };
@@ -234,7 +255,8 @@ impl Group {
         let left_max = if way.is_relayed && is_repeatable { RELAYED_ATTEMPT_MAX } else { Duration::MAX };
         let left = deadline.saturating_duration_since(begun).min(left_max);
         let metadata = self.stamp().map(|stamp| (SHARD_STAMP, stamp.value.into()));
-        let attempt = Attempt { way: way.clone(), left, deadline, metadata, session };
+        let attempt =
+            Attempt { way: way.clone(), left, deadline, metadata, reason: self.reason.clone(), session };
         let outcome = tokio::select! {
             outcome = tokio::time::timeout_at(deadline, call(kv, attempt)) => outcome.ok(),
             () = shared.served_elsewhere(self.id(), wanted, address), if is_repeatable => None,

@@ -15,8 +15,8 @@ const LAYERS: Layers<'static> = Layers(&[
     &["dispatch"],
     &["group"],
     &["batch", "list"],
-    &["admin", "temp", "watch"],
-    &["lock", "txn"],
+    &["admin", "history", "temp", "watch"],
+    &["lock", "plan", "txn"],
     &["client"],
     &["lib"],
 ]);

@@ -2,6 +2,7 @@
 
 use crate::explain;
 use dtkv_contract::details;
+use dtkv_contract::plan::Refusal;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{Code, Failure, NodeAddress};
 use std::fmt;
@@ -180,6 +181,16 @@ impl Error {
         let mut inner = (*self.0).clone();
         inner.kind = ErrorKind::DidNotHappen;
         Error(Arc::new(inner))
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Error {
+        match refusal {
+            Refusal::Keys(code, message) => Error::refused_with(code, &message),
+            Refusal::NoHistory(message) => Error::did_not_happen(Reason::NoHistory, message),
+            other => Error::invalid(other.to_string()),
+        }
     }
 }
 

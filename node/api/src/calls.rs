@@ -4,11 +4,13 @@
 //! A call enters in `dispatch`. If it needs the leader, a `follower` may answer it, or it goes through `forward`. Where
 //! it is answered, `unary` packs its operations, and `submit` passes them to the group.
 
+mod apply;
 mod dispatch;
 mod effects;
 mod follower;
 pub(crate) mod forward;
 pub(crate) mod frame;
+pub(crate) mod history;
 pub(crate) mod owner;
 mod request;
 pub(crate) mod rights;
@@ -18,8 +20,8 @@ pub(crate) mod txn;
 pub(crate) mod unary;
 mod work;
 
-use crate::access::Pass;
 use crate::access::effects::Effects;
+use crate::access::{Need, Pass};
 use crate::caller::{Author, Once};
 use crate::calls::owner::DropPartitionRequest;
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
@@ -133,6 +135,10 @@ pub(crate) trait Call {
 
     /// Checks the rights of the caller.
     fn check(pass: &Pass, request: &Self::Request) -> Result<(), Failure> {
+        // That right may rest on the caller's connection, so the node where the call enters decides.
+        if Self::Request::OPERATES && pass.origin().is_some() {
+            pass.require(0, Need::Operate)?;
+        }
         pass.check_call(Self::destination(request).0.0, |need| request.needs(need))
     }
 
@@ -333,5 +339,29 @@ calls! {
 
     Txn(v1::TxnRequest) -> v1::TxnResponse, write, ttl txn::shortest_ttl_ms(request) => {
         service.transact(deadline, request, by).await
+    }
+
+    Apply(v1::ApplyRequest) -> v1::ApplyResponse, write => {
+        service.apply_edits(deadline, request, by).await
+    }
+
+    ListChanges(v1::ListChangesRequest) -> v1::ListChangesResponse, read => {
+        service.list_changes(deadline, request).await
+    }
+
+    GetAt(v1::GetAtRequest) -> v1::GetResponse, read => {
+        service.get_at(deadline, request).await
+    }
+
+    ListAt(v1::ListAtRequest) -> v1::ListResponse, read => {
+        service.list_at(deadline, request).await
+    }
+
+    Diff(v1::DiffRequest) -> v1::DiffResponse, read => {
+        service.diff(deadline, request).await
+    }
+
+    ForgetHistory(v1::ForgetHistoryRequest) -> v1::ForgetHistoryResponse, write => {
+        service.forget_history(deadline, request, by).await
     }
 }

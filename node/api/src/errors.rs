@@ -16,6 +16,7 @@ pub fn code(reason: Reason) -> Code {
         | Reason::GroupDestroyed
         | Reason::ClusterMismatch
         | Reason::WrongShard
+        | Reason::NoHistory
         | Reason::QuotaExceeded => Code::FailedPrecondition,
         Reason::GroupNotFound | Reason::KeyspaceNotFound => Code::NotFound,
         Reason::GroupNotReady | Reason::Stopping => Code::Unavailable,
@@ -50,6 +51,7 @@ pub fn label(reason: Reason) -> &'static str {
         Reason::QuotaExceeded => "quota_exceeded",
         Reason::CrossPartition => "cross_partition",
         Reason::AbovePartition => "above_partition",
+        Reason::NoHistory => "no_history",
     }
 }
 
@@ -122,7 +124,7 @@ mod tests {
     use super::*;
     use dtkv_node_base::ids::GroupId;
 
-    const REASONS: [Reason; 19] = [
+    const REASONS: [Reason; 20] = [
         Reason::Unspecified,
         Reason::NotLeader,
         Reason::GroupNotFound,
@@ -142,6 +144,7 @@ mod tests {
         Reason::QuotaExceeded,
         Reason::CrossPartition,
         Reason::AbovePartition,
+        Reason::NoHistory,
     ];
 
     #[test]

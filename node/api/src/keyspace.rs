@@ -1,11 +1,13 @@
 //! Calls that name a keyspace. They become calls for its shards, which take the same way as those for any group.
 //!
 //! The name is looked up in this node's copy of the `catalog`. Then `routes` says for each call where it goes: to the
-//! shard of its partition, or to many shards, whose answers `batch`, `list` and `watch` merge. The leaders of the shards
-//! enforce the `quota`.
+//! shard of its partition, or to many shards, whose answers `batch`, `list`, `history` and `watch` merge. The leaders of
+//! the shards enforce the `quota`, and tend their `journals`.
 
 mod batch;
 pub(crate) mod catalog;
+mod history;
+mod journals;
 mod list;
 mod merge;
 pub(crate) mod quota;
@@ -65,15 +67,19 @@ impl Address {
 }
 
 impl Service {
-    /// Keeps the copy of the catalog and the usage of keyspaces up to date, trims remembered answers, paces keyspaces, and
-    /// carries out splits.
+    /// Keeps the copy of the catalog and the usage of keyspaces up to date, trims remembered answers and journals, paces
+    /// keyspaces, and carries out splits.
     pub async fn follow_keyspaces(&self) -> Infallible {
         let catalog =
             futures::future::join3(self.follow_catalog(), self.compare_copies(), self.announce_catalog());
-        let answers = futures::future::join(self.trim_excess_answers(), self.drop_idle_sessions());
+        let trims = futures::future::join3(
+            self.trim_excess_answers(),
+            self.drop_idle_sessions(),
+            self.follow_journals(),
+        );
         futures::future::join5(
             catalog,
-            answers,
+            trims,
             self.follow_usage(),
             self.relieve_slowed_keyspaces(),
             self.follow_splits(),

@@ -6,6 +6,7 @@ use crate::admission::account::Ledger;
 use crate::admission::slot::Slot;
 use crate::caller::audience::Audience;
 use crate::calls::forward::Directory;
+use crate::calls::history::SEARCHES_MAX;
 use crate::errors;
 use crate::keyspace::catalog::Follower;
 use crate::keyspace::quota::Quotas;
@@ -82,6 +83,8 @@ pub(crate) struct Inner {
     pub watch_budgets: WatchBudgets,
     pub ledger: Arc<Ledger>,
     pub backups: Semaphore,
+    /// Searches of journals take turns.
+    pub searches: Arc<Semaphore>,
     /// Imports and exports over HTTP take turns.
     pub transfers: Slot,
     pub metrics: ServiceMetrics,
@@ -129,6 +132,7 @@ impl Service {
             processor: ProcessorWatch::default(),
             overview: overview::Cache::default(),
             backups: Semaphore::new(options.backups_max),
+            searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             transfers: Slot::default(),
             options,
             budget,

@@ -57,6 +57,9 @@ pub const FORMAT_PARTITION_RULES: u32 = 9;
 /// Since this format, a shard can split. Earlier releases would skip the steps.
 pub const FORMAT_SPLITS: u32 = dtkv_contract::keyspace::SPLIT_DATA_FORMAT;
 
+/// Since this format, a shard can keep a journal. Earlier releases would skip its steps, and cannot load its records.
+pub const FORMAT_JOURNAL: u32 = dtkv_contract::history::DATA_FORMAT;
+
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.
 #[inline]
@@ -73,7 +76,7 @@ pub enum Family {
     State1,
     /// Everything else: votes, identity, addresses.
     Meta,
-    /// State of the groups, in a database of its own: tree nodes, sessions and the machine's own record.
+    /// State of the groups, in a database of its own: tree nodes, sessions, journals and the machine's own record.
     State,
 }
 
@@ -291,6 +294,10 @@ pub enum StateKey<'a> {
     Machine,
     /// The session of a client.
     Session([u8; 16]),
+    /// The head of the journal.
+    JournalHead,
+    /// A block of the journal, by its number.
+    JournalBlock(u64),
 }
 
 /// The lowest byte with which the key of a tree node can begin.
@@ -298,6 +305,7 @@ pub const NODE_KEY_BYTE_MIN: u8 = 0x21;
 
 const MACHINE: u8 = 1;
 const SESSION: u8 = 2;
+const JOURNAL: u8 = 3;
 
 /// [`StateKey::Machine`] as bytes.
 pub const MACHINE_KEY: [u8; 1] = [MACHINE];
@@ -310,12 +318,26 @@ pub fn session_key(client: &[u8; 16]) -> [u8; 17] {
     key
 }
 
+/// [`StateKey::JournalHead`] as bytes.
+pub const JOURNAL_HEAD_KEY: [u8; 1] = [JOURNAL];
+
+/// [`StateKey::JournalBlock`] as bytes.
+pub fn journal_block_key(number: u64) -> [u8; 9] {
+    let mut key = [JOURNAL; 9];
+    key[1..].copy_from_slice(&number.to_be_bytes());
+    key
+}
+
 /// Decodes the part of a state key after the epoch.
 #[inline]
 pub fn state_key_of(bytes: &[u8]) -> Option<StateKey<'_>> {
     match bytes.split_first() {
         Some((&MACHINE, [])) => Some(StateKey::Machine),
         Some((&SESSION, client)) => client.try_into().ok().map(StateKey::Session),
+        Some((&JOURNAL, [])) => Some(StateKey::JournalHead),
+        Some((&JOURNAL, number)) => {
+            number.try_into().ok().map(u64::from_be_bytes).map(StateKey::JournalBlock)
+        }
         Some((..NODE_KEY_BYTE_MIN, _)) => None,
         _ => Some(StateKey::Node(bytes)),
     }
@@ -431,7 +453,11 @@ mod tests {
     fn records_of_the_state_have_golden_keys_and_come_back() {
         assert_eq!(hex(&MACHINE_KEY), "01");
         assert_eq!(hex(&session_key(&[7; 16])), "0207070707070707070707070707070707");
-        let cases: [(&[u8], Option<StateKey<'_>>); 7] = [
+        assert_eq!([hex(&JOURNAL_HEAD_KEY), hex(&journal_block_key(258))], ["03", "030000000000000102"]);
+        let cases: [(&[u8], Option<StateKey<'_>>); 10] = [
+            (&JOURNAL_HEAD_KEY, Some(StateKey::JournalHead)),
+            (&journal_block_key(258), Some(StateKey::JournalBlock(258))),
+            (b"\x03short", None),
             (b"", Some(StateKey::Node(b""))),
             (b"a.b", Some(StateKey::Node(b"a.b"))),
             (&MACHINE_KEY, Some(StateKey::Machine)),

@@ -293,6 +293,12 @@ mistakes! {
     SessionsNotCopied,
     /// A split misses the removals during its copy.
     RemovalsNotCopied,
+    /// A split leaves the older blocks of the journal behind.
+    JournalNotCopied,
+    /// Checkpoints leave out the blocks of the journal, so a replica that restarts has another one than its peers.
+    JournalNotSaved,
+    /// The journal records the removal of a directory, but not of what is below it.
+    RemovedContentsNotRecorded,
     /// A read checks the level of its shard only before its round.
     LevelCheckedEarly,
     /// A destroy does not find the shards that splits have created.

@@ -1,5 +1,7 @@
-//! The state machine of a group: its tree of keys, the sessions of its clients, and the watches on it. No disk, no network.
+//! The state machine of a group: its tree of keys and their journal, the sessions of its clients, and the watches on it. No
+//! disk, no network.
 
+pub mod journal;
 pub mod machine;
 pub mod session;
 pub mod tree;

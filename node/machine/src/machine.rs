@@ -1,8 +1,8 @@
-//! The state machine to which a replica applies its log: the tree of keys, the group clock and the sessions
-//! of clients. Like its parts, it does no I/O and reads no clock, and it is the same on every replica at the
+//! The state machine to which a replica applies its log: the tree of keys with its journal, the group clock and the
+//! sessions of clients. Like its parts, it does no I/O and reads no clock, and it is the same on every replica at the
 //! same index.
 //!
-//! It has one record for itself, one for each session and one for each tree node. The changes of all of them
+//! It has one record for itself, one for each session and tree node, and those of the journal. The changes of all of them
 //! are frozen in the same instant, so a checkpoint or a snapshot contains everything at exactly one index.
 
 mod digest;
@@ -17,6 +17,7 @@ pub use digest::{SortedRecords, Walked, walk_records};
 pub use inheritance::{Inheritance, is_foreign_record};
 pub use record::BadState;
 
+use crate::journal::Drained;
 use crate::session::{Bounds, Changed, ClientId, Moment, Sessions, Verdict};
 use crate::tree::{ApplyContext, Dirty, Lookahead, Meta, Tree};
 use bytes::Bytes;
@@ -26,7 +27,7 @@ use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Malformed, Op, Ops, pack_refusal};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::disk_format::{self, StateKey};
-use dtkv_node_base::peer_v1::{CopiedHistory, ShardNote, SplitState};
+use dtkv_node_base::peer_v1::{CopiedHistory, JournalStep, ShardNote, SplitState, journal_step};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::Tally;
 use record::MachineRecord;
@@ -57,6 +58,9 @@ pub struct Repeat {
 /// The most that the gets of an entry may return, plus ample room for the codes of its other operations.
 const RESULTS_BYTES_MAX: usize = ANSWER_BYTES_MAX + (1 << 20);
 
+/// Draining so much of the journal takes about as long as a node.
+const JOURNAL_BYTES_PER_NODE: usize = 2 << 10;
+
 impl EntryResult {
     /// Truncates the results to `len` bytes once they have exceeded the limit.
     #[inline]
@@ -74,6 +78,7 @@ impl EntryResult {
 pub struct Changes {
     nodes: Dirty,
     sessions: Changed,
+    journal: Drained,
     machine: Vec<u8>,
 }
 
@@ -99,7 +104,9 @@ impl Changes {
         let machine =
             machine.map(|record| (Arc::from(disk_format::MACHINE_KEY.as_slice()), Bytes::from(record)));
         let removed = self.sessions.removed.into_iter().map(move |id| session_key(&id));
-        (nodes.chain(sessions).chain(machine), self.nodes.removed.into_iter().chain(removed))
+        let journal = self.journal.changed.into_iter().map(|(key, record)| (key.into(), record.into()));
+        let removed = removed.chain(self.journal.removed.into_iter().map(Arc::from));
+        (nodes.chain(sessions).chain(journal).chain(machine), self.nodes.removed.into_iter().chain(removed))
     }
 }
 
@@ -151,9 +158,23 @@ impl Machine {
     ) -> Result<(), Malformed> {
         let at = self.tree.begin_entry(at, ops);
         self.sessions.set_format(at.format);
+        let applied = self.apply_ops(at, ops, outcome);
+        if self.tree.journal.exists() {
+            self.tree.journal.end_entry();
+        }
+        applied
+    }
+
+    fn apply_ops(
+        &mut self,
+        at: ApplyContext,
+        ops: &[u8],
+        outcome: &mut EntryResult,
+    ) -> Result<(), Malformed> {
         let mut ahead = Lookahead::new(ops);
         let mut ops = packed::ops(ops);
-        while let Some(op) = ops.next() {
+        while let (offset, Some(op)) = (ops.offset(), ops.next()) {
+            self.tree.journal.reach_offset(offset);
             ahead.step(&self.tree);
             let op = op?;
             if op.kind == Kind::Scope {
@@ -180,6 +201,22 @@ impl Machine {
         let own = self.tree.shard().map(|shard| shard.level);
         self.wrong_level = note.map(|note| note.level).filter(|level| Some(*level) != own);
         self.tree.set_level_wrong(self.wrong_level.is_some());
+        self.tree.journal.set_authors(note.map_or(&[], |note| &note.authors));
+    }
+
+    /// Applies what an entry does to the journal. [`Machine::apply`] follows, and trims it.
+    pub fn apply_journal_step(&mut self, at: ApplyContext, JournalStep { step }: JournalStep) {
+        match step {
+            Some(journal_step::Step::Limits(limits)) => self.tree.journal.set_limits(at.point(), limits),
+            Some(journal_step::Step::Forget(forget)) => self.tree.journal.forget(&forget),
+            None => {}
+        }
+    }
+
+    /// See [`crate::journal::Journal::take_added_bytes`].
+    #[inline]
+    pub fn take_recorded_bytes(&mut self) -> u64 {
+        self.tree.journal.take_added_bytes()
     }
 
     fn apply_scope(
@@ -269,7 +306,7 @@ impl Machine {
     /// Approximate heap bytes.
     #[inline]
     pub fn bytes(&self) -> u64 {
-        self.tree.bytes() + self.sessions.bytes()
+        self.tree.bytes() + self.sessions.bytes() + self.tree.journal.bytes()
     }
 
     /// Every record that a checkpoint of the present state has, with its key. It reads the whole state.
@@ -279,7 +316,8 @@ impl Machine {
         let nodes = self.tree.records().skip(is_new.into()).map(|(key, record)| (key.to_vec(), record));
         let sessions =
             self.sessions.records().map(|(id, record)| (disk_format::session_key(&id).to_vec(), record));
-        nodes.chain(sessions).chain([(disk_format::MACHINE_KEY.to_vec(), self.record().encode())])
+        let own = (disk_format::MACHINE_KEY.to_vec(), self.record().encode());
+        nodes.chain(sessions).chain(self.tree.journal.records()).chain([own])
     }
 
     /// Freezes what [`Machine::drain_frozen`] hands out: everything that changed since the last call, in its
@@ -287,23 +325,28 @@ impl Machine {
     pub fn freeze_dirty(&mut self) {
         self.tree.freeze_dirty();
         self.sessions.freeze_dirty();
+        self.tree.journal.freeze_dirty();
         self.frozen = self.record().encode();
     }
 
-    /// Hands out about `limit` frozen nodes, and some of the sessions. True if none are left.
+    /// Hands out about `limit` frozen nodes, and some of the sessions and of the journal. True if none are left.
     pub fn drain_frozen(&mut self, limit: usize, into: &mut Changes) -> bool {
         let nodes_drained = self.tree.drain_frozen(limit, &mut into.nodes);
         // A session is encoded here, and may be a thousand times as large as a node.
         let sessions_drained = self.sessions.drain_frozen(limit.div_ceil(16), &mut into.sessions);
-        if nodes_drained && sessions_drained {
+        let journal_bytes = limit.saturating_mul(JOURNAL_BYTES_PER_NODE);
+        let journal_drained = self.tree.journal.drain_frozen(journal_bytes, &mut into.journal);
+        let is_drained = nodes_drained && sessions_drained && journal_drained;
+        if is_drained {
             into.machine.clone_from(&self.frozen);
+            self.tree.journal.drain_head(&mut into.journal);
         }
-        nodes_drained && sessions_drained
+        is_drained
     }
 
     /// The tally of all records on disk. Valid after loading, and whenever [`Machine::drain_frozen`] has returned true.
     pub fn tally(&self) -> Tally {
-        let mut tally = self.tree.tally() + self.sessions.tally();
+        let mut tally = self.tree.tally() + self.sessions.tally() + self.tree.journal.tally();
         if !self.frozen.is_empty() {
             tally.add(&disk_format::MACHINE_KEY, &self.frozen);
         }
@@ -318,6 +361,10 @@ impl Machine {
         match disk_format::state_key_of(key).ok_or(BadState::Key(Box::from(key)))? {
             StateKey::Node(key) => Ok(self.tree.load(key, record)?),
             StateKey::Session(id) => Ok(self.sessions.load(id, record)?),
+            StateKey::JournalHead => self.tree.journal.load_head(record).ok_or(BadState::Journal),
+            StateKey::JournalBlock(number) => {
+                self.tree.journal.load_block(number, record).ok_or(BadState::Journal)
+            }
             StateKey::Machine => {
                 self.frozen = record.to_vec();
                 let record = MachineRecord::decode(record).ok_or(BadState::Machine)?;

@@ -23,7 +23,9 @@ mod forecast;
 mod foreign;
 mod list;
 mod node;
+mod present;
 mod record;
+mod recording;
 mod scan;
 mod segment;
 mod shard;
@@ -52,6 +54,7 @@ pub(crate) use ttl::inherited::{INHERITED, NOT_STARTED_MS};
 pub use ttl::owner::OwnedQuery;
 pub use ttl::{ClientId, Due, Ttl};
 
+use crate::journal::Journal;
 use allowance::Allowance;
 use dirty::{Mark, NodeChanges};
 use dtkv_contract::limits::{check_key, check_key_or_root};
@@ -107,6 +110,9 @@ pub struct Tree {
     counters: Counters,
     undo: Undo,
     allowance: Allowance,
+    pub(crate) journal: Journal,
+    /// How many more nodes below removed directories the current operation may record there.
+    recordable_nodes: usize,
     shard: Option<Box<Shard>>,
     /// Whether the current entry assumes another level than the shard has.
     is_level_wrong: bool,
@@ -155,6 +161,8 @@ impl Tree {
             counters: Counters::default(),
             undo: Undo::default(),
             allowance: Allowance::default(),
+            journal: Journal::default(),
+            recordable_nodes: 0,
             shard: None,
             is_level_wrong: false,
             has_foreign: false,
@@ -382,6 +390,7 @@ impl Tree {
     /// Replaces the value of a node that is not a directory.
     #[inline]
     fn overwrite(&mut self, at: ApplyContext, slot: Slot, value: &[u8]) {
+        self.record_overwrite(slot);
         let node = self.change(slot);
         let before = node.heap_bytes();
         node.set_value(value);

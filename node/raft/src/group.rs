@@ -2,6 +2,7 @@
 
 pub mod consensus;
 pub mod integrity;
+pub mod journal;
 pub mod leader;
 pub mod lifecycle;
 pub mod memory;

@@ -52,6 +52,7 @@ impl Rename {
             let record = match state_key_of(&key).ok_or("a record has an unknown key")? {
                 StateKey::Session(_) => continue,
                 StateKey::Machine => self.machine(&record)?,
+                StateKey::JournalHead | StateKey::JournalBlock(_) => record.to_vec(),
                 StateKey::Node(_) => self.node(&record)?,
             };
             for piece in [&records::head(&key, &record)[..], &key, &record] {

@@ -1,5 +1,6 @@
 //! Partitions: the keys that stay together on one shard.
 
+use crate::key::shown;
 use crate::v1::Keyspace;
 
 /// The first `depth` segments of a key; None if it has fewer.
@@ -42,12 +43,5 @@ fn rule(Keyspace { name, partition_depth, .. }: &Keyspace) -> String {
     match partition_depth {
         1 => format!("in keyspace {name}, the first segment of a key is its partition"),
         depth => format!("in keyspace {name}, the first {depth} segments of a key are its partition"),
-    }
-}
-
-fn shown(key: &[u8]) -> String {
-    match key {
-        [] => "the root".to_owned(),
-        _ => format!("{:?}", String::from_utf8_lossy(&key[..key.len().min(100)])),
     }
 }

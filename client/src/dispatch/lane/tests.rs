@@ -32,8 +32,10 @@ fn push(lane: &Lane, timeout: Duration, op: Op<'_>) -> (bool, oneshot::Receiver<
     let (caller, answer) = oneshot::channel();
     let bytes = op.packed_len();
     let size = Size { ops: 1, bytes, units: units(bytes) };
-    let destination = lane
-        .push(op.kind, Waiter::Call(caller), size, Terms { timeout, stamp: None }, || std::iter::once(op));
+    let destination =
+        lane.push(op.kind, Waiter::Call(caller), size, Terms { timeout, stamp: None, reason: None }, || {
+            std::iter::once(op)
+        });
     (destination.is_some(), answer)
 }
 

@@ -14,6 +14,8 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
         QuotaIgnored | AnswersUnbounded | ShareIgnored => "it needs `--with greedy`",
         WrongShardRemembered | ChildOpensEarly | SessionsNotCopied | RemovalsNotCopied
         | LevelCheckedEarly | DestroyMissesChild => "it needs `--with splits`",
+        JournalNotSaved | RemovedContentsNotRecorded => "it needs `--with history`",
+        JournalNotCopied => "it needs `--with history,splits`",
         SlowReaderClosed => "it needs `--with bursts`",
         LossIgnored => "it is about the files of RocksDB",
         FreedMemoryIgnored

@@ -1,19 +1,22 @@
-//! The label that a caller gives to its temporary nodes and lock entries.
+//! What a caller says about itself: the label for its temporary nodes, lock entries and changes, and the reason for a write.
 
 use super::Pass;
 use axum::http::HeaderMap;
 use bytes::Bytes;
-use dtkv_contract::metadata::{HOST, OWNER_NAME};
+use dtkv_contract::history::plain_reason;
+use dtkv_contract::metadata::{HOST, OWNER_NAME, REASON};
 use dtkv_contract::v1::OwnerLabel;
+use dtkv_node_base::peer_v1::Author;
 use percent_encoding::percent_decode;
 use prost::Message;
 use std::sync::Arc;
 
 impl Pass {
     /// Takes what a request says about its caller.
-    pub fn introduced(self, headers: &HeaderMap) -> Pass {
+    pub fn introduced(mut self, headers: &HeaderMap) -> Pass {
         let text =
             |name: &str| headers.get(name).map(|value| percent_decode(value.as_bytes()).decode_utf8_lossy());
+        self.reason = text(REASON).filter(|reason| !reason.is_empty()).map(Arc::from);
         let (name, host) = (text(OWNER_NAME), text(HOST).or_else(|| text("x-forwarded-for")));
         if name.is_none() && host.is_none() {
             return self;
@@ -32,6 +35,21 @@ impl Pass {
     pub fn labelled(self, label: &[u8]) -> Pass {
         let claims = if label.is_empty() { None } else { OwnerLabel::decode(label).ok() };
         Pass { claims: claims.map(Arc::new), ..self }
+    }
+
+    /// The same caller with this reason for its writes, unless that is empty.
+    pub fn because(self, reason: &str) -> Pass {
+        if reason.is_empty() { self } else { Pass { reason: Some(reason.into()), ..self } }
+    }
+
+    /// The reason as the caller has given it; empty if there is none.
+    pub fn reason(&self) -> &str {
+        self.reason.as_deref().unwrap_or_default()
+    }
+
+    /// The encoded label and reason, for the journal.
+    pub fn author(&self) -> Bytes {
+        Author { label: self.label(), reason: plain_reason(self.reason()) }.encode_to_vec().into()
     }
 
     /// The encoded label.

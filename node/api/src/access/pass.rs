@@ -32,6 +32,8 @@ pub struct Pass {
     pub(super) bar: Option<Bar>,
     /// The name and the host that the caller has given.
     pub(super) claims: Option<Arc<v1::OwnerLabel>>,
+    /// Why it writes, as it has given that.
+    pub(super) reason: Option<Arc<str>>,
     /// Whether the call has entered through the HTTP API.
     pub(super) is_http: bool,
     pub(super) authorization: Option<HeaderValue>,
@@ -68,7 +70,7 @@ impl AccessControl {
             identity != ANYONE && self.entrance.tls.loaded().is_some_and(|tls| tls.is_insider(identity));
         let holder = if is_insider { policy.insider(identity) } else { policy.holder(identity) };
         let (control, mode) = (self.clone(), policy.mode);
-        let (origin, bar, claims, is_http, authorization, not_after) = Default::default();
+        let (origin, bar, claims, reason, is_http, authorization, not_after) = Default::default();
         let pass = Pass {
             control,
             call,
@@ -77,6 +79,7 @@ impl AccessControl {
             origin,
             bar,
             claims,
+            reason,
             is_http,
             authorization,
             not_after,
@@ -250,7 +253,8 @@ impl Pass {
             }
             None => self.control.vouched(self.call, self.identity()),
         };
-        *self = Pass { claims: self.claims.take(), is_http: self.is_http, ..renewed };
+        *self =
+            Pass { claims: self.claims.take(), reason: self.reason.take(), is_http: self.is_http, ..renewed };
         Ok(true)
     }
 

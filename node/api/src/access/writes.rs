@@ -4,6 +4,7 @@ use super::effects::Effects;
 use super::grants::Grant;
 use super::policy::Policy;
 use super::{Pass, Realm};
+use dtkv_contract::history::plain_reason;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Code;
 use dtkv_credentials::access_file::{Mode, Verb};
@@ -88,6 +89,20 @@ impl<E: Effects> Drop for Writes<E> {
     }
 }
 
+impl Pass {
+    /// Records that the caller begins to erase values from the history.
+    pub(crate) fn record_forget(&self, group: u32, key: &[u8], is_recursive: bool) {
+        let op = if is_recursive { "forget_recursive" } else { "forget" };
+        let (key, reason) = (Some(shortened(key)), self.audited_reason());
+        let line = Line { op, key, reason, outcome: "begun", ..self.line("operate") };
+        self.control.entrance.audit.write(self.realm(group).add_to(line));
+    }
+
+    fn audited_reason(&self) -> Option<String> {
+        self.reason.as_deref().map(|reason| shortened(plain_reason(reason).as_bytes()))
+    }
+}
+
 /// The lines of one request.
 struct Lines<'p> {
     pass: &'p Pass,
@@ -133,7 +148,7 @@ impl Lines<'_> {
         let with_owner = |line| Line { owner: Some(format!("{:032x}", u128::from_be_bytes(owner))), ..line };
         match op.kind {
             Kind::KeepAlive if count == 0 => {}
-            Kind::KeepAlive => audit.summarize(Line { call: "", detail: None, ..line }),
+            Kind::KeepAlive => audit.summarize(Line { call: "", detail: None, reason: None, ..line }),
             // An act of administration, which no flood of single writes may crowd out.
             _ if !self.pass.is_own(&owner) && self.pass.holder.grants.may_operate() => {
                 audit.write(with_owner(line))
@@ -144,7 +159,7 @@ impl Lines<'_> {
 
     fn single(&self, op: &Op<'_>, code: Option<Code>) -> Line {
         let detail = code.map(|code| code.as_str_name().to_owned());
-        Line { op: name(op), detail, ..self.line(Outcome::of(op, code)) }
+        Line { op: name(op), detail, reason: self.pass.audited_reason(), ..self.line(Outcome::of(op, code)) }
     }
 
     fn line(&self, outcome: Outcome) -> Line {

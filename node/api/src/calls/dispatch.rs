@@ -106,6 +106,7 @@ impl Service {
                         method: C::METHOD,
                         identity: pass.identity(),
                         label: if needs == Needs::Write { pass.label() } else { Bytes::new() },
+                        reason: pass.reason(),
                         group,
                         is_http: pass.is_http(),
                         once: caller.once,

@@ -6,7 +6,7 @@ use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, upd
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::txn::read_op;
 use dtkv_contract::packed::{Kind, Op};
-use dtkv_contract::v1;
+use dtkv_contract::v1::{self, Code, key_state};
 
 macro_rules! reads {
     ($($request:ty => $response:ty;)*) => {$(
@@ -22,6 +22,12 @@ reads! {
     v1::ListOwnedRequest => v1::ListResponse;
     v1::BatchGetRequest => v1::BatchGetResponse;
     ScanRequest => ScanResponse;
+    v1::ListChangesRequest => v1::ListChangesResponse;
+    v1::GetAtRequest => v1::GetResponse;
+    v1::ListAtRequest => v1::ListResponse;
+    v1::DiffRequest => v1::DiffResponse;
+    // It changes no key, and has a line of its own.
+    v1::ForgetHistoryRequest => v1::ForgetHistoryResponse;
 }
 
 macro_rules! writes {
@@ -56,6 +62,7 @@ writes! {
     BatchPutRequest -> BatchWriteResponse: of_batch(request.items.iter().map(|item| Op::new(Kind::Put, &item.key, b"")));
     BatchRemoveRequest -> BatchWriteResponse: of_batch(request.keys.iter().map(|key| Op::new(Kind::Remove, key, b"")));
     TxnRequest -> TxnResponse: of_txn(request);
+    ApplyRequest -> ApplyResponse: of_edits(&request.edits);
 }
 
 impl Effects for DropPartitionRequest {
@@ -94,6 +101,21 @@ fn of_batch<'a>(
     report: &mut impl Report,
 ) {
     effects::of_batch(items, answer.map(|answer| (answer.code(), answer.codes())), report);
+}
+
+/// Of a refused request, it reports only the key that was the cause.
+fn of_edits(edits: &[v1::Edit], answer: Option<&v1::ApplyResponse>, report: &mut impl Report) {
+    let code = answer.map(v1::ApplyResponse::code);
+    let refused = answer.filter(|answer| !matches!(answer.code(), Code::Success | Code::SessionExpired));
+    for edit in edits.iter().filter(|edit| refused.is_none_or(|answer| answer.key == edit.key)) {
+        let kind = match edit.after.as_ref().map(v1::KeyState::kind) {
+            None => continue,
+            Some(key_state::Kind::Value) => Kind::Put,
+            Some(key_state::Kind::Directory) => Kind::Mkdir,
+            Some(_) => Kind::Remove,
+        };
+        report(&Op::new(kind, &edit.key, b""), code, 1);
+    }
 }
 
 fn of_txn(request: &v1::TxnRequest, answer: Option<&v1::TxnResponse>, report: &mut impl Report) {

@@ -32,6 +32,8 @@ pub(crate) struct Hop<'a> {
     pub identity: &'a str,
     /// For a write: its encoded label.
     pub label: Bytes,
+    /// For a write: why the caller makes it.
+    pub reason: &'a str,
     pub is_http: bool,
     pub group: GroupId,
     pub once: Once,
@@ -53,6 +55,7 @@ impl Hop<'_> {
             method,
             identity: "",
             label: Bytes::new(),
+            reason: "",
             is_http: false,
             group,
             once: None,
@@ -89,6 +92,7 @@ impl Service {
             request: request.encode_to_vec().into(),
             identity: hop.identity.to_owned(),
             owner_label: hop.label,
+            reason: hop.reason.to_owned(),
             is_http: hop.is_http,
             shard_stamp: hop.stamp,
             once: hop.once.into_iter().flatten().collect(),

@@ -95,6 +95,8 @@ impl Service {
             stamp: frame.shard_stamp,
             has_other_owner: false,
             follows_write: false,
+            is_checked: false,
+            reason: frame.reason,
             judged: Judged::Here,
         })
     }
@@ -111,6 +113,7 @@ impl Service {
         admission::check(&frame.ops, frame.count, Access::of(frame.read))?;
         let (scope, ops) = scope::take(&frame.ops, frame.count)?;
         let forbidden = pass.check_frame(frame.group_id, scope, ops, frame.count, frame.read)?;
+        let pass = &pass.clone().because(&frame.reason);
         let request = ForwardedFrame { frame, forbidden: forbidden.iter().map(|at| *at as u32).collect() };
         let Frame { group_id, read, ref ops, .. } = request.frame;
         let writes =
@@ -149,6 +152,7 @@ impl Service {
                         method: METHOD,
                         identity,
                         label,
+                        reason: pass.reason(),
                         group,
                         is_http: false,
                         once: None,

@@ -21,8 +21,9 @@ const ROWS: &[(&str, Row, &[&str])] = &[
     ("dtkv.v1.Kv", Row::AnyRule, &[
         "Get", "Put", "List", "Remove", "Mkdir", "BatchPut", "BatchGet", "BatchGetPage", "BatchRemove", "CompareAndSet",
         "UpdateTtl", "KeepAlive", "DropOwner", "ListOwned", "TryLock", "Unlock", "UpdateLease", "Txn", "WatchState",
-        "WatchEvents", "WatchKeyspace", "Watch", "Pipe",
+        "WatchEvents", "WatchKeyspace", "Watch", "Pipe", "Apply", "ListChanges", "GetAt", "ListAt", "Diff",
     ]),
+    ("dtkv.v1.Kv", Row::Operate, &["ForgetHistory"]),
     ("dtkv.v1.Admin", Row::AnyRule, &[
         "Identity", "WhoAmI", "Limits", "ListGroups", "GroupStatus", "ListNodes", "ListExternalAddresses", "TreeDigest",
         "ListSetAside", "ReadSetAside", "BackupGroup", "RecordBackup", "GetKeyspace", "ListKeyspaces",
@@ -48,6 +49,9 @@ pub(crate) fn row(path: &str) -> Option<(&'static str, Row)> {
 
 /// The request of a unary call on keys. No such call compiles without it.
 pub(crate) trait Guarded {
+    /// Whether it needs the right to operate.
+    const OPERATES: bool = false;
+
     fn needs(&self, need: &mut dyn FnMut(Need<'_>));
 }
 
@@ -88,6 +92,26 @@ guarded! {
     UnlockRequest [guard, session] => need(Need::Write(&request.key));
     UpdateLeaseRequest [guard, session] => need(Need::Write(&request.key));
     TxnRequest [compares, then_ops, else_ops, guard, session] => need(Need::Group);
+    ApplyRequest [edits, guard, session] => need(Need::Group);
+    ListChangesRequest [] => need(Need::Read(&request.key));
+    GetAtRequest [] => need(Need::Read(&request.key));
+    ListAtRequest [] => need(Need::Read(&request.key));
+    DiffRequest [] => need(Need::Read(&request.key));
+}
+
+impl Guarded for v1::Edit {
+    fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+        need(Need::Read(&self.key));
+        if self.after.is_some() {
+            need(Need::Write(&self.key));
+        }
+    }
+}
+
+impl Guarded for v1::ForgetHistoryRequest {
+    const OPERATES: bool = true;
+
+    fn needs(&self, _: &mut dyn FnMut(Need<'_>)) {}
 }
 
 impl Guarded for DropPartitionRequest {
@@ -116,9 +140,15 @@ mod tests {
                 let input = method.input_type().rsplit('.').next().unwrap();
                 let request = file.message_type.iter().find(|message| message.name() == input).unwrap();
                 let has_epoch = request.field.iter().any(|field| field.name() == "epoch");
-                let is_for_people =
-                    ["RepairReplica", "RemoveSetAside", "RestoreGroup", "SetRestoreState", "RecordRestore"]
-                        .contains(&method.name());
+                let is_for_people = [
+                    "RepairReplica",
+                    "RemoveSetAside",
+                    "RestoreGroup",
+                    "SetRestoreState",
+                    "RecordRestore",
+                    "ForgetHistory",
+                ]
+                .contains(&method.name());
                 let expected = if has_epoch || is_for_people { Row::Operate } else { Row::AnyRule };
                 let path = format!("/dtkv.v1.{}/{}", service.name(), method.name());
                 assert_eq!(row(&path), Some((method.name(), expected)), "{path}");

@@ -6,13 +6,15 @@ use crate::admission::annotate::{annotate, check_without_annotations};
 use crate::admission::{self, Access, Checked, Hold, Partly, cost, scope};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
+use dtkv_contract::history::check_reason;
 use dtkv_contract::keyspace::CATALOG_GROUP;
+use dtkv_contract::metadata::REASON;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::v1::{Code, Consistency};
 use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_base::peer_v1::ShardNote;
+use dtkv_node_base::peer_v1::{Authorship, ShardNote};
 use dtkv_node_raft::group::Group;
 use dtkv_node_raft::group::propose::WriteFrame;
 use dtkv_node_raft::group::read::ReadFrame;
@@ -40,6 +42,10 @@ pub(crate) struct Submission {
     pub has_other_owner: bool,
     /// An earlier frame of writes from the same stream to this group was unanswered when it arrived.
     pub follows_write: bool,
+    /// This node has made the operations, and they keep the rules.
+    pub is_checked: bool,
+    /// That of a frame. It replaces the one of the caller, unless it is empty.
+    pub reason: String,
     pub judged: Judged,
 }
 
@@ -69,6 +75,8 @@ impl Service {
     where
         F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
     {
+        let explained = (!submission.reason.is_empty()).then(|| pass.clone().because(&submission.reason));
+        let pass = explained.as_ref().unwrap_or(pass);
         match self.admit(&mut submission, pass) {
             Ok(Admitted { group, .. }) if has_invalid_sequence(&submission, &group) => {
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
@@ -91,9 +99,11 @@ impl Service {
     fn admit(&self, submission: &mut Submission, pass: &Pass) -> Result<Admitted, Failure> {
         let Submission { ref ops, count, access, .. } = *submission;
         let group = self.0.store.group(submission.group)?;
-        let note = group.check_stamp(submission.stamp, access == Access::Write)?;
+        let mut note = group.check_stamp(submission.stamp, access == Access::Write)?;
         let from = if submission.has_other_owner { Scope::PACKED_BYTES } else { 0 };
-        let (mut checked, mut forbidden) = (admission::check(&ops[from..], count, access)?, Vec::new());
+        let mut checked =
+            if submission.is_checked { Checked::All } else { admission::check(&ops[from..], count, access)? };
+        let mut forbidden = Vec::new();
         // Check rights first: a refusal because of cost reveals something about the values that the request names.
         if !matches!(submission.judged, Judged::AsCall) {
             let (scope, covered) = scope::take(ops, count)?;
@@ -115,6 +125,12 @@ impl Service {
             annotate(proceeding, pass, group.id().0, is_grpc_call, self.0.options.request_bytes_max)?;
         } else if access == Access::Write {
             check_without_annotations(&submission.ops)?;
+        }
+        if access == Access::Write {
+            check_reason(pass.reason()).map_err(|limit| Failure::invalid(limit).in_field(REASON))?;
+            if let Some(note) = note.as_mut().filter(|_| group.is_recording()) {
+                note.authors = vec![Authorship { offset: 0, author: pass.author() }];
+            }
         }
         let hold = self.reserve(submission, &checked, &group, group.is_past(note.as_ref()))?;
         Ok(Admitted { checked, group, note, hold, forbidden })

@@ -24,6 +24,8 @@ use std::time::Instant;
 pub(crate) struct Write<'a> {
     pub(crate) op: Op<'a>,
     pub(crate) scope: Option<Scope>,
+    /// See [`Submission::is_checked`].
+    pub(crate) is_checked: bool,
     /// Generation of the group for which the sequence was issued; 0: not known.
     generation: u64,
     stamp: u64,
@@ -166,6 +168,8 @@ impl Service {
             stamp: write.stamp,
             has_other_owner: write.has_other_owner(),
             follows_write: false,
+            is_checked: write.is_checked,
+            reason: String::new(),
             judged: Judged::AsCall,
         };
         self.ask(submission, write.pass).await
@@ -196,6 +200,8 @@ impl Service {
             stamp: by.stamp,
             has_other_owner: false,
             follows_write: false,
+            is_checked: false,
+            reason: String::new(),
             judged: Judged::AsCall,
         };
         self.ask(submission, by.pass).await
@@ -312,7 +318,7 @@ pub(crate) fn owned<'a>(
     let scope = once.map(only_write).or(scope);
     let guard = guard.as_ref().map(|guard| (guard.fencing_token, guard.lock.as_ref()));
     let generation = session_of.as_ref().map_or(0, |session| session.generation);
-    Ok(Write { op: Op { session, guard, ..op }, scope, generation, stamp, pass })
+    Ok(Write { op: Op { session, guard, ..op }, scope, is_checked: false, generation, stamp, pass })
 }
 
 pub(crate) fn put_item<'a>(item: &'a v1::KeyValue, batch: &v1::BatchPutRequest) -> Op<'a> {

@@ -158,6 +158,7 @@ impl From<Failure> for ProblemDetails {
             Reason::GroupNotFound | Reason::GroupDestroyed | Reason::KeyspaceNotFound => {
                 StatusCode::NOT_FOUND
             }
+            Reason::NoHistory => StatusCode::GONE,
             Reason::QuotaExceeded => StatusCode::INSUFFICIENT_STORAGE,
             Reason::ClusterMismatch | Reason::WrongShard => StatusCode::MISDIRECTED_REQUEST,
             Reason::Overloaded => StatusCode::TOO_MANY_REQUESTS,

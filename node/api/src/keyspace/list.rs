@@ -1,13 +1,14 @@
 //! Listings across shards. A continuation names a key, so it is the same as in a group, and valid on every shard.
 
 use super::Routed;
-use super::merge::{Merge, Page, Room, by_segment, bytes_of};
+use super::merge::{Merge, Page, Room, bytes_of};
 use super::router::Router;
 use crate::calls;
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::submit::unknown_consistency;
 use crate::pacing::work::Work;
 use bytes::Bytes;
+use dtkv_contract::key::by_segment;
 use dtkv_contract::keyspace::cursor::{Cursor, Position};
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::{LIST_BYTES_MAX, check_key};

@@ -14,13 +14,6 @@ use std::cmp::Ordering;
 /// The order of a listing.
 pub(super) type Order = fn(&[u8], &[u8]) -> Ordering;
 
-/// The order of a tree: by segment, so `a.b` comes before `a-b`.
-pub(super) fn by_segment(a: &[u8], b: &[u8]) -> Ordering {
-    let same = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-    let rank = |key: &[u8]| key.get(same).map(|byte| if *byte == b'.' { 0 } else { *byte });
-    rank(a).cmp(&rank(b))
-}
-
 /// How much a page may hold.
 #[derive(Clone, Copy)]
 pub(super) struct Room {
@@ -147,6 +140,7 @@ impl Merge {
 mod tests {
     use super::*;
     use dtkv_checker::planted::assert_found;
+    use dtkv_contract::key::by_segment;
     use proptest::collection::btree_map;
     use proptest::prelude::*;
     use std::collections::BTreeMap;

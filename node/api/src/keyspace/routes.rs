@@ -45,10 +45,13 @@ macro_rules! write_answers {
     )*};
 }
 
-write_answers!(WriteResponse, BatchWriteResponse, LockResponse, OwnedResponse, TxnResponse);
+write_answers!(WriteResponse, BatchWriteResponse, LockResponse, OwnedResponse, TxnResponse, ApplyResponse);
 impl Answer for v1::GetResponse {}
 impl Answer for v1::BatchGetResponse {}
 impl Answer for v1::ListResponse {}
+impl Answer for v1::ListChangesResponse {}
+impl Answer for v1::DiffResponse {}
+impl Answer for v1::ForgetHistoryResponse {}
 impl Answer for calls::scan::ScanResponse {}
 
 macro_rules! routes {
@@ -86,6 +89,12 @@ routes! {
     List => router.list(request);
     Scan => router.scan(request);
     ListOwned => router.list_owned(request);
+    Apply => router.ask::<Self>(router.shard_of_edits(request)?, request.clone());
+    ListChanges => router.list_changes(request);
+    GetAt => router.get_at(request);
+    ListAt => router.list_at(request);
+    Diff => router.diff(request);
+    ForgetHistory => router.forget_history(request);
 }
 
 pub(super) fn lock_of(guard: &Option<v1::Guard>) -> Option<&[u8]> {
@@ -107,6 +116,11 @@ impl Router<'_> {
         let keys = request.compares.iter().map(|compare| &compare.key[..]);
         let keys = keys.chain(ops.filter(|op| !self.does_nothing(op)).map(|op| op.key));
         self.only_shard("a transaction", keys.chain(lock_of(&request.guard)))
+    }
+
+    fn shard_of_edits(&self, request: &v1::ApplyRequest) -> Result<u32, Failure> {
+        let keys = request.edits.iter().map(|edit| &edit.key[..]);
+        self.only_shard("a change in one step", keys.chain(lock_of(&request.guard)))
     }
 
     async fn mkdir(&self, request: &v1::MkdirRequest) -> Result<v1::WriteResponse, Failure> {

@@ -73,8 +73,10 @@ impl Service {
 
     async fn answer_call(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
         let (request, timeout) = (call.request, Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX));
-        let pass =
-            || self.0.access.vouched("", &call.identity).labelled(&call.owner_label).over_http(call.is_http);
+        let pass = || {
+            let pass = self.0.access.vouched("", &call.identity);
+            pass.labelled(&call.owner_label).because(&call.reason).over_http(call.is_http)
+        };
         // Boxed, so that small calls do not carry the state of large ones.
         let response = match call.method.as_str() {
             StateWatch::METHOD => {

@@ -276,6 +276,7 @@ impl<W: Plain> Watcher<W> {
                     method: W::METHOD,
                     identity: &self.identity,
                     label: Bytes::new(),
+                    reason: "",
                     group: self.request.group(),
                     is_http: false,
                     once: None,

@@ -37,8 +37,9 @@ impl Hasher {
         Hasher(hasher)
     }
 
-    fn add_session(&mut self, id: &[u8], record: &[u8]) {
-        self.0.update(id);
+    /// A session by its client id, or a record of the journal by its key.
+    fn add(&mut self, name: &[u8], record: &[u8]) {
+        self.0.update(name);
         self.0.update(&(record.len() as u32).to_le_bytes());
         self.0.update(record);
     }
@@ -52,7 +53,8 @@ impl Machine {
     /// A digest of everything, equal on all replicas at the same index. It reads the whole state.
     pub fn digest(&self) -> Digest {
         let mut hasher = Hasher::new(self.tree.digest(), &self.record().encode());
-        self.sessions.records().for_each(|(id, record)| hasher.add_session(&id, &record));
+        self.sessions.records().for_each(|(id, record)| hasher.add(&id, &record));
+        self.tree.journal.records().for_each(|(key, record)| hasher.add(&key, &record));
         hasher.finish()
     }
 }
@@ -79,10 +81,12 @@ pub fn walk_records(records: &mut impl SortedRecords) -> io::Result<Walked> {
     })?;
     let mut hasher = Hasher::new(tree.finish(), &own_record);
     let mut from = disk_format::session_key(&[0; 16]).to_vec();
-    while let Some((key, record)) = records.seek(&from)?
-        && let Some(StateKey::Session(id)) = disk_format::state_key_of(key)
-    {
-        hasher.add_session(&id, record);
+    while let Some((key, record)) = records.seek(&from)? {
+        match disk_format::state_key_of(key) {
+            Some(StateKey::Session(id)) => hasher.add(&id, record),
+            Some(StateKey::JournalHead | StateKey::JournalBlock(_)) => hasher.add(key, record),
+            _ => break,
+        }
         tally.add(key, record);
         from = [key, &[0]].concat();
     }

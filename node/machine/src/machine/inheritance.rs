@@ -1,7 +1,8 @@
 //! Turns the records of a group into those of its next generation, in which every TTL starts again in full. Its owner may
-//! have renewed it after these records were written.
+//! have renewed it after these records were written. Likewise, the journal notes that later writes may be lost.
 
 use super::record::MachineRecord;
+use crate::journal;
 use crate::tree::{INHERITED, NOT_STARTED_MS, NodeRecord};
 use dtkv_contract::v1::Shard;
 use dtkv_node_base::disk_format::{self, FORMAT_INHERITED_TTLS, StateKey};
@@ -11,6 +12,7 @@ use dtkv_node_base::peer_v1::{Shedding, SplitState};
 pub struct Inheritance {
     start_ms: u64,
     heir: Option<Shard>,
+    complete_at_ms: u64,
 }
 
 impl Inheritance {
@@ -21,6 +23,7 @@ impl Inheritance {
         Inheritance {
             start_ms: if format >= FORMAT_INHERITED_TTLS { NOT_STARTED_MS } else { clock_ms },
             heir: None,
+            complete_at_ms: 0,
         }
     }
 
@@ -29,6 +32,12 @@ impl Inheritance {
     #[must_use]
     pub fn for_shard(self, heir: Option<Shard>) -> Inheritance {
         Inheritance { heir, ..self }
+    }
+
+    /// For records that are known to have every write up to this time, in ms since the Unix epoch.
+    #[must_use]
+    pub fn complete_at(self, complete_at_ms: u64) -> Inheritance {
+        Inheritance { complete_at_ms, ..self }
     }
 
     /// The record for the next generation; None if it stays as it is. A damaged record stays, and fails to load.
@@ -51,7 +60,8 @@ impl Inheritance {
                 node.encode(&mut inherited);
                 Some(inherited)
             }
-            StateKey::Node(_) | StateKey::Session(_) => None,
+            StateKey::JournalHead => journal::interrupted(record, self.complete_at_ms),
+            StateKey::Node(_) | StateKey::Session(_) | StateKey::JournalBlock(_) => None,
         }
     }
 }

@@ -24,6 +24,9 @@ pub enum BadState {
     /// The machine's own record.
     #[error("the machine's record cannot be loaded: it is damaged or was written by a newer release")]
     Machine,
+    /// A record of the journal.
+    #[error("a record of the history cannot be loaded: it is damaged or was written by a newer release")]
+    Journal,
     /// A record under an unknown key.
     #[error("there is a record under the unknown key \"{}\"", .0.escape_ascii())]
     Key(Box<[u8]>),

@@ -110,10 +110,8 @@ impl Machine {
                 self.raise_level(0);
             }
             Step::Shed(_) => {
-                let Shedding { after, kept_bytes } = self.split.shedding.take()?;
-                let next = self.tree.shed(at, &after);
-                self.split.shedding =
-                    next.map(|after| Shedding { after: Bytes::from_owner(after), kept_bytes });
+                let shedding = self.split.shedding.take()?;
+                self.split.shedding = self.shed(at, shedding);
             }
             Step::Copy(piece) => self.apply_piece(at, piece)?,
             Step::Open(attempt) => {
@@ -127,11 +125,23 @@ impl Machine {
         Some(())
     }
 
+    /// Sheds some of the journal or, after that, of the tree. None at the end.
+    fn shed(&mut self, at: ApplyContext, shedding: Shedding) -> Option<Shedding> {
+        let shard = self.tree.shard()?.clone();
+        if let journal_block @ Some(_) = self.tree.journal.shed(&shard, shedding.journal_block) {
+            return Some(Shedding { journal_block, ..shedding });
+        }
+        // Blocks that are begun from now on have nothing to shed.
+        let shedding = Shedding { journal_block: self.tree.journal.exists().then_some(0), ..shedding };
+        let after = Bytes::from_owner(self.tree.shed(at, &shedding.after)?);
+        Some(Shedding { after, ..shedding })
+    }
+
     fn raise_level(&mut self, kept_bytes: u64) {
         self.split.is_copying = false;
         self.end_copy();
         self.tree.raise_level();
-        self.split.shedding = Some(Shedding { after: Bytes::new(), kept_bytes });
+        self.split.shedding = Some(Shedding { kept_bytes, ..Shedding::default() });
     }
 
     fn apply_piece(&mut self, at: ApplyContext, piece: Piece) -> Option<()> {
@@ -149,6 +159,7 @@ impl Machine {
         if !planted::has(Mistake::SessionsNotCopied) {
             self.sessions.copy_in(&piece.sessions)?;
         }
+        self.tree.journal.copy_in(&piece.journal)?;
         self.tree.restore_counters(Counters { clock_ms, last_token, last_ticket });
         self.sessions.set_suspect_until_ms(piece.suspect_until_ms);
         self.split.closed = Some(Closed { attempt, pieces: number + 1, expiry_delay_ms });
@@ -166,6 +177,7 @@ impl Machine {
         let child = self.child_of(attempt)?;
         self.tree.copy_to(Some(child.clone()));
         self.sessions.set_copying(true);
+        self.tree.journal.set_copying(true);
         Some(child)
     }
 
@@ -173,17 +185,20 @@ impl Machine {
     pub fn end_copy(&mut self) {
         self.tree.copy_to(None);
         self.sessions.set_copying(false);
+        self.tree.journal.set_copying(false);
     }
 
     /// Takes the next piece, without a number or events. If it leaves some of the room, the child lacks nothing after it.
     /// None if the copy has ended.
     pub fn next_piece(&mut self, attempt: u64, room: &mut usize) -> Option<Piece> {
         let Counters { clock_ms, last_token, last_ticket } = self.tree.counters();
+        let child = self.child_of(attempt)?;
         Some(Piece {
             attempt,
-            definition: self.child_of(attempt)?.encode_to_vec().into(),
+            definition: child.encode_to_vec().into(),
             nodes: self.tree.copy_out(room)?,
             sessions: self.sessions.copy_out(room),
+            journal: self.tree.journal.copy_out(&child, room),
             clock_ms,
             last_token,
             last_ticket,

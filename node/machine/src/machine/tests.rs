@@ -1,5 +1,6 @@
 mod cost;
 mod inherited;
+mod journal;
 mod shards;
 mod splits;
 mod together;

@@ -15,6 +15,7 @@ use super::node::{Body, NewNode, Node};
 use super::write_target::WriteTarget;
 use super::{ApplyContext, ClientId, Tree};
 use bytes::Bytes;
+use dtkv_contract::history::REMOVED_NODES_MAX;
 use dtkv_contract::limits::{BATCH_BYTES_MAX, BATCH_ITEMS_MAX, check_key, check_value_with};
 use dtkv_contract::operation::option::{EXPECT_INDEX, GUARD, SESSION, TTL};
 use dtkv_contract::packed::{self, Kind, Malformed, Op, pack_batch_result, pack_refusal};
@@ -92,6 +93,9 @@ impl Tree {
         self.events.begin_entry(ops);
         self.ttls.renewed.clear();
         self.allowance = Allowance::of_entry(at.format);
+        if self.journal.exists() {
+            self.journal.begin_entry(at.point(), self.journal_level());
+        }
         self.counters.clock_ms = self.counters.clock_ms.max(at.clock_ms);
         ApplyContext { clock_ms: self.counters.clock_ms, ..at }
     }
@@ -101,6 +105,7 @@ impl Tree {
     #[inline]
     pub fn apply_op(&mut self, at: ApplyContext, op: &Op<'_>, results: &mut Vec<u8>) {
         let caller = op.session.map(|(client, _)| client);
+        self.recordable_nodes = REMOVED_NODES_MAX;
         if let Err(refused) = self.check_partition(op).and_then(|()| self.check_options(op)) {
             return pack_refusal(op.kind, refused, results);
         }
@@ -224,7 +229,10 @@ impl Tree {
             (WriteTarget::Taken(slot), _) if expect.matches(&self.slab[slot]) && op.has_new_value => {
                 self.overwrite(at, slot, op.value);
             }
-            (WriteTarget::Taken(slot), _) if expect.matches(&self.slab[slot]) => self.unlink(at, slot),
+            (WriteTarget::Taken(slot), _) if expect.matches(&self.slab[slot]) => {
+                self.record_removal(slot);
+                self.unlink(at, slot);
+            }
             _ => return Err(Code::CasMismatch),
         }
         Ok(Code::Success)

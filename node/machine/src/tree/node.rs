@@ -36,7 +36,7 @@ impl Body {
         Body::Dir(Box::default())
     }
 
-    fn value_len(&self) -> usize {
+    pub(super) fn value_len(&self) -> usize {
         match self {
             Body::Value(value) => value.len(),
             Body::Dir(_) => 0,

@@ -113,6 +113,7 @@ impl Tree {
     /// Starts to take notes. Only one savepoint can be open at a time.
     pub(super) fn open_savepoint(&mut self) -> Savepoint {
         self.undo.0 = Some(Vec::new());
+        self.journal.hold();
         let changes = self.changes.len();
         Savepoint {
             counters: self.counters,
@@ -128,11 +129,13 @@ impl Tree {
     /// Keeps all changes since the savepoint and closes it.
     pub(super) fn keep(&mut self, _savepoint: Savepoint) {
         self.undo.0 = None;
+        self.journal.release(true);
     }
 
     /// Undoes all changes since the savepoint and closes it.
     pub(super) fn roll_back(&mut self, savepoint: Savepoint) {
         let notes = self.undo.0.take().unwrap_or_default();
+        self.journal.release(false);
         if planted::has(Mistake::TxnNotUndone) {
             return;
         }

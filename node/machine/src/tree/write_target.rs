@@ -79,6 +79,7 @@ impl Tree {
     /// Creates a node at a free key, after its missing parents.
     #[inline]
     pub(super) fn create(&mut self, at: ApplyContext, above: Slot, op: &Op<'_>, new: NewNode<'_>) -> Slot {
+        self.record_creation(above, op.key, &new);
         let may_lack_parents = op.create_parents || self.shard.is_some();
         let parent = if may_lack_parents { self.make_parents(at, above, op.key) } else { above };
         self.insert(at, parent, op.key, new)

@@ -106,7 +106,7 @@ impl Group {
             let note = ShardNote {
                 level: shard.level,
                 definition: shard.encode_to_vec().into(),
-                is_split_step: false,
+                ..ShardNote::default()
             };
             self.write_entry(Bytes::new(), 0, Some(note), deadline).await?;
         }

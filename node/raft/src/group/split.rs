@@ -64,7 +64,7 @@ impl Copier {
     /// # Errors
     /// When the attempt has ended, or the state may be wrong.
     pub async fn next_piece(&mut self, mut room: usize) -> Result<(Piece, Option<u64>), Failure> {
-        let (mut nodes, mut sessions) = (Vec::new(), Vec::new());
+        let (mut nodes, mut sessions, mut journal) = (Vec::new(), Vec::new(), Vec::new());
         let (last_slice, index) = loop {
             let slice_bytes = room.min(SLICE_BYTES);
             let mut unused = slice_bytes;
@@ -73,12 +73,13 @@ impl Copier {
             room = room.saturating_sub((slice_bytes - unused).max(slice.encoded_len()));
             nodes.append(&mut slice.nodes);
             sessions.append(&mut slice.sessions);
+            journal.append(&mut slice.journal);
             if unused > 0 || room == 0 {
                 break (slice, (unused > 0).then_some(index));
             }
             tokio::task::yield_now().await;
         };
-        let mut piece = Piece { number: self.pieces, nodes, sessions, ..last_slice };
+        let mut piece = Piece { number: self.pieces, nodes, sessions, journal, ..last_slice };
         self.pieces += 1;
         let Some(index) = index else { return Ok((piece, None)) };
         let history = self.group.0.replica.hub().copy_out(&self.child, self.events_through, room);

@@ -93,6 +93,10 @@ impl Group {
             shard: self.shard().map(|defined| defined.shard.clone()),
             used_bytes: self.used_bytes(),
             answers_bytes: self.answers_bytes(),
+            history: self
+                .look(|tree| tree.journal().status(clock::wall_ms()))
+                .ok()
+                .and_then(|(status, _)| status),
             // A replica that has restarted without a quorum has not applied its log.
             changed_at_ms: changed_at_ms.max(self.0.log.written_at_ms()),
             generation: self.generation(),

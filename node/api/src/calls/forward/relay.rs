@@ -140,6 +140,7 @@ mod tests {
             timeout_us: 7,
             identity: "token:shop".into(),
             owner_label: "label".into(),
+            reason: "why".into(),
             is_http: true,
             once: vec![1; 16].into(),
             onward: onward.to_vec(),

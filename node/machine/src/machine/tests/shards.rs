@@ -15,7 +15,7 @@ pub(super) fn map(partition_depth: u32, shards: u32) -> Keyspace {
 
 pub(super) fn shard(map: &Keyspace, number: u32) -> Machine {
     let (mut machine, definition) = (Machine::default(), map.shard(number).encode_to_vec().into());
-    machine.note_shard(Some(&ShardNote { level: map.level(number), definition, is_split_step: false }));
+    machine.note_shard(Some(&ShardNote { level: map.level(number), definition, ..ShardNote::default() }));
     machine
 }
 
@@ -143,7 +143,7 @@ fn a_frame_of_another_level_gets_only_a_remembered_answer() {
     machine.note_shard(Some(&ShardNote {
         level: 0,
         definition: map(2, 1).shard(0).encode_to_vec().into(),
-        is_split_step: false,
+        ..ShardNote::default()
     }));
     assert_eq!(apply(&mut machine, 2, &put(1, b"1")).repeats[0].index, 1);
     assert_eq!(apply(&mut machine, 3, &put(2, b"2")).results, [Code::WrongShard as u8]);

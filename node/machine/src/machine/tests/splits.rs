@@ -61,15 +61,19 @@ impl Copying {
     }
 }
 
-struct Growing {
+pub(super) struct Growing {
     depth: u32,
-    shards: Vec<Machine>,
+    pub shards: Vec<Machine>,
     copying: Option<Copying>,
 }
 
 impl Growing {
+    pub fn new(depth: u32, first: Machine) -> Growing {
+        Growing { depth, shards: vec![first], copying: None }
+    }
+
     /// Takes the next step towards eight shards. `dice` chooses the size of a piece, and what else happens.
-    fn advance(&mut self, index: u64, dice: u8) {
+    pub fn advance(&mut self, index: u64, dice: u8) {
         let count = self.shards.len() as u32;
         if let Some(parent) = self.shards.iter_mut().find(|shard| shard.split().shedding.is_some()) {
             *parent = restarted(parent);
@@ -116,7 +120,7 @@ fn renewed(shards: &mut [Machine], index: u64, step: &Step) -> u32 {
 
 fn behave_like_one_shard((steps, dice, depth): (Vec<Step>, Vec<u8>, u32)) -> Result<(), TestCaseError> {
     let [mut one, first] = [(); 2].map(|()| shard(&map(depth, 1), 0));
-    let mut growing = Growing { depth, shards: vec![first], copying: None };
+    let mut growing = Growing::new(depth, first);
     for ((index, mut step), dice) in (10..).step_by(10).zip(steps).zip(dice) {
         step.guard.take_if(|_| {
             matches!(

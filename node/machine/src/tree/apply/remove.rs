@@ -41,6 +41,7 @@ impl Tree {
             self.allowance.settle(checked.is_err());
         }
         checked?;
+        self.record_removal(slot);
         self.remove_subtree(at, slot, below);
         Ok(Code::Success)
     }

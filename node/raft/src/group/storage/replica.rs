@@ -34,7 +34,7 @@ use dtkv_node_base::disk_format;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::memory::{DataAccount, MemoryWatch};
-use dtkv_node_base::peer_v1::ExpiryDelay;
+use dtkv_node_base::peer_v1::{ExpiryDelay, JournalStep};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1 as pb;
 use dtkv_node_base::tally::Tally;
@@ -44,6 +44,7 @@ use dtkv_node_machine::tree::{ApplyContext, Due, EventKind, Spares};
 use dtkv_node_machine::watch::{Hub, WatchOptions};
 use openraft::EntryPayload;
 use parking_lot::{Mutex, RwLock};
+use prost::Message;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -519,7 +520,9 @@ impl Replica {
         if !is_sound {
             return None;
         }
-        self.note_unsaved(commands.map_or(0, |commands| commands.ops.len()));
+        // A small remove can put much into the journal.
+        let recorded_bytes = state.machine.take_recorded_bytes() as usize;
+        self.note_unsaved(commands.map_or(0, |commands| commands.ops.len()).max(recorded_bytes));
         self.note_deadline(deadline, state.machine.next_deadline());
         if compares {
             self.compared_index.store(index, Ordering::Relaxed);
@@ -643,6 +646,10 @@ fn apply_commands(
         return outcome.results.push(applied.is_some().into());
     }
     machine.note_shard(commands.shard.as_ref());
+    if let Some(step) = commands.shard.as_ref().map(|note| &note.journal_step).filter(|step| !step.is_empty())
+    {
+        machine.apply_journal_step(at, JournalStep::decode(&step[..]).unwrap_or_default());
+    }
     // Admission rejects malformed operations. If the log contains some all the same, every replica stops at the same
     // operation, so the replicas stay equal.
     if !compares && let Err(error) = machine.apply(at, &commands.ops, outcome) {

@@ -41,7 +41,7 @@ pub(in crate::store) fn empty_records(
     machine.note_shard(Some(&ShardNote {
         level: shard.level,
         definition: shard.encode_to_vec().into(),
-        is_split_step: false,
+        ..ShardNote::default()
     }));
     for (key, record) in machine.records() {
         let chunk = Bytes::from([&head(&key, &record)[..], &key, &record].concat());

@@ -60,6 +60,7 @@ impl Store {
             data_format: self.0.engine.format(),
             memory_bytes: group.status_now().tree_bytes,
             shard,
+            complete_at_ms: 0,
         };
         Ok((header, self.0.transport.chunks(Box::new(records))))
     }

@@ -72,7 +72,7 @@ impl Store {
         let epoch = self.begin_seed(id).await?;
         drop(changing);
         let seed = async {
-            let tally = self.receive_records((id, epoch), chunks, &sum, state.shard.as_ref()).await?;
+            let tally = self.receive_records((id, epoch), chunks, &sum, &state).await?;
             let (seed, shard) = self.check_seed((id, epoch), tally, state.index).await?;
             if shard != state.shard {
                 return Err(Failure::invalid(format!(
@@ -128,11 +128,14 @@ impl Store {
         (id, epoch): (GroupId, u64),
         mut chunks: Arriving,
         expected: &v1::RecordsSum,
-        shard: Option<&v1::Shard>,
+        state: &v1::BackupHeader,
     ) -> Result<Tally, Failure> {
+        let shard = state.shard.as_ref();
         let (mut hasher, mut tally, mut bytes) = (Hasher::default(), Tally::default(), 0);
         let mut ops = vec![Database::State.delete_op(id, epoch)];
-        let mut inheritance = Inheritance::new(self.0.engine.format(), 0).for_shard(shard.cloned());
+        let mut inheritance = Inheritance::new(self.0.engine.format(), 0)
+            .for_shard(shard.cloned())
+            .complete_at(state.complete_at_ms);
         while bytes <= expected.bytes
             && let Some(chunk) = chunks.try_next().await?
         {

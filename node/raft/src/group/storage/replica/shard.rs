@@ -13,7 +13,7 @@ use dtkv_node_base::peer_v1::SplitStep;
 use dtkv_node_base::peer_v1::split_step::Step;
 use dtkv_node_machine::machine::{EntryResult, Machine};
 use prost::Message;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -37,6 +37,8 @@ pub(super) struct KnownShard {
     level: AtomicUsize,
     /// The hub may have watches of a lower level.
     has_changed: AtomicBool,
+    has_journal: AtomicBool,
+    is_recording: AtomicBool,
 }
 
 impl KnownShard {
@@ -49,6 +51,8 @@ impl KnownShard {
     #[inline]
     pub(super) fn update(&self, machine: &Machine) {
         let Some(shard) = machine.tree.shard().filter(|_| !machine.is_closed()) else { return };
+        self.has_journal.store(machine.tree.journal().exists(), Relaxed);
+        self.is_recording.store(machine.tree.journal().is_on(), Relaxed);
         let known_level = self.get().map(|known| known.shard.level);
         if known_level != Some(shard.level) {
             let defined = Defined {
@@ -68,6 +72,17 @@ impl Replica {
     #[inline]
     pub fn shard(&self) -> Option<&Defined> {
         self.known_shard.get()
+    }
+
+    /// Whether its journal has ever been turned on.
+    pub fn has_journal(&self) -> bool {
+        self.known_shard.has_journal.load(Relaxed)
+    }
+
+    /// Whether its journal is on.
+    #[inline]
+    pub fn is_recording(&self) -> bool {
+        self.known_shard.is_recording.load(Relaxed)
     }
 
     /// Ends all watches after a split, and before any later event. The state must be unlocked.

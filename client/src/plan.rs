@@ -1,0 +1,153 @@
+//! Changes of many keys that happen in one step or not at all: rollback, copy and move.
+//!
+//! ```no_run
+//! # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
+//! use dtkv_client::history::Moment;
+//! use std::time::Duration;
+//!
+//! let plan = config.plan_rollback("app", Moment::ago(Duration::from_secs(600))).await?;
+//! for edit in plan.changes() {
+//!     println!("{:?}: {:?}", edit.key, edit.kinds());
+//! }
+//! config.with_reason("the release broke the login").apply(&plan).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A plan is written as one log entry, which fails as a whole if a permanent key that the plan has read has changed. So one
+//! read sees all of it or nothing, and all its events share one index. That holds within a partition, for up to 10,000
+//! written keys and 4 MiB.
+
+use crate::answer::{ListOptions, Node};
+use crate::error::Error;
+use crate::group::Group;
+use crate::group::unary::{Attempt, Kv};
+use crate::history::Moment;
+use crate::v1::{self, Code, Consistency};
+use dtkv_contract::key::shown;
+use futures::TryStreamExt;
+
+#[doc(inline)]
+pub use dtkv_contract::plan::{CopyOptions, Existing, OTHERS_MAX, Plan, Refusal, WRITES_MAX};
+
+/// How often the keys are read for a plan before it fails, because they keep changing.
+const READINGS_MAX: usize = 5;
+
+impl Group {
+    /// Plans to make a key, and everything below it, what it was at an earlier moment.
+    ///
+    /// # Errors
+    /// The reason `NoHistory` if the history lacks the moment or one of the values. Refused with `CasMismatch` if the keys
+    /// keep changing. See also [`Group`](Group#errors).
+    pub async fn plan_rollback(&self, key: impl AsRef<[u8]>, to: Moment) -> Result<Plan, Error> {
+        let (group, key) = (&self.clone().with_consistency(Consistency::Linearizable), key.as_ref());
+        let depth = group.partition_depth().await?;
+        steady(|| async move { Ok(Plan::new(group.diff(key, Moment::Now, to).try_collect().await?, depth)?) })
+            .await
+    }
+
+    /// Plans a copy or a move of a value or a directory. It leaves temporary nodes and locks where they are.
+    ///
+    /// # Errors
+    /// Refused with `NotFound` or `IsTempNode` for the source, with `DirExists` or `ValueExists` if the target is in the way,
+    /// and with `CasMismatch` if the keys keep changing. See also [`Group`](Group#errors).
+    pub async fn plan_copy(&self, options: &CopyOptions) -> Result<Plan, Error> {
+        options.check()?;
+        let group = &self.clone().with_consistency(Consistency::Linearizable);
+        let depth = group.partition_depth().await?;
+        let plan = || async move {
+            let (source, target) =
+                futures::try_join!(group.subtree(&options.from), group.subtree(&options.to))?;
+            Ok(Plan::copy(options, &source, &target, depth)?)
+        };
+        steady(plan).await
+    }
+
+    /// Writes a plan in one step, and returns its index.
+    ///
+    /// # Errors
+    /// Refused with `CasMismatch` if a key has changed since the plan was made; make another one then. Refused with
+    /// `CrossPartition`, or invalid, if [`Plan::step`] fails. See also [`Group`](Group#errors).
+    pub async fn apply(&self, plan: &Plan) -> Result<u64, Error> {
+        self.apply_edits(plan.step()?).await
+    }
+
+    /// Writes a plan of any size in [several steps](Plan::batches), so readers can see a part of it. After each step,
+    /// `progress` gets the number of keys that were changed so far.
+    ///
+    /// # Errors
+    /// As for [`Group::apply`]. After the first step, the outcome is unknown: a new plan then has what is left.
+    pub async fn apply_in_batches(&self, plan: &Plan, mut progress: impl FnMut(usize)) -> Result<(), Error> {
+        let (mut done, all) = (0, plan.changes().count());
+        for batch in plan.batches() {
+            let count = batch.len();
+            self.apply_edits(batch).await.map_err(|error| match done {
+                0 => error,
+                _ => {
+                    let message = format!("only {done} of {all} keys were changed: {}", error.message());
+                    Error::outcome_unknown(error.reason(), message)
+                }
+            })?;
+            done += count;
+            progress(done);
+        }
+        Ok(())
+    }
+
+    async fn apply_edits(&self, edits: Vec<v1::Edit>) -> Result<u64, Error> {
+        let Some(first) = edits.first().map(|edit| edit.key.clone()) else { return Ok(0) };
+        let request = &v1::ApplyRequest { group_id: 0, edits, session: None, guard: self.guard_message() };
+        let write = |shard: Group| async move {
+            let group_id = shard.id();
+            let call = |mut kv: Kv, attempt: Attempt| {
+                let session = attempt.session.clone();
+                let request = attempt.wrap(v1::ApplyRequest { group_id, session, ..request.clone() });
+                async move { kv.apply(request).await }
+            };
+            index_of(&shard.unary_write(call).await?)
+        };
+        self.call_at(&first, write).await
+    }
+
+    async fn partition_depth(&self) -> Result<u32, Error> {
+        Ok(self.keyspace().await?.map_or(0, |keyspace| keyspace.partition_depth))
+    }
+
+    /// The node at a key, followed by everything below it.
+    async fn subtree(&self, key: &[u8]) -> Result<Vec<Node>, Error> {
+        let mut nodes = Vec::from_iter(self.get(key).await?);
+        if nodes.iter().any(|node| node.dir) {
+            let below = self.list_all(key, ListOptions { recursive: true, ..ListOptions::default() });
+            nodes.extend(below.try_collect::<Vec<_>>().await?);
+        }
+        Ok(nodes)
+    }
+}
+
+/// Pages are read one after the other, so a plan could have a part of another change. Two equal plans in a row have not.
+async fn steady<F: Future<Output = Result<Plan, Error>>>(plan: impl Fn() -> F) -> Result<Plan, Error> {
+    let mut last = plan().await?.digest();
+    for _ in 1..READINGS_MAX {
+        let next = plan().await?;
+        if std::mem::replace(&mut last, next.digest()) == last {
+            return Ok(next);
+        }
+    }
+    Err(Error::refused_with(
+        Code::CasMismatch,
+        "the keys keep changing; stop their writers, or choose fewer keys",
+    ))
+}
+
+fn index_of(response: &v1::ApplyResponse) -> Result<u64, Error> {
+    let key = if response.key.is_empty() { "a key".to_owned() } else { shown(&response.key) };
+    let message = match response.code() {
+        Code::Success => return Ok(response.index),
+        Code::WrongShard => return Err(Error::wrong_shard()),
+        Code::CasMismatch => format!("{key} has changed since it was read; look at the changes again"),
+        Code::HasChildren => format!("{key} has got new keys since it was read; look at the changes again"),
+        code if response.key.is_empty() => return Err(Error::refused(code)),
+        code => return Err(Error::refused(code).context(key)),
+    };
+    Err(Error::refused_with(Code::CasMismatch, &message))
+}

@@ -1,0 +1,61 @@
+//! Explains why the past cannot be read.
+
+use dtkv_contract::v1::Moment;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::moment::At;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1::{Lapse, Point};
+use dtkv_node_machine::journal::Unreadable;
+use dtkv_node_raft::group::Group;
+use jiff::Timestamp;
+
+/// A time that is so little ahead is taken for the present, as a client with a fast clock sees it.
+const CLOCK_TOLERANCE_MS: u64 = 60_000;
+
+/// Checks that a moment is not in the future of a replica that has applied this index.
+pub(super) fn check_reached(moment: Moment, applied: u64) -> Result<(), Failure> {
+    let now_ms = clock::wall_ms();
+    let message = match moment.at {
+        Some(At::Index(index)) if index > applied => {
+            format!("index {index} is in the future; the latest is {applied}")
+        }
+        Some(At::TimeMs(time_ms)) if time_ms > now_ms.saturating_add(CLOCK_TOLERANCE_MS) => {
+            format!("{} is in the future; the clock of this node shows {}", utc(time_ms), utc(now_ms))
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::invalid(message).in_field("moment"))
+}
+
+pub(super) fn explain(group: &Group, unreadable: &Unreadable) -> Failure {
+    let Some(name) = group.shard().map(|defined| &defined.keyspace) else {
+        let message = format!("{} is a numbered group, and only keyspaces keep a history", group.id());
+        return Failure::new(Reason::NoHistory, message);
+    };
+    let message = match unreadable {
+        Unreadable::Off => {
+            format!(
+                "keyspace {name} keeps no history; turn it on with dtkv keyspace set {name} --history 90d, or spec.history"
+            )
+        }
+        Unreadable::BeforeHorizon(horizon) => {
+            format!("the history of {name} begins at {}; choose that moment or a later one", shown(*horizon))
+        }
+        Unreadable::Lost(Lapse { from, to }) => format!(
+            "{name} was restored, and lacks the writes between {} and {}; choose a moment outside of that",
+            shown(from.unwrap_or_default()),
+            to.map_or_else(|| "now".to_owned(), shown)
+        ),
+        Unreadable::Gap(what) => format!("{what}; choose a later moment, or other keys"),
+    };
+    Failure::new(Reason::NoHistory, message)
+}
+
+fn shown(Point { index, time_ms }: Point) -> String {
+    format!("{} (index {index})", utc(time_ms))
+}
+
+fn utc(time_ms: u64) -> Timestamp {
+    i64::try_from(time_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX)
+}

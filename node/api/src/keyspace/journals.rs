@@ -1,0 +1,71 @@
+//! Leaders bring the journals of their shards in line with the catalog, and trim those that no write trims.
+
+use crate::service::Service;
+use dtkv_contract::v1::HistoryLimits;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::FORMAT_JOURNAL;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1::NewLimits;
+use dtkv_node_base::peer_v1::journal_step::Step;
+use dtkv_node_raft::group::Group;
+use futures::{StreamExt, stream};
+use std::convert::Infallible;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(2);
+const GROUPS_AT_ONCE: usize = 64;
+
+impl Service {
+    pub(super) async fn follow_journals(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            if self.0.engine.format() < FORMAT_JOURNAL || !self.0.store.catalog().exists() {
+                continue;
+            }
+            let mut shards = self.0.store.groups();
+            shards.retain(|group| {
+                (group.has_journal() || self.wanted_limits(group).is_some()) && group.is_leader()
+            });
+            let tend = |group: Group| async move {
+                // After a failure, the next round tries again.
+                let _ = self.set_journal_limits(&group).await;
+                let _ = trim(&group).await;
+            };
+            stream::iter(shards).for_each_concurrent(GROUPS_AT_ONCE, tend).await;
+        }
+    }
+
+    /// By this node's copy of the catalog; None if the shard is to stay as it is.
+    fn wanted_limits(&self, group: &Group) -> Option<HistoryLimits> {
+        let (name, catalog) = (&group.shard()?.shard.keyspace, self.0.store.catalog());
+        catalog.of_group(group.id().0).filter(|entry| entry.name == *name)?.history_in_effect()
+    }
+
+    /// Lower limits drop changes for good, so they must not come from an outdated copy of the catalog. The step names the
+    /// limits that the shard had before the catalog was read, and fails if another leader has set newer ones since.
+    async fn set_journal_limits(&self, group: &Group) -> Result<(), Failure> {
+        let ((present, replaces), _) = group.look(|tree| tree.journal().limits())?;
+        let other_limits = || self.wanted_limits(group).filter(|wanted| *wanted != present);
+        if other_limits().is_none() {
+            return Ok(());
+        }
+        self.refresh_catalog(clock::now() + TIMEOUT).await?;
+        let Some(HistoryLimits { age_ms, size_bytes }) = other_limits() else { return Ok(()) };
+        let step = Step::Limits(NewLimits { age_ms, size_bytes, replaces });
+        group.commit_journal_step(Some(step), clock::now() + TIMEOUT).await
+    }
+}
+
+/// Goes on while that frees something.
+async fn trim(group: &Group) -> Result<(), Failure> {
+    let mut bytes_before = u64::MAX;
+    loop {
+        let ((is_due, bytes), _) =
+            group.look(|tree| (tree.journal_needs_entry(clock::wall_ms()), tree.journal().bytes()))?;
+        if !is_due || bytes >= std::mem::replace(&mut bytes_before, bytes) {
+            return Ok(());
+        }
+        group.commit_journal_step(None, clock::now() + TIMEOUT).await?;
+    }
+}

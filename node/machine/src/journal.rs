@@ -1,0 +1,317 @@
+//! The journal of a shard: for every change of a permanent key, who made it when, and what the key was before. The state at
+//! an earlier moment is the present one with the later changes undone; see [`Past`].
+//!
+//! It is part of the state. So what it records and drops depends only on the log: on recorded sizes and the times of
+//! entries. Changes are packed into blocks, and each block is one record. Only the last block grows, so readers and
+//! checkpoints share the others without copying them.
+
+mod block;
+mod page;
+mod past;
+mod split;
+mod stored;
+
+pub(crate) use block::{Before, Value};
+pub(crate) use page::Room;
+pub use page::{Page, Paged, Query};
+pub use past::{Past, Unreadable};
+pub(crate) use stored::{Drained, interrupted};
+
+use block::{Block, Change};
+use bytes::Bytes;
+use dtkv_contract::key::covers;
+use dtkv_contract::v1::{HistoryLimits, HistoryStatus, Shard};
+use dtkv_node_base::peer_v1::{Authorship, Forget, JournalHead, NewLimits, Point};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use stored::Stored;
+
+// These numbers decide what the records contain, so a change needs a new data format.
+/// A block is closed at this size ...
+const BLOCK_BYTES: u64 = 32 << 10;
+/// ... or at this part of the size or the age of the journal, which is trimmed by whole blocks.
+const BLOCK_PART: u64 = 16;
+/// One value or removed directory may take this part of the size. More would push out all other changes.
+const CHANGE_PART: u64 = 2;
+/// One entry drops at most this many blocks.
+const TRIMMED_AT_ONCE: usize = 512;
+/// Beyond this many lapses, the horizon moves past the oldest.
+const LAPSES_MAX: usize = 64;
+
+/// The journal of one machine. It is off, and has no records, until an entry gives it limits.
+#[derive(Default)]
+pub struct Journal {
+    head: JournalHead,
+    blocks: BTreeMap<u64, Arc<Block>>,
+    /// The size of their records.
+    bytes: u64,
+    /// By how much that has grown since it was last asked for.
+    added_bytes: u64,
+    /// This shard's part of the size, during the current entry.
+    share_bytes: u64,
+    /// The author of the current operation, and those of the rest of the entry, the next one last.
+    author: Bytes,
+    later_authors: Vec<Authorship>,
+    /// The changes of a transaction that may still fail.
+    held: Option<Block>,
+    stored: Stored,
+    /// The blocks that a leader has yet to copy to a child.
+    outgoing: Option<BTreeSet<u64>>,
+}
+
+impl Journal {
+    /// Whether it records changes.
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        self.head.age_ms > 0
+    }
+
+    /// Whether it has ever had limits, and so has a record.
+    #[inline]
+    pub fn exists(&self) -> bool {
+        self.head.limits_index > 0
+    }
+
+    /// The size of its blocks.
+    #[inline]
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// What it has recorded since the last call, which the next checkpoint has to write.
+    #[inline]
+    pub fn take_added_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.added_bytes)
+    }
+
+    /// Its limits, and the index of the entry that has set them.
+    pub fn limits(&self) -> (HistoryLimits, u64) {
+        let JournalHead { age_ms, size_bytes, limits_index, .. } = self.head;
+        (HistoryLimits { age_ms, size_bytes }, limits_index)
+    }
+
+    /// None while it is off.
+    pub fn status(&self, now_ms: u64) -> Option<HistoryStatus> {
+        let horizon = self.horizon();
+        let kept_ms = now_ms.saturating_sub(horizon.time_ms);
+        self.is_on().then(|| HistoryStatus {
+            limits: Some(self.limits().0),
+            used_bytes: self.bytes,
+            horizon_index: horizon.index,
+            horizon_ms: horizon.time_ms,
+            is_cut_short: self.head.is_cut_by_size && kept_ms < self.head.age_ms / 2,
+        })
+    }
+
+    /// What a reader needs of it. This shares the blocks, and stays as it is while the journal changes.
+    pub(crate) fn past(&self, shard: Option<&Shard>) -> Past {
+        let blocks = self.blocks.iter().map(|(number, block)| (*number, Arc::clone(block)));
+        Past::new(self.head.clone(), blocks.collect(), shard.cloned())
+    }
+
+    fn horizon(&self) -> Point {
+        self.head.horizon.unwrap_or_default()
+    }
+
+    fn latest(&self) -> Point {
+        self.head.latest.unwrap_or_default()
+    }
+
+    /// The part of the size for a shard that has the partitions of this level.
+    pub(crate) fn share_at(&self, level: u32) -> u64 {
+        self.head.size_bytes >> level
+    }
+
+    /// The most that one value or removed directory may take in such a shard.
+    pub(crate) fn change_bytes_max(&self, level: u32) -> u64 {
+        self.share_at(level) / CHANGE_PART
+    }
+
+    /// Turning it on starts a new history, even if blocks of an earlier one are left.
+    pub(crate) fn set_limits(&mut self, at: Point, NewLimits { age_ms, size_bytes, replaces }: NewLimits) {
+        if replaces != self.head.limits_index {
+            return;
+        }
+        if !self.is_on() || age_ms == 0 {
+            (self.head.horizon, self.head.latest) = (Some(at), Some(at));
+            self.head.lapses.clear();
+        }
+        self.head.age_ms = age_ms;
+        self.head.size_bytes = size_bytes;
+        self.head.limits_index = at.index;
+        self.head.is_cut_by_size = false;
+    }
+
+    /// Takes the authors of the next entry.
+    #[inline]
+    pub(crate) fn set_authors(&mut self, authors: &[Authorship]) {
+        if self.is_on() {
+            self.author.clear();
+            self.later_authors.clear();
+            self.later_authors.extend(authors.iter().rev().cloned());
+        }
+    }
+
+    /// Moves on to the operation at this offset of the entry.
+    #[inline]
+    pub(crate) fn reach_offset(&mut self, offset: usize) {
+        while let Some(next) = self.later_authors.pop_if(|next| next.offset as usize <= offset) {
+            self.author = next.author;
+        }
+    }
+
+    /// Begins an entry of a shard with this level. A leader whose clock is behind cannot turn the time back.
+    pub(crate) fn begin_entry(&mut self, at: Point, level: u32) {
+        let latest = Point { index: at.index, time_ms: at.time_ms.max(self.latest().time_ms) };
+        self.head.latest = Some(latest);
+        self.share_bytes = self.share_at(level);
+        if let Some(lapse) = self.head.lapses.last_mut() {
+            lapse.to.get_or_insert(Point { index: at.index.saturating_sub(1), ..latest });
+        }
+    }
+
+    /// Ends the entry, and drops the blocks that are past a limit.
+    pub(crate) fn end_entry(&mut self) {
+        // They may share the buffer of a whole message.
+        self.author = Bytes::new();
+        self.later_authors.clear();
+        let now_ms = self.latest().time_ms;
+        for _ in 0..TRIMMED_AT_ONCE {
+            let Some((&number, oldest)) = self.blocks.first_key_value() else { break };
+            let (last, is_outdated) = (oldest.last(), self.is_outdated(oldest, now_ms));
+            if !is_outdated && self.bytes <= self.share_bytes {
+                break;
+            }
+            self.replace(number, None);
+            if last.index > self.horizon().index {
+                self.head.horizon = Some(last);
+                self.head.is_cut_by_size = !is_outdated;
+            }
+        }
+        self.trim_lapses();
+    }
+
+    fn is_outdated(&self, block: &Block, now_ms: u64) -> bool {
+        let last = block.last();
+        last.index <= self.horizon().index || last.time_ms.saturating_add(self.head.age_ms) < now_ms
+    }
+
+    fn trim_lapses(&mut self) {
+        if self.head.lapses.len() > LAPSES_MAX
+            && let Some(end) = self.head.lapses[0].to.filter(|end| end.index > self.horizon().index)
+        {
+            self.head.horizon = Some(end);
+        }
+        let horizon = self.horizon();
+        self.head.lapses.retain(|lapse| lapse.to.is_none_or(|end| end.index > horizon.index));
+    }
+
+    /// Whether an entry at this time would drop a block or end a lapse. An idle shard needs one from its leader then.
+    pub(crate) fn needs_entry(&self, now_ms: u64, level: u32) -> bool {
+        let is_lapse_open = self.head.lapses.last().is_some_and(|lapse| lapse.to.is_none());
+        let is_outdated = |oldest: &Arc<Block>| self.is_outdated(oldest, now_ms);
+        is_lapse_open
+            || self.bytes > self.share_at(level)
+            || self.blocks.values().next().is_some_and(is_outdated)
+    }
+
+    /// Records that the current operation changes a key.
+    #[inline]
+    pub(crate) fn record(&mut self, key: &[u8], before: Before<'_>, is_removal: bool) {
+        let before = match before {
+            Before::Value(value) if value.len() as u64 > self.share_bytes / CHANGE_PART => {
+                Before::OversizedValue
+            }
+            before => before,
+        };
+        let (at, author) = (self.latest(), std::mem::take(&mut self.author));
+        let change = Change { at, author: &author, key, before, is_removal };
+        match &mut self.held {
+            Some(held) => held.push(&change),
+            None => self.append(&change),
+        }
+        self.author = author;
+    }
+
+    /// Holds the next changes back, until [`Journal::release`].
+    #[inline]
+    pub(crate) fn hold(&mut self) {
+        self.held = self.is_on().then(Block::default);
+    }
+
+    /// Records the changes that were held back, or drops them.
+    #[inline]
+    pub(crate) fn release(&mut self, are_kept: bool) {
+        if let Some(held) = self.held.take().filter(|_| are_kept) {
+            held.changes().for_each(|change| self.append(&change));
+        }
+    }
+
+    fn append(&mut self, change: &Change<'_>) {
+        let last = self.blocks.last_key_value().map(|(_, last)| last);
+        if last.is_none_or(|last| self.is_closed(last, change.at)) {
+            let next = Block::with_room_of(last.map(Arc::as_ref));
+            self.bytes += next.bytes();
+            self.blocks.insert(self.head.next_block, Arc::new(next));
+            self.head.next_block += 1;
+        }
+        let Some(mut open) = self.blocks.last_entry() else { return };
+        let (number, block) = (*open.key(), Arc::make_mut(open.get_mut()));
+        let before = block.bytes();
+        block.push(change);
+        self.bytes += block.bytes() - before;
+        self.added_bytes += block.bytes() - before;
+        self.note_change(number);
+    }
+
+    fn is_closed(&self, block: &Block, now: Point) -> bool {
+        let first = block.first();
+        block.bytes() >= BLOCK_BYTES.min(self.share_bytes / BLOCK_PART)
+            || now.time_ms.saturating_sub(first.time_ms) > self.head.age_ms / BLOCK_PART
+            || first.index <= self.horizon().index
+    }
+
+    /// Erases the values of a key in some blocks.
+    pub(crate) fn forget(&mut self, Forget { key, recursive, blocks }: &Forget) {
+        for number in blocks {
+            self.rewrite(*number, |change| match change.has_value_of(key, *recursive) {
+                true => Some(Change { before: Before::Forgotten, ..change }),
+                false => Some(change),
+            });
+        }
+    }
+
+    fn rewrite(&mut self, number: u64, edit: impl FnMut(Change<'_>) -> Option<Change<'_>>) {
+        let Some(block) = self.blocks.get(&number) else { return };
+        let rewritten = Block::of(block.changes().filter_map(edit));
+        if rewritten.as_ref().is_none_or(|rewritten| rewritten.bytes() != block.bytes()) {
+            self.replace(number, rewritten);
+        }
+    }
+
+    /// Every change to a block but an append goes through here.
+    fn replace(&mut self, number: u64, block: Option<Block>) {
+        self.bytes += block.as_ref().map_or(0, Block::bytes);
+        let old = match block {
+            Some(block) => self.blocks.insert(number, Arc::new(block)),
+            None => self.blocks.remove(&number),
+        };
+        self.bytes -= old.map_or(0, |old| old.bytes());
+        self.note_change(number);
+    }
+
+    #[inline]
+    fn note_change(&mut self, number: u64) {
+        self.stored.note_change(number);
+        if let Some(outgoing) = &mut self.outgoing {
+            outgoing.insert(number);
+        }
+    }
+}
+
+impl Change<'_> {
+    fn has_value_of(&self, key: &[u8], is_recursive: bool) -> bool {
+        let is_meant = if is_recursive { covers(key, self.key) } else { key == self.key };
+        is_meant && matches!(self.before, Before::Value(_))
+    }
+}

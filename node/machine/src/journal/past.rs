@@ -1,0 +1,231 @@
+//! Reads the past. A [`Past`] is taken while the machine is locked, and searched afterwards, so no search holds up a write.
+//!
+//! A key that has changed since a moment was then what it was before the first of those changes. Any other key is as it is
+//! now. So a search also needs some of the tree, as it was when the `Past` was taken.
+
+mod changes;
+mod diff;
+mod list;
+
+use super::block::{Before, Block, Change, Value, fingerprint};
+use bytes::Bytes;
+use dtkv_contract::v1::key_state::{Gap, Kind};
+use dtkv_contract::v1::moment::At;
+use dtkv_contract::v1::{KeyState, Moment, Shard};
+use dtkv_node_base::peer_v1::{JournalHead, Lapse, Point};
+use std::collections::BTreeMap;
+use std::ops::Bound::{self, Excluded, Included};
+use std::sync::Arc;
+
+/// The index that stands for the present.
+const NOW: u64 = u64::MAX;
+
+/// Why the past cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unreadable {
+    /// There is no journal.
+    Off,
+    /// The moment is before this horizon.
+    BeforeHorizon(Point),
+    /// A restore or revival has lost the writes around the moment.
+    Lost(Lapse),
+    /// The journal lacks a value or the contents of a directory, as explained here.
+    Gap(String),
+}
+
+/// A journal at one index.
+pub struct Past {
+    head: JournalHead,
+    blocks: Vec<(u64, Arc<Block>)>,
+    shard: Option<Shard>,
+}
+
+impl Past {
+    pub(super) fn new(head: JournalHead, blocks: Vec<(u64, Arc<Block>)>, shard: Option<Shard>) -> Past {
+        Past { head, blocks, shard }
+    }
+
+    /// The earliest moment that can be read.
+    ///
+    /// # Errors
+    /// If the journal is off.
+    pub fn horizon(&self) -> Result<Point, Unreadable> {
+        self.head.horizon.filter(|_| self.head.age_ms > 0).ok_or(Unreadable::Off)
+    }
+
+    /// The size of the journal, which bounds the work of a search.
+    pub fn bytes(&self) -> u64 {
+        self.blocks.iter().map(|(_, block)| block.bytes()).sum()
+    }
+
+    /// An index at which the keys were as at this moment. The caller has checked that it is not in the future.
+    ///
+    /// # Errors
+    /// If the journal does not have the moment.
+    pub fn index_at(&self, moment: Moment) -> Result<u64, Unreadable> {
+        let horizon = self.horizon()?;
+        let (wanted, of): (u64, fn(Point) -> u64) = match moment.at {
+            None => return Ok(NOW),
+            Some(At::Index(index)) => (index, |point| point.index),
+            Some(At::TimeMs(time_ms)) => (time_ms, |point| point.time_ms),
+        };
+        if wanted < of(horizon) {
+            return Err(Unreadable::BeforeHorizon(horizon));
+        }
+        let is_within = |lapse: &&Lapse| {
+            lapse.from.is_some_and(|from| of(from) < wanted) && lapse.to.is_none_or(|to| wanted < of(to))
+        };
+        if let Some(lapse) = self.head.lapses.iter().find(is_within) {
+            return Err(Unreadable::Lost(*lapse));
+        }
+        let blocks = self.numbered_after(horizon.index);
+        let begun = blocks.partition_point(|(_, block)| of(block.first()) <= wanted);
+        let changes = blocks[..begun].last().into_iter().flat_map(|(_, block)| block.changes());
+        let last = changes.take_while(|change| of(change.at) <= wanted).last();
+        Ok(last.map_or(0, |change| change.at.index).max(horizon.index))
+    }
+
+    /// What a key was at an index, given what it is now.
+    pub fn state(&self, key: &[u8], index: u64, present: KeyState) -> KeyState {
+        self.undone(&[(key, index)]).pop().flatten().unwrap_or_else(|| unchanged(&present))
+    }
+
+    /// The numbers of the blocks that have values of a key, and the number of those values.
+    pub fn values_of(&self, key: &[u8], is_recursive: bool) -> (Vec<u64>, u64) {
+        let (mut numbers, mut values) = (Vec::new(), 0);
+        for (number, block) in self.blocks.iter().filter(|(_, block)| is_recursive || may_concern(block, key))
+        {
+            let is_meant =
+                |change: &Change<'_>| change.has_value_of(key, is_recursive) && self.is_own(change.key);
+            let count = block.changes().filter(is_meant).count();
+            numbers.extend((count > 0).then_some(number));
+            values += count as u64;
+        }
+        (numbers, values)
+    }
+
+    /// A parent keeps the changes of its child until it has shed them.
+    fn is_own(&self, key: &[u8]) -> bool {
+        !self.shard.as_ref().is_some_and(|shard| shard.excludes(key))
+    }
+
+    fn blocks_after(&self, index: u64) -> impl DoubleEndedIterator<Item = &Block> {
+        self.numbered_after(index).iter().map(|(_, block)| &**block)
+    }
+
+    fn numbered_after(&self, index: u64) -> &[(u64, Arc<Block>)] {
+        &self.blocks[self.blocks.partition_point(|(_, block)| block.last().index <= index)..]
+    }
+
+    fn changes_after(&self, index: u64) -> impl Iterator<Item = Change<'_>> {
+        self.blocks_after(index).flat_map(Block::changes).skip_while(move |change| change.at.index <= index)
+    }
+
+    /// What keys were at their indexes; None for those that have not changed since.
+    fn undone(&self, wanted: &[(&[u8], u64)]) -> Vec<Option<KeyState>> {
+        let mut search = Search::new(wanted);
+        for block in self.blocks_after(wanted.iter().map(|(_, index)| *index).min().unwrap_or(NOW)) {
+            if search.open == 0 {
+                break;
+            }
+            search.read(block);
+        }
+        search.found
+    }
+}
+
+fn may_concern(block: &Block, key: &[u8]) -> bool {
+    block.has_oversized_directory() || block.fingerprints().contains(&fingerprint(key))
+}
+
+/// Looks for the first change of each key after its index.
+struct Search<'a> {
+    /// For each key: its indexes, the highest first, each with its place in `found`.
+    waiting: BTreeMap<&'a [u8], Vec<(u64, usize)>>,
+    /// By fingerprint.
+    is_wanted: Vec<bool>,
+    found: Vec<Option<KeyState>>,
+    open: usize,
+}
+
+impl<'a> Search<'a> {
+    fn new(wanted: &[(&'a [u8], u64)]) -> Search<'a> {
+        let (is_wanted, found) = (vec![false; 1 << u16::BITS], vec![None; wanted.len()]);
+        let mut search = Search { waiting: BTreeMap::new(), is_wanted, found, open: 0 };
+        for (place, (key, index)) in wanted.iter().enumerate() {
+            search.waiting.entry(key).or_default().push((*index, place));
+            search.is_wanted[usize::from(fingerprint(key))] = true;
+            search.open += 1;
+        }
+        search.waiting.values_mut().for_each(|indexes| indexes.sort_unstable_by(|a, b| b.cmp(a)));
+        search
+    }
+
+    fn read(&mut self, block: &Block) {
+        let is_wanted = |fingerprint: &u16| self.is_wanted[usize::from(*fingerprint)];
+        if !block.has_oversized_directory() && !block.fingerprints().iter().any(is_wanted) {
+            return;
+        }
+        for (change, fingerprint) in block.changes().zip(block.fingerprints()) {
+            if self.is_wanted[usize::from(*fingerprint)] {
+                self.settle(Included(change.key), Included(change.key), &change, state_before);
+            }
+            if matches!(change.before, Before::OversizedDirectory) {
+                let [from, to] = [b'.', b'.' + 1].map(|byte| [change.key, &[byte]].concat());
+                self.settle(Included(&from), Excluded(&to), &change, |_| unknown());
+            }
+        }
+    }
+
+    /// Answers the waiting indexes before a change, for a range of keys.
+    fn settle(
+        &mut self,
+        from: Bound<&[u8]>,
+        to: Bound<&[u8]>,
+        change: &Change<'_>,
+        state: fn(&Change<'_>) -> KeyState,
+    ) {
+        for (_, indexes) in self.waiting.range_mut::<[u8], _>((from, to)) {
+            while let Some((_, place)) = indexes.pop_if(|(index, _)| *index < change.at.index) {
+                self.found[place] = Some(state(change));
+                self.open -= 1;
+            }
+        }
+    }
+}
+
+fn state_before(change: &Change<'_>) -> KeyState {
+    let (kind, gap) = match change.before {
+        Before::Value(Value::Packed(value)) => return KeyState::new(Some(Bytes::copy_from_slice(value))),
+        Before::Value(Value::Shared(value)) => {
+            return KeyState::new(Some(Bytes::from_owner(Arc::clone(value))));
+        }
+        Before::Absent => (Kind::Absent, Gap::None),
+        Before::Directory => (Kind::Directory, Gap::None),
+        Before::Forgotten => (Kind::Value, Gap::Forgotten),
+        Before::OversizedValue => (Kind::Value, Gap::TooLarge),
+        Before::OversizedDirectory => (Kind::Directory, Gap::TooLarge),
+    };
+    KeyState { kind: kind.into(), gap: gap.into(), ..KeyState::default() }
+}
+
+/// The state of a key below an oversized directory.
+fn unknown() -> KeyState {
+    KeyState { kind: Kind::Unknown.into(), gap: Gap::TooLarge.into(), ..KeyState::default() }
+}
+
+/// The past of a key that has not changed: its present, without what only the present has.
+fn unchanged(present: &KeyState) -> KeyState {
+    match present.exists() {
+        true => KeyState { kind: present.kind, value: present.value.clone(), ..KeyState::default() },
+        false => KeyState::default(),
+    }
+}
+
+/// About what a change adds to a page.
+fn bytes_of(change: &Change<'_>, keys_only: bool) -> usize {
+    match change.before {
+        Before::Value(value) if !keys_only => change.key.len() + value.len(),
+        _ => change.key.len(),
+    }
+}

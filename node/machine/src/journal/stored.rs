@@ -1,0 +1,138 @@
+//! The records of a journal: its head, and one for each block. They are frozen and drained like those of the tree.
+
+use super::Journal;
+use super::block::Block;
+use dtkv_node_base::disk_format::{JOURNAL_HEAD_KEY, decode_record, encode_record, journal_block_key};
+use dtkv_node_base::peer_v1::{JournalHead, Lapse, Point};
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::tally::{Checksum, Tally};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// What is on disk, and what has yet to get there.
+#[derive(Default)]
+pub(super) struct Stored {
+    changed: BTreeSet<u64>,
+    /// None for a block that is gone.
+    frozen: BTreeMap<u64, Option<Arc<Block>>>,
+    /// As it was frozen or loaded; empty if there was none.
+    head: Vec<u8>,
+    /// Of the blocks that were drained or loaded.
+    checksums: BTreeMap<u64, Checksum>,
+    tally: Tally,
+}
+
+impl Stored {
+    #[inline]
+    pub(super) fn note_change(&mut self, number: u64) {
+        self.changed.insert(number);
+    }
+
+    /// Returns whether the block had a record before.
+    fn note_record(&mut self, number: u64, record: Option<&[u8]>) -> bool {
+        let new = record.map(|record| Checksum::of(&journal_block_key(number), record));
+        let old = match new {
+            Some(checksum) => self.checksums.insert(number, checksum),
+            None => self.checksums.remove(&number),
+        };
+        self.tally.replace(old, new);
+        old.is_some()
+    }
+}
+
+/// Records to write and to delete, by their keys.
+#[derive(Debug, Default)]
+pub(crate) struct Drained {
+    pub changed: Vec<(Vec<u8>, Vec<u8>)>,
+    pub removed: Vec<Vec<u8>>,
+}
+
+impl Journal {
+    /// Every record with its key, in the order of the keys.
+    pub(crate) fn records(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+        let head = self.head_record().map(|record| (JOURNAL_HEAD_KEY.to_vec(), record));
+        let blocks =
+            self.blocks.iter().map(|(number, block)| (journal_block_key(*number).to_vec(), block.encode()));
+        head.into_iter().chain(blocks)
+    }
+
+    pub(super) fn head_record(&self) -> Option<Vec<u8>> {
+        self.exists().then(|| encode_record(&self.head))
+    }
+
+    pub(crate) fn freeze_dirty(&mut self) {
+        self.stored.head = self.head_record().unwrap_or_default();
+        for number in std::mem::take(&mut self.stored.changed) {
+            self.stored.frozen.insert(number, self.blocks.get(&number).cloned());
+        }
+    }
+
+    /// Drains frozen blocks of about this size. True if none are left.
+    pub(crate) fn drain_frozen(&mut self, mut room: usize, into: &mut Drained) -> bool {
+        while room > 0
+            && let Some((number, block)) = self.stored.frozen.pop_first()
+        {
+            let (key, record) = (journal_block_key(number).to_vec(), block.map(|block| block.encode()));
+            let record = record.filter(|_| !planted::has(Mistake::JournalNotSaved));
+            room = room.saturating_sub(key.len() + record.as_ref().map_or(0, Vec::len));
+            let was_stored = self.stored.note_record(number, record.as_deref());
+            match record {
+                Some(record) => into.changed.push((key, record)),
+                None if was_stored => into.removed.push(key),
+                None => {}
+            }
+        }
+        self.stored.frozen.is_empty()
+    }
+
+    /// Adds the frozen head, which comes with the last piece.
+    pub(crate) fn drain_head(&self, into: &mut Drained) {
+        if !self.stored.head.is_empty() {
+            into.changed.push((JOURNAL_HEAD_KEY.to_vec(), self.stored.head.clone()));
+        }
+    }
+
+    pub(crate) fn tally(&self) -> Tally {
+        let mut tally = self.stored.tally;
+        if !self.stored.head.is_empty() {
+            tally.add(&JOURNAL_HEAD_KEY, &self.stored.head);
+        }
+        tally
+    }
+
+    /// None if the record is damaged.
+    pub(crate) fn load_head(&mut self, record: &[u8]) -> Option<()> {
+        self.head = decode_head(record)?;
+        self.stored.head = record.to_vec();
+        Some(())
+    }
+
+    /// None if the record is damaged, or the head does not know it.
+    pub(crate) fn load_block(&mut self, number: u64, record: &[u8]) -> Option<()> {
+        let block = Block::decode(record).filter(|_| number < self.head.next_block)?;
+        self.bytes += block.bytes();
+        self.blocks.insert(number, Arc::new(block));
+        self.stored.note_record(number, Some(record));
+        Some(())
+    }
+}
+
+/// Refuses fields of later releases, which the next checkpoint would lose.
+pub(super) fn decode_head(record: &[u8]) -> Option<JournalHead> {
+    decode_record(record)
+        .ok()
+        .filter(|head: &JournalHead| head.limits_index > 0 && encode_record(head) == record)
+}
+
+/// The head for the next generation of the group, which may lack the writes after `complete_at_ms` and after its last entry.
+/// None if it stays as it is.
+pub(crate) fn interrupted(record: &[u8], complete_at_ms: u64) -> Option<Vec<u8>> {
+    let mut head = decode_head(record).filter(|head| head.age_ms > 0)?;
+    if head.lapses.last().is_some_and(|lapse| lapse.to.is_none()) {
+        return None;
+    }
+    let latest = head.latest?;
+    let from = Point { time_ms: latest.time_ms.max(complete_at_ms), ..latest };
+    head.lapses.push(Lapse { from: Some(from), to: None });
+    Some(encode_record(&head))
+}

@@ -1,0 +1,126 @@
+//! Records the changes of permanent keys in the [journal](crate::journal). Expiries, locks and the steps of a split never
+//! come here, and neither do the implicit directories above partitions.
+
+use super::node::{Body, NewNode, Node};
+use super::slab::Slot;
+use super::{ApplyContext, Tree};
+use crate::journal::{Before, Journal, Value};
+use dtkv_contract::history::REMOVED_NODES_MAX;
+use dtkv_node_base::peer_v1::Point;
+use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::work;
+
+/// About what a change takes in the journal besides its key and value.
+const CHANGE_BYTES: usize = 8;
+
+impl ApplyContext {
+    pub(crate) fn point(self) -> Point {
+        Point { index: self.index, time_ms: self.time_ms }
+    }
+}
+
+impl Tree {
+    /// The journal.
+    #[inline]
+    pub fn journal(&self) -> &Journal {
+        &self.journal
+    }
+
+    /// Whether the journal needs an entry at this time, even if nobody writes.
+    pub fn journal_needs_entry(&self, now_ms: u64) -> bool {
+        self.journal.needs_entry(now_ms, self.journal_level())
+    }
+
+    /// The level by which the shard gets its share of the journal's size. While it still has the changes of other shards,
+    /// trimming to that share would cost it its own.
+    pub(super) fn journal_level(&self) -> u32 {
+        self.shard().filter(|_| !self.has_foreign).map_or(0, |shard| shard.level)
+    }
+
+    /// Whether the journal could not keep all that is below a key, if it were removed now.
+    pub fn is_removal_too_large(&self, key: &[u8]) -> bool {
+        let slot = self.find_own(key).filter(|slot| self.is_permanent(&self.slab[*slot]));
+        slot.is_some_and(|slot| self.removed_with(slot, &mut { REMOVED_NODES_MAX }).is_none())
+    }
+
+    /// Whether a node is neither temporary nor part of a lock, nor below a temporary directory.
+    #[inline]
+    pub(super) fn is_permanent(&self, node: &Node) -> bool {
+        !node.lock && node.ttl.is_none() && (self.ttl_count() == 0 || !self.is_temp_or_below(node.parent))
+    }
+
+    /// To be called before a node and its missing parents are created.
+    #[inline]
+    pub(super) fn record_creation(&mut self, above: Slot, key: &[u8], new: &NewNode<'_>) {
+        if !self.journal.is_on() || !self.is_permanent(&self.slab[above]) {
+            return;
+        }
+        let known = self.slab[above].key.len();
+        for dot in memchr::memchr_iter(b'.', key).filter(|dot| *dot > known) {
+            if !self.is_above_partitions(&key[..dot]) {
+                self.journal.record(&key[..dot], Before::Absent, false);
+            }
+        }
+        if !new.lock && new.ttl.is_none() {
+            self.journal.record(key, Before::Absent, false);
+        }
+    }
+
+    /// To be called before a value is overwritten.
+    #[inline]
+    pub(super) fn record_overwrite(&mut self, slot: Slot) {
+        let node = &self.slab[slot];
+        if self.journal.is_on() && self.is_permanent(node) {
+            self.journal.record(&node.key, before(node), false);
+        }
+    }
+
+    /// To be called before a node is removed with everything below it.
+    #[inline]
+    pub(super) fn record_removal(&mut self, slot: Slot) {
+        if !self.journal.is_on() || !self.is_permanent(&self.slab[slot]) {
+            return;
+        }
+        let mut nodes_left = self.recordable_nodes;
+        let below = self.removed_with(slot, &mut nodes_left);
+        self.recordable_nodes = nodes_left;
+        let node = &self.slab[slot];
+        let Some(below) = below else {
+            return self.journal.record(&node.key, Before::OversizedDirectory, true);
+        };
+        for below in below.into_iter().filter(|_| !planted::has(Mistake::RemovedContentsNotRecorded)) {
+            self.journal.record(&self.slab[below].key, before(&self.slab[below]), true);
+        }
+        self.journal.record(&node.key, before(node), true);
+    }
+
+    /// The permanent nodes below a permanent one; None if they are too many or too large. All replicas must agree, so this
+    /// cannot use [`Tree::below`].
+    fn removed_with(&self, slot: Slot, nodes_left: &mut usize) -> Option<Vec<Slot>> {
+        let mut bytes_left = self.journal.change_bytes_max(self.journal_level());
+        let (mut below, mut next, mut visited) = (Vec::new(), Some(slot), 0);
+        while let Some(dir) = next {
+            *nodes_left = nodes_left.checked_sub(self.slab[dir].child_count())?;
+            for child in self.slab[dir].children().into_iter().flat_map(|children| children.iter()) {
+                work::add(1);
+                let node = &self.slab[child];
+                if !node.lock && node.ttl.is_none() {
+                    let bytes = CHANGE_BYTES + node.key.len() + node.body.value_len();
+                    bytes_left = bytes_left.checked_sub(bytes as u64)?;
+                    below.push(child);
+                }
+            }
+            next = below.get(visited).copied();
+            visited += 1;
+        }
+        Some(below)
+    }
+}
+
+#[inline]
+fn before(node: &Node) -> Before<'_> {
+    match &node.body {
+        Body::Value(value) => Before::Value(Value::Shared(value)),
+        Body::Dir(_) => Before::Directory,
+    }
+}

@@ -1,0 +1,45 @@
+//! A replica's part in keeping the journal of a shard. `node/docs/design/journal.md` describes the whole.
+
+use super::Group;
+use bytes::Bytes;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::peer_v1::{JournalStep, ShardNote, journal_step};
+use dtkv_node_machine::tree::Tree;
+use prost::Message;
+use std::time::Instant;
+
+impl Group {
+    /// Whether this replica's journal is on, so that writes need their authors.
+    #[inline]
+    pub fn is_recording(&self) -> bool {
+        self.0.replica.is_recording()
+    }
+
+    /// Whether the replica has a journal, even one that is off and only has blocks to drop.
+    pub fn has_journal(&self) -> bool {
+        self.0.replica.has_journal()
+    }
+
+    /// Calls `read` with the tree as this replica has it now, and returns the result with the applied index.
+    ///
+    /// # Errors
+    /// While a snapshot is being installed, and while the replica is damaged.
+    pub fn look<T>(&self, read: impl FnOnce(&Tree) -> T) -> Result<(T, u64), Failure> {
+        let state = self.0.replica.state()?;
+        Ok((read(&state.machine.tree), state.applied_index()))
+    }
+
+    /// Commits a step for the journal. Without one, the entry only trims it.
+    ///
+    /// # Errors
+    /// Those of a write.
+    pub async fn commit_journal_step(
+        &self,
+        step: Option<journal_step::Step>,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let note = self.check_stamp(0, true)?.ok_or_else(|| self.wrong_shard("is not a shard"))?;
+        let note = ShardNote { journal_step: JournalStep { step }.encode_to_vec().into(), ..note };
+        self.write_entry(Bytes::new(), 0, Some(note), deadline).await.map(drop)
+    }
+}
