@@ -14,6 +14,7 @@
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <grpc.version>1.85.1</grpc.version>
+    <!-- What users get. .mvn/maven.config builds with the oldest version, because classes refuse any older runtime. -->
     <protobuf.version>4.36.2</protobuf.version>
   </properties>
 
@@ -89,7 +90,7 @@
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.6.1</version>
-        <configuration><argLine>-XX:TieredStopAtLevel=1</argLine></configuration>
+        <configuration><argLine>-XX:TieredStopAtLevel=1 -Djdk.net.hosts.file=src/test/hosts</argLine></configuration>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
@@ -99,6 +100,31 @@
             <manifestEntries><Automatic-Module-Name>dev.dtkv</Automatic-Module-Name></manifestEntries>
           </archive>
         </configuration>
+      </plugin>
+      <plugin>
+        <artifactId>maven-source-plugin</artifactId>
+        <version>3.4.0</version>
+        <executions>
+          <execution>
+            <goals><goal>jar-no-fork</goal></goals>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-javadoc-plugin</artifactId>
+        <version>3.12.0</version>
+        <configuration>
+          <!-- The generated messages would make most of it. The jar with the sources has their comments. -->
+          <excludePackageNames>dev.dtkv.v1</excludePackageNames>
+          <doclint>all,-missing</doclint>
+          <detectOfflineLinks>false</detectOfflineLinks>
+          <additionalJOption>-J-XX:TieredStopAtLevel=1</additionalJOption>
+        </configuration>
+        <executions>
+          <execution>
+            <goals><goal>jar</goal></goals>
+          </execution>
+        </executions>
       </plugin>
       <plugin>
         <artifactId>maven-install-plugin</artifactId>
@@ -117,6 +143,7 @@
           <consoleOutput>true</consoleOutput>
           <sourceDirectories>
             <sourceDirectory>${project.basedir}/src</sourceDirectory>
+            <sourceDirectory>${project.basedir}/spring-boot/src</sourceDirectory>
             <sourceDirectory>${project.basedir}/../examples/java</sourceDirectory>
           </sourceDirectories>
         </configuration>

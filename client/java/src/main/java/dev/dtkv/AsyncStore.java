@@ -3,6 +3,7 @@ package dev.dtkv;
 import com.google.protobuf.ByteString;
 import dev.dtkv.v1.Code;
 import dev.dtkv.v1.CompareAndSetRequest;
+import dev.dtkv.v1.GetAtRequest;
 import dev.dtkv.v1.GetRequest;
 import dev.dtkv.v1.GetResponse;
 import dev.dtkv.v1.KvGrpc;
@@ -42,21 +43,37 @@ public final class AsyncStore {
   <T> CompletableFuture<T> get(String key, Function<GetResponse, T> result) {
     var request = GetRequest.newBuilder()
         .setGroupId(target.group).setKey(Keys.encode(key)).setConsistency(settings.consistency()).build();
-    return run(call -> call.send(KvGrpc.getGetMethod(), request).thenApply(result));
+    return read(call -> call.send(KvGrpc.getGetMethod(), request).thenApply(result));
   }
 
   /** See {@link Store#page}. */
   public CompletableFuture<Listing.Page> page(Listing listing) {
-    return page(listing, page -> {
-      RefusedException.check(page.getCode(), Keys.decode(listing.request.getKey()), Code.NOT_FOUND);
-      var nodes = page.getNodesList().stream().map(Node::of).toList();
-      return new Listing.Page(nodes, page.getIndex(), page.getContinuation());
-    });
+    return page(listing, listing::pageOf);
   }
 
   <T> CompletableFuture<T> page(Listing listing, Function<ListResponse, T> result) {
     var request = listing.request.toBuilder().setGroupId(target.group).setConsistency(settings.consistency()).build();
-    return run(call -> call.send(KvGrpc.getListMethod(), request).thenApply(result));
+    return read(call -> call.send(KvGrpc.getListMethod(), request).thenApply(result));
+  }
+
+  /** See {@link Store#getAt}. */
+  public CompletableFuture<Optional<Node>> getAt(String key, Moment moment) {
+    var request = GetAtRequest.newBuilder().setGroupId(target.group).setKey(Keys.encode(key))
+        .setConsistency(settings.consistency()).setMoment(moment.wire).build();
+    return read(call -> call.send(KvGrpc.getGetAtMethod(), request)
+        .thenApply(response -> Node.found(response.getCode(), key, response.getNode())));
+  }
+
+  /** See {@link Store#pageAt}. */
+  public CompletableFuture<Listing.Page> pageAt(Listing listing, Moment moment) {
+    var request = listing.at(moment).setGroupId(target.group).setConsistency(settings.consistency()).build();
+    return read(call -> call.send(KvGrpc.getListAtMethod(), request).thenApply(listing::pageOf));
+  }
+
+  /** See {@link Store#historyPage}. */
+  public CompletableFuture<History.Page> historyPage(History history) {
+    var request = history.request.toBuilder().setGroupId(target.group).setConsistency(settings.consistency()).build();
+    return read(call -> call.send(KvGrpc.getListChangesMethod(), request).thenApply(History.Page::of));
   }
 
   /** See {@link Store#put(String, String)}. */
@@ -109,24 +126,24 @@ public final class AsyncStore {
   public CompletableFuture<Txn.Result> txn(Txn txn) {
     var request = txn.toRequest(settings).setGroupId(target.group);
     settings.guard().ifPresent(request::setGuard);
-    return run(call -> call.write(target.sequences, KvGrpc.getTxnMethod(),
+    return run(true, call -> call.write(target.sequences, KvGrpc.getTxnMethod(),
         session -> request.setSession(session).build(), TxnResponse::getCode, TxnResponse::getLowestSequence)
         .thenApply(Txn.Result::of));
   }
 
   /** See {@link Store#batchGet}. */
   public CompletableFuture<List<Optional<Node>>> batchGet(List<String> keys) {
-    return run(new Batch(settings, keys)::get);
+    return read(new Batch(settings, keys)::get);
   }
 
   /** See {@link Store#batchPut}. */
   public CompletableFuture<List<Code>> batchPut(List<? extends Map.Entry<String, ByteString>> items) {
-    return run(new Batch(settings, items.stream())::put);
+    return run(true, new Batch(settings, items.stream())::put);
   }
 
   /** See {@link Store#batchRemove}. */
   public CompletableFuture<List<Code>> batchRemove(List<String> keys) {
-    return run(new Batch(settings, keys)::remove);
+    return run(true, new Batch(settings, keys)::remove);
   }
 
   /** See {@link Store#register}. */
@@ -151,14 +168,18 @@ public final class AsyncStore {
 
   private <Q, T> CompletableFuture<T> write(
       MethodDescriptor<Q, WriteResponse> method, Function<Session, Q> request, Function<WriteResponse, T> result) {
-    return run(call -> call
+    return run(true, call -> call
         .write(target.sequences, method, request, WriteResponse::getCode, WriteResponse::getLowestSequence)
         .thenApply(result));
   }
 
+  private <T> CompletableFuture<T> read(Function<Call, CompletableFuture<T>> body) {
+    return run(false, body);
+  }
+
   /** Blocking calls bypass the threads for stages, so that a stage can make them even if all of those are busy. */
-  private <T> CompletableFuture<T> run(Function<Call, CompletableFuture<T>> body) {
-    var result = settings.run(body);
+  private <T> CompletableFuture<T> run(boolean isWrite, Function<Call, CompletableFuture<T>> body) {
+    var result = settings.run(isWrite, body);
     return isForUser ? Tasks.forUser(result) : result;
   }
 }

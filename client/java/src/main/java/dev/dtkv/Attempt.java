@@ -30,15 +30,15 @@ final class Attempt<R> extends ClientCall.Listener<R> {
 
   /** Completes after the last response, also if the call has succeeded. */
   final CompletableFuture<Failure> ended = new CompletableFuture<>();
+  final Link link;
   private final Connection connection;
-  private final Connection.Link link;
   private final Consumer<R> receiver;
   private ClientCall<?, R> call;
   private volatile boolean wasSent;
 
-  Attempt(Connection connection, Consumer<R> receiver) {
+  Attempt(Connection connection, Link link, Consumer<R> receiver) {
     this.connection = connection;
-    this.link = connection.link();
+    this.link = link;
     this.receiver = receiver;
   }
 
@@ -46,7 +46,7 @@ final class Attempt<R> extends ClientCall.Listener<R> {
     return TRANSIENT.contains(reason);
   }
 
-  /** These end a call, but another node may do better. */
+  /** These are not worth waiting for, but another node may do better. */
   static boolean blamesNode(Reason reason) {
     return reason == Reason.INTERNAL || reason == Reason.GROUP_NOT_FOUND;
   }
@@ -59,12 +59,12 @@ final class Attempt<R> extends ClientCall.Listener<R> {
     var metadata = new Metadata();
     headers.forEach((name, value) -> metadata.put(header(name), value));
     Optional.ofNullable(connection.clusterId.get()).ifPresent(id -> metadata.put(CLUSTER_ID, id));
-    if (!link.credentials().token().isEmpty()) {
-      metadata.put(header("authorization"), "Bearer " + link.credentials().token());
+    if (!link.credentials.token().isEmpty()) {
+      metadata.put(header("authorization"), "Bearer " + link.credentials.token());
     }
     // A watch or a release must outlive the gRPC request that the calling thread may be serving.
     Context.ROOT.run(() -> {
-      var started = link.channel().newCall(
+      var started = link.channel.newCall(
           method, options.withCompression(connection.gzip ? "gzip" : null).withStreamTracerFactory(new Tracer()));
       call = started;
       started.start(this, metadata);
@@ -82,11 +82,6 @@ final class Attempt<R> extends ClientCall.Listener<R> {
     call.cancel("the stream is closed", null);
   }
 
-  /** For how long no call on this connection has had a response. */
-  long silence() {
-    return Tasks.now() - link.answeredAt().get();
-  }
-
   void leaveNode(Failure failure) {
     connection.leave(link, failure.getMessage());
   }
@@ -98,7 +93,7 @@ final class Attempt<R> extends ClientCall.Listener<R> {
 
   @Override
   public void onMessage(R response) {
-    link.answeredAt().set(Tasks.now());
+    link.noteAnswer();
     receiver.accept(response);
   }
 
@@ -121,7 +116,7 @@ final class Attempt<R> extends ClientCall.Listener<R> {
   }
 
   private Failure fromTransport(Status status) {
-    var message = new StringBuilder("no answer from ").append(link.address().getAuthority());
+    var message = new StringBuilder("no answer from ").append(link.address);
     message.append(": ").append(Objects.requireNonNullElse(status.getDescription(), status.getCode()));
     for (var cause = status.getCause(); cause != null; cause = cause.getCause()) {
       message.append(cause.getCause() == null ? ": " + cause.getMessage() : "");

@@ -150,18 +150,34 @@ final class Batch {
   /** The parts of a partition share a lane, so that they are applied in order. */
   private CompletableFuture<Void> sendInLanes(
       Collection<List<Integer>> partitions, Function<List<Integer>, CompletableFuture<Void>> send) {
-    var lanes = new ArrayDeque<CompletableFuture<Void>>(Collections.nCopies(PARTS_AT_ONCE, completedFuture(null)));
-    for (var positions : partitions) {
+    var parts = partitions.stream().map(this::parts).toList();
+    long largest = parts.stream().flatMap(List::stream).mapToLong(this::bytes).max().orElse(0);
+    // Parts that share a slow link would all run out of time together.
+    int count = (int) Math.max(1, Math.min(PARTS_AT_ONCE, BYTES_MAX / Math.max(1, largest)));
+    var lanes = new ArrayDeque<CompletableFuture<Void>>(Collections.nCopies(count, completedFuture(null)));
+    for (var partition : parts) {
       var lane = lanes.remove();
-      int from = 0;
-      while (from < positions.size()) {
-        var part = part(positions, from);
+      for (var part : partition) {
         lane = lane.thenCompose(previous -> send.apply(part));
-        from += part.size();
       }
       lanes.add(lane);
     }
     return CompletableFuture.allOf(lanes.toArray(CompletableFuture<?>[]::new));
+  }
+
+  private List<List<Integer>> parts(List<Integer> positions) {
+    var parts = new ArrayList<List<Integer>>();
+    int from = 0;
+    while (from < positions.size()) {
+      var part = part(positions, from);
+      parts.add(part);
+      from += part.size();
+    }
+    return parts;
+  }
+
+  private long bytes(List<Integer> part) {
+    return part.stream().map(items::get).mapToLong(item -> item.getKey().size() + item.getValue().size()).sum();
   }
 
   /** As many positions as fit into one request, and at least one. */

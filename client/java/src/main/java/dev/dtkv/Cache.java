@@ -7,36 +7,43 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.SortedMap;
-import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
- * A copy of the values at or below a key, without directories and locks. It lags behind the store, and keeps its last
- * state during an outage. After a permanent failure or closing, reads throw. It is safe for all threads.
+ * A copy of the values at or below a key, without directories and locks. It shows each write as a whole, and lags
+ * behind the store. During an outage or a refusal it keeps its last state, and keeps trying. After closing, reads
+ * throw. It is safe for all threads.
  */
 public final class Cache implements Subscription {
-  private final Watch watch;
-  private final SortedMap<String, ByteString> values = new TreeMap<>();
+  private static final long RETRY_MS = 1_000;
+  // A listing may have to wait for a progress report, which a quiet stream sends rarely.
+  private static final long PROGRESS_MS = 10_000;
+
+  private final Tracker tracker;
+  private final boolean outlivesRefusals;
+  private final Copy copy = new Copy();
   private final List<Runnable> listeners = new ArrayList<>();
   private final CompletableFuture<Void> ended;
+  private volatile Optional<String> problem = Optional.empty();
+  private Optional<String> lastWarning = Optional.empty();
 
-  Cache(Watch watch) {
-    this.watch = watch;
-    apply(watch.nextEvents());
+  Cache(Tracker tracker, long timeout, boolean outlivesRefusals) {
+    this.tracker = tracker;
+    this.outlivesRefusals = outlivesRefusals;
+    load(timeout);
     ended = Tasks.spawn(this::run);
     if (ended.isCompletedExceptionally()) {
-      watch.close();
       Tasks.await(ended);
     }
   }
 
-  /** The value of a full key. */
-  public synchronized Optional<ByteString> get(String key) {
-    checkHealth();
-    return Optional.ofNullable(values.get(key));
+  /** The value of a full key. A write may come between two reads; {@link #snapshot} has all values of one moment. */
+  public Optional<ByteString> get(String key) {
+    checkOpen();
+    return copy.get(key);
   }
 
   /** The value of a full key, as UTF-8. */
@@ -44,15 +51,25 @@ public final class Cache implements Subscription {
     return get(key).map(ByteString::toStringUtf8);
   }
 
-  /** A copy of all values by their full keys. */
-  public synchronized SortedMap<String, ByteString> snapshot() {
-    checkHealth();
-    return new TreeMap<>(values);
+  /** A copy of all values by their full keys. It has all of a write, or nothing of it. */
+  public SortedMap<String, ByteString> snapshot() {
+    checkOpen();
+    return copy.snapshot();
+  }
+
+  /** Whether the cache follows the store now. It notices a silent node only after two progress intervals. */
+  public boolean isCurrent() {
+    return problem().isEmpty();
+  }
+
+  /** Why the cache is behind: a failure, a refusal, a new listing, or a missing shard. Empty while it is current. */
+  public Optional<String> problem() {
+    return tracker.isClosed() ? Optional.of("the cache or its client is closed") : problem;
   }
 
   /** The shards whose changes are held up, while those of the others arrive. */
   public List<Integer> missingShards() {
-    return watch.missingShards();
+    return tracker.missingShards();
   }
 
   /** Calls the listener now, and after changes. Listeners run one at a time, and the cache waits for them. */
@@ -78,34 +95,72 @@ public final class Cache implements Subscription {
     });
   }
 
-  private void run() {
-    try (watch) {
-      for (var events = watch.nextEvents(); !events.isEmpty(); events = watch.nextEvents()) {
-        apply(events);
-        synchronized (listeners) {
-          List.copyOf(listeners).forEach(this::call);
+  private void load(long timeout) {
+    copy.apply(tracker.list());
+    long deadline = Tasks.now() + timeout + PROGRESS_MS;
+    while (copy.isLoading()) {
+      if (Tasks.now() >= deadline) {
+        throw new DidNotHappenException(Reason.TIMEOUT, "the cache of " + tracker.key
+            + " has not caught up with its listing in time; allow more with withTimeout", null);
+      }
+      try {
+        copy.apply(tracker.next(deadline));
+      } catch (DtkvException error) {
+        if (tracker.isClosed() || !tracker.mayPass(error)) {
+          throw error;
         }
       }
-    } catch (DtkvException error) {
-      Tasks.LOG.log(Level.ERROR, "the cache of {0} has stopped: {1}", watch.key, error.problem);
-      throw error;
     }
   }
 
-  private synchronized void apply(List<Event> events) {
-    for (var event : events) {
-      if (event instanceof Event.Resync resync) {
-        values.clear();
-        resync.nodes().stream().filter(node -> !node.isDirectory() && !node.isLock())
-            .forEach(node -> values.put(node.key(), node.value()));
-      } else if (event instanceof Event.Change change && !change.isLock()) {
-        if (change.kind() == Event.Kind.PUT) {
-          values.put(change.key(), change.value());
-        } else if (change.kind() != Event.Kind.OTHER) {
-          values.remove(change.key());
+  private void run() {
+    try (tracker) {
+      while (!tracker.isClosed()) {
+        try {
+          take(tracker.next(Long.MAX_VALUE));
+        } catch (RuntimeException error) {
+          recover(error);
         }
       }
     }
+  }
+
+  private void take(Update update) {
+    boolean hasChanged = copy.apply(update);
+    if (copy.isLoading() || update instanceof Update.Events response && response.cursor().isEmpty()) {
+      problem = Optional.of("the cache is loading its keys again");
+    } else if (!missingShards().isEmpty()) {
+      problem = Optional.of("the changes of the shards " + missingShards() + " are held up");
+    } else {
+      problem = Optional.empty();
+    }
+    if (update instanceof Update.Events && lastWarning.isPresent()) {
+      lastWarning = Optional.empty();
+      Tasks.LOG.log(Level.INFO, "the cache of {0} follows the store again", tracker.key);
+    }
+    if (hasChanged) {
+      synchronized (listeners) {
+        List.copyOf(listeners).forEach(this::call);
+      }
+    }
+  }
+
+  private void recover(RuntimeException error) {
+    // If a listener has left the flag set, every wait would fail.
+    Thread.interrupted();
+    problem = Optional.of(error instanceof DtkvException failure ? failure.problem : error.toString());
+    if (tracker.isClosed() || tracker.mayPass(error)) {
+      return;
+    }
+    if (!outlivesRefusals) {
+      Tasks.LOG.log(Level.ERROR, "the observer of {0} has stopped: {1}", tracker.key, problem.get());
+      throw error;
+    }
+    if (!problem.equals(lastWarning)) {
+      lastWarning = problem;
+      Tasks.LOG.log(Level.WARNING, "the cache of {0} is behind, and keeps trying: {1}", tracker.key, problem.get());
+    }
+    tracker.listAgainAfter(RETRY_MS);
   }
 
   private void call(Runnable listener) {
@@ -113,18 +168,14 @@ public final class Cache implements Subscription {
       listener.run();
     } catch (RuntimeException error) {
       // Closing makes the reads of a running listener throw.
-      var level = watch.isClosed() ? Level.DEBUG : Level.WARNING;
-      Tasks.LOG.log(level, "a listener of the cache of " + watch.key + " has failed", error);
+      var level = tracker.isClosed() ? Level.DEBUG : Level.WARNING;
+      Tasks.LOG.log(level, "a listener of the cache of " + tracker.key + " has failed", error);
     }
   }
 
-  private void checkHealth() {
-    if (ended.isCompletedExceptionally()) {
-      Tasks.await(ended);
-    }
-    if (watch.isClosed()) {
-      throw watch.cause != null ? watch.cause
-          : new DidNotHappenException(Reason.UNSPECIFIED, "the cache or its client is closed; open a new one", null);
+  private void checkOpen() {
+    if (tracker.isClosed()) {
+      throw new DidNotHappenException(Reason.UNSPECIFIED, "the cache or its client is closed; open a new one", null);
     }
   }
 
@@ -135,6 +186,6 @@ public final class Cache implements Subscription {
 
   @Override
   public void close() {
-    watch.close();
+    tracker.close();
   }
 }

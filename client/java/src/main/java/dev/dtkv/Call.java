@@ -23,14 +23,16 @@ final class Call {
   private static final int REQUEST_BYTES_PER_MS = 80;
 
   private final Connection connection;
+  private final Search search;
   private final Map<String, String> headers;
   private final long timeout;
   private final long deadline;
   private volatile boolean isStopped;
   private volatile long sentAt;
 
-  Call(Connection connection, Map<String, String> headers, long timeout) {
+  Call(Connection connection, Search search, Map<String, String> headers, long timeout) {
     this.connection = connection;
+    this.search = search;
     this.headers = headers;
     this.timeout = timeout;
     this.deadline = Tasks.now() + timeout;
@@ -83,6 +85,7 @@ final class Call {
     private final Function<Boolean, Q> request;
     private long patience = Math.max(ATTEMPT_MS_MIN, Math.min(ATTEMPT_MS_MAX, timeout / 3));
     private int failures;
+    private int misses;
     private boolean isUnknown;
     private Failure last = Failure.newBuilder().setReason(Reason.TIMEOUT).setMessage("no time was left").build();
 
@@ -111,7 +114,7 @@ final class Call {
       }
       sentAt = began;
       long limit = Math.min(patience, deadline - began);
-      var attempt = new Attempt<R>(connection, result::complete);
+      var attempt = new Attempt<R>(connection, connection.link(), result::complete);
       var options = CallOptions.DEFAULT.withDeadlineAfter(limit, MILLISECONDS);
       attempt.send(method, request.apply(isUnknown), headers, options);
       attempt.ended.thenAccept(failure -> {
@@ -124,20 +127,20 @@ final class Call {
     private void recover(Attempt<R> attempt, Failure failure, long limit, boolean hasTimedOut) {
       // A later definite failure says nothing about this attempt.
       isUnknown |= isWrite && failure.getOutcomeUnknown();
-      if (Attempt.blamesNode(failure.getReason())) {
+      if (failure.getReason() == Reason.INTERNAL) {
         attempt.leaveNode(failure);
       }
-      if (!Attempt.isTransient(failure.getReason())) {
+      boolean isSearching = failure.getReason() == Reason.GROUP_NOT_FOUND && search.continuesAfter(++misses);
+      if (!isSearching && !Attempt.isTransient(failure.getReason())) {
         result.completeExceptionally(error(failure.getReason(), failure.getReason() + ": " + failure.getMessage()));
         return;
       }
       Tasks.LOG.log(Level.DEBUG, "retrying {0}: {1}", method.getBareMethodName(), failure.getMessage());
-      // An attempt that had hardly any time is no evidence against the node, unless that has long been silent.
-      boolean wasCutShort = hasTimedOut && limit < ATTEMPT_MS_MIN;
-      if (!wasCutShort || failures == 0) {
+      // An attempt that had hardly any time says less than the failure before it.
+      if (!hasTimedOut || limit >= ATTEMPT_MS_MIN || failures == 0) {
         last = failure;
       }
-      if ((!wasCutShort || attempt.silence() >= ATTEMPT_MS_MAX) && failure.getReason() != Reason.OVERLOADED) {
+      if (failure.getReason() != Reason.OVERLOADED && (!hasTimedOut || seemsDead(attempt.link, limit))) {
         attempt.leaveNode(failure);
       }
       if (hasTimedOut) {
@@ -147,6 +150,11 @@ final class Call {
       }
       long pause = Tasks.backoff(failures++) + failure.getRetryAfterMs();
       Tasks.after(Math.min(pause, deadline - Tasks.now()), this::start);
+    }
+
+    /** The caller's deadline is no evidence against a node, and a new connection needs time for its handshakes. */
+    private boolean seemsDead(Link link, long limit) {
+      return link.silence() >= ATTEMPT_MS_MAX || link.hasAnswered && limit == patience && limit < timeout;
     }
 
     DtkvException error(Reason reason, String problem) {

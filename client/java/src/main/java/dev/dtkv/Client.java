@@ -3,7 +3,8 @@ package dev.dtkv;
 import com.google.protobuf.ByteString;
 import dev.dtkv.v1.AdminGrpc;
 import dev.dtkv.v1.WhoAmIRequest;
-import java.net.URI;
+import io.grpc.ClientInterceptor;
+import io.grpc.ManagedChannelBuilder;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -14,6 +15,7 @@ import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /** A connection to a cluster. It is safe for all threads; a process needs only one. */
@@ -27,12 +29,12 @@ public final class Client implements AutoCloseable {
   private volatile boolean isClosed;
 
   private Client(Builder builder) {
-    var addresses = builder.addresses.stream().map(Client::parse).distinct().toList();
-    connection = new Connection(addresses, builder.credentials, builder.gzip);
+    var addresses = Address.parseAll(builder.addresses);
+    connection = new Connection(addresses, builder.credentials, builder.gzip, builder.channel);
     label = builder.label;
     timeout = builder.timeout;
     try {
-      var call = new Call(connection, Map.of(), timeout);
+      var call = new Call(connection, new Search(connection), Map.of(), timeout);
       var identity = call.send(AdminGrpc.getWhoAmIMethod(), WhoAmIRequest.getDefaultInstance());
       ownerPrefix = Tasks.await(identity).getOwnerPrefix();
     } catch (RuntimeException error) {
@@ -111,13 +113,6 @@ public final class Client implements AutoCloseable {
     return ownerPrefix.concat(random.substring(ownerPrefix.size()));
   }
 
-  private static URI parse(String address) {
-    if (!address.strip().matches("([\\w.-]+|\\[[\\p{XDigit}:.]+]):\\d{1,5}")) {
-      throw new IllegalArgumentException("an address must be HOST:PORT, not '" + address + "'");
-    }
-    return URI.create("//" + address.strip());
-  }
-
   private static Optional<String> variable(String name) {
     return Optional.ofNullable(System.getenv(name)).filter(value -> !value.isEmpty());
   }
@@ -128,15 +123,19 @@ public final class Client implements AutoCloseable {
 
     private List<String> addresses = List.of(
         variable("DTKV_ADDRESS").or(() -> variable("DTKV_ENDPOINTS")).orElse("127.0.0.1:9332").split(",", -1));
-    private Path credentials =
-        variable("DTKV_CREDENTIALS").map(Path::of).orElseGet(() -> Files.isDirectory(MOUNTED) ? MOUNTED : null);
+    private Credentials.Source credentials = Credentials.Source.directory(
+        variable("DTKV_CREDENTIALS").map(Path::of).orElseGet(() -> Files.isDirectory(MOUNTED) ? MOUNTED : null));
+    private Consumer<ManagedChannelBuilder<?>> channel = builder -> {};
     private long timeout = 60_000;
     private String label = "";
     private boolean gzip;
 
     private Builder() {}
 
-    /** Nodes or a Service, as {@code HOST:PORT}. The client moves to the next address when one fails. */
+    /**
+     * Nodes or a Service, as {@code HOST:PORT}. The client moves to the next address when one fails. After
+     * {@code http://} it uses no TLS, and after {@code https://} it needs a CA.
+     */
     public Builder addresses(String... addresses) {
       this.addresses = addresses.length == 0 ? this.addresses : List.of(addresses);
       return this;
@@ -144,7 +143,28 @@ public final class Client implements AutoCloseable {
 
     /** The directory with {@code ca.crt}, and {@code token} or {@code tls.crt} and {@code tls.key}; null for none. */
     public Builder credentials(Path directory) {
-      credentials = directory;
+      credentials = Credentials.Source.directory(directory);
+      return this;
+    }
+
+    /**
+     * Credentials from memory, instead of a directory. The client asks for them about once a second while it makes
+     * calls, so the supplier must return at once. If it throws later, the client keeps the previous ones.
+     */
+    public Builder secrets(Supplier<Secrets> secrets) {
+      credentials = Credentials.Source.memory(Objects.requireNonNull(secrets));
+      return this;
+    }
+
+    /** Adds interceptors, which see each attempt of a call and must not block. As in gRPC, the last one runs first. */
+    public Builder interceptors(ClientInterceptor... interceptors) {
+      var copy = List.of(interceptors);
+      return channel(builder -> builder.intercept(copy));
+    }
+
+    /** Adds a step that sets options of gRPC. It runs for each new channel, after the library has set its own. */
+    public Builder channel(Consumer<ManagedChannelBuilder<?>> customizer) {
+      channel = channel.andThen(customizer);
       return this;
     }
 

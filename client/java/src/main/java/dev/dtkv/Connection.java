@@ -2,61 +2,87 @@ package dev.dtkv;
 
 import io.grpc.Grpc;
 import io.grpc.ManagedChannel;
+import io.grpc.ManagedChannelBuilder;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
-import java.net.URI;
-import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
 
-/** The channel for new calls. It is replaced after a failure, and when the credentials change. */
+/** The links for new calls and watches. They are replaced after a failure, and when the credentials change. */
 final class Connection {
+  /** A node allows about 1,000 streams on a connection, and calls need some of them. */
+  static final int STREAMS_MAX = 256;
   private static final long REREAD_MS = 1_000;
   private static final long QUIET_MS = 10_000;
   private static final int RESPONSE_BYTES_MAX = 32 << 20;
 
   final boolean gzip;
+  final List<Address> addresses;
   final AtomicReference<String> clusterId = new AtomicReference<>();
-  private final List<URI> addresses;
-  private final Path directory;
-  private final List<ManagedChannel> channels = new ArrayList<>();
-  private Link link;
-  private long readAt;
+  private final Credentials.Source source;
+  private final Consumer<ManagedChannelBuilder<?>> customizer;
+  // Spreads clients over the addresses of a name.
+  private final int firstRound = ThreadLocalRandom.current().nextInt(1 << 20);
+  // The first is for calls. Watches take further ones when it is full.
+  private final List<Link> links = new ArrayList<>();
+  private final List<ManagedChannel> retired = new ArrayList<>();
+  private int moves;
+  private long readAt = Tasks.now();
   private long quietUntil = Tasks.now();
   private boolean hasWarned;
   private volatile boolean isClosed;
 
-  record Link(URI address, ManagedChannel channel, Credentials credentials, AtomicLong answeredAt) {}
-
-  Connection(List<URI> addresses, Path directory, boolean gzip) {
+  Connection(
+      List<Address> addresses, Credentials.Source source, boolean gzip, Consumer<ManagedChannelBuilder<?>> customizer) {
     this.addresses = addresses;
-    this.directory = directory;
+    this.source = source;
     this.gzip = gzip;
+    this.customizer = customizer;
     try {
-      open(addresses.get(0), directory == null ? Credentials.NONE : Credentials.NONE.readAgain(directory));
-    } catch (IOException | IllegalArgumentException error) {
+      var credentials = source.read(Credentials.NONE);
+      credentials.check(addresses);
+      links.add(open(credentials));
+    } catch (IOException error) {
       throw new IllegalArgumentException(unusable(error), error);
     }
-    readAt = Tasks.now();
   }
 
   synchronized Link link() {
-    if (directory != null && !isClosed && Tasks.now() - readAt >= REREAD_MS) {
+    if (!isClosed && Tasks.now() - readAt >= REREAD_MS) {
       readAt = Tasks.now();
-      try {
-        var credentials = link.credentials.readAgain(directory);
-        if (!credentials.equals(link.credentials)) {
-          open(link.address, credentials);
-        }
-        hasWarned = false;
-      } catch (IOException | IllegalArgumentException error) {
-        Tasks.LOG.log(hasWarned ? Level.DEBUG : Level.WARNING, unusable(error) + "; keeping the previous ones");
-        hasWarned = true;
-      }
+      renewCredentials();
     }
+    return links.get(0);
+  }
+
+  /** Counts a stream on a link that has room for it. */
+  synchronized Link linkForStream() {
+    var first = link();
+    var found = links.stream().filter(link -> isClosed || link.streams.get() < STREAMS_MAX).findFirst();
+    var link = found.orElseGet(() -> open(first.credentials));
+    if (found.isEmpty()) {
+      links.add(link);
+    }
+    link.streams.incrementAndGet();
     return link;
+  }
+
+  private void renewCredentials() {
+    var previous = links.get(0).credentials;
+    try {
+      var credentials = source.read(previous);
+      if (!credentials.equals(previous)) {
+        credentials.check(addresses);
+        replaceLinks(credentials);
+      }
+      hasWarned = false;
+    } catch (IOException | RuntimeException error) {
+      Tasks.LOG.log(hasWarned ? Level.DEBUG : Level.WARNING, unusable(error) + "; keeping the previous ones");
+      hasWarned = true;
+    }
   }
 
   /** Stays with the first cluster that answers, and moves on only to one that was restored from it. */
@@ -68,37 +94,54 @@ final class Connection {
 
   /** A Service chooses a node for each connection, so a new one helps even if there is only one address. */
   synchronized void leave(Link failed, String problem) {
-    if (link == failed && !isClosed) {
-      // Shows a wrong address or CA long before a call times out.
-      if (Tasks.now() >= quietUntil) {
-        quietUntil = Tasks.now() + QUIET_MS;
-        Tasks.LOG.log(Level.WARNING, "reconnecting: {0}", problem);
-      }
-      readAt = Tasks.now() - REREAD_MS;
-      try {
-        open(addresses.get((addresses.indexOf(link.address) + 1) % addresses.size()), link.credentials);
-      } catch (IOException | IllegalArgumentException error) {
-        Tasks.LOG.log(Level.WARNING, unusable(error));
-      }
+    if (isClosed || !links.contains(failed)) {
+      return;
+    }
+    // Shows a wrong address or CA long before a call times out.
+    if (Tasks.now() >= quietUntil) {
+      quietUntil = Tasks.now() + QUIET_MS;
+      Tasks.LOG.log(Level.WARNING, "reconnecting: {0}", problem);
+    }
+    readAt = Tasks.now() - REREAD_MS;
+    if (failed != links.get(0)) {
+      retire(failed);
+      return;
+    }
+    moves++;
+    try {
+      replaceLinks(failed.credentials);
+    } catch (RuntimeException error) {
+      Tasks.LOG.log(Level.WARNING, "cannot make a new channel; keeping the previous one", error);
     }
   }
 
-  private void open(URI address, Credentials credentials) throws IOException {
+  private void replaceLinks(Credentials credentials) {
+    var link = open(credentials);
+    List.copyOf(links).forEach(this::retire);
+    links.add(link);
+  }
+
+  /** Its calls and watches run to their end. */
+  private void retire(Link link) {
+    links.remove(link);
+    retired.removeIf(ManagedChannel::isTerminated);
+    retired.add(link.channel.shutdown());
+  }
+
+  private Link open(Credentials credentials) {
+    var address = addresses.get(Math.floorMod(moves, addresses.size()));
+    String target = Resolver.target(address, firstRound + moves / addresses.size());
     // No pings: they would wait behind a large request, and cut it. Calls and watches have timeouts of their own.
-    var channel = Grpc.newChannelBuilder(address.getAuthority(), credentials.transport(addresses))
+    var builder = Grpc.newChannelBuilder(target, credentials.transport(address))
         .executor(Tasks.POOL)
         .userAgent("dtkv-java")
-        .maxInboundMessageSize(RESPONSE_BYTES_MAX)
-        .build();
-    // Calls and watches on earlier channels run to their end.
-    channels.forEach(ManagedChannel::shutdown);
-    channels.removeIf(ManagedChannel::isTerminated);
-    channels.add(channel);
-    link = new Link(address, channel, credentials, new AtomicLong(Tasks.now()));
+        .maxInboundMessageSize(RESPONSE_BYTES_MAX);
+    customizer.accept(builder);
+    return new Link(address, builder.build(), credentials);
   }
 
   private String unusable(Exception error) {
-    return "the credentials in " + directory + " cannot be used: " + error.getMessage();
+    return source.name() + " cannot be used: " + error.getMessage();
   }
 
   boolean isClosed() {
@@ -107,6 +150,7 @@ final class Connection {
 
   synchronized void close() {
     isClosed = true;
-    channels.forEach(ManagedChannel::shutdownNow);
+    links.forEach(link -> link.channel.shutdownNow());
+    retired.forEach(ManagedChannel::shutdownNow);
   }
 }

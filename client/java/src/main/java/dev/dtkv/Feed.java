@@ -16,9 +16,20 @@ final class Feed<T> implements AutoCloseable {
   private final BlockingQueue<Optional<T>> responses = new LinkedBlockingQueue<>();
 
   <Q, R> Feed(Target target, MethodDescriptor<Q, R> method, Q request, Function<R, T> convert) {
-    var stream = new Attempt<R>(target.client.connection, next -> responses.add(Optional.of(convert.apply(next))));
-    stream.ended.thenRun(() -> responses.add(Optional.empty()));
-    stream.send(method, request, target.watchHeaders(), CallOptions.DEFAULT);
+    var connection = target.client.connection;
+    var link = connection.linkForStream();
+    var stream = new Attempt<R>(connection, link, next -> responses.add(Optional.of(convert.apply(next))));
+    stream.ended.whenComplete((failure, error) -> {
+      link.streams.decrementAndGet();
+      responses.add(Optional.empty());
+    });
+    try {
+      stream.send(method, request, target.watchHeaders(), CallOptions.DEFAULT);
+    } catch (RuntimeException error) {
+      // An interceptor has thrown it.
+      stream.ended.cancel(false);
+      throw error;
+    }
     attempt = stream;
   }
 

@@ -1,7 +1,10 @@
 package dev.dtkv;
 
 import com.google.protobuf.ByteString;
+import dev.dtkv.v1.Code;
+import dev.dtkv.v1.ListAtRequest;
 import dev.dtkv.v1.ListRequest;
+import dev.dtkv.v1.ListResponse;
 import java.util.List;
 
 /** What to list: at first the direct children of a directory, with their values, in pages of up to 1 MiB. */
@@ -35,6 +38,18 @@ public final class Listing {
   /** Continues after the page with this continuation. */
   public Listing after(ByteString continuation) {
     return new Listing(request.toBuilder().setContinuation(continuation));
+  }
+
+  ListAtRequest.Builder at(Moment moment) {
+    return ListAtRequest.newBuilder().setKey(request.getKey()).setLimit(request.getLimit())
+        .setContinuation(request.getContinuation()).setKeysOnly(request.getKeysOnly())
+        .setRecursive(request.getRecursive()).setMoment(moment.wire);
+  }
+
+  Page pageOf(ListResponse response) {
+    RefusedException.check(response.getCode(), Keys.decode(request.getKey()), Code.NOT_FOUND);
+    var nodes = response.getNodesList().stream().map(Node::of).toList();
+    return new Page(nodes, response.getIndex(), response.getContinuation());
   }
 
   /** One page, read at its own index. The continuation of the last page is empty. */

@@ -26,6 +26,8 @@ public final class Lock implements AutoCloseable {
   private final Owner owner;
   private final long token;
   private final Renewal renewal;
+  // The key with the value of a leader.
+  private volatile Optional<String> published = Optional.empty();
 
   private Lock(Owner owner, long token, long sentAt) {
     this.owner = owner;
@@ -106,9 +108,9 @@ public final class Lock implements AutoCloseable {
 
   /** Adds a value that is renewed and removed with the lock. If that fails, it releases the lock. */
   boolean publish(Op.Put put) {
-    var guard = Guard.newBuilder().setLock(Keys.encode(key())).setFencingToken(token).build();
     try {
-      Tasks.await(owner.put(put, Optional.of(guard)));
+      Tasks.await(owner.put(put, guard()));
+      published = Optional.of(Keys.decode(put.wire.getPut().getKey()));
       renewal.add(owner.nodeRenewal(put.wire.getPut().getKey()));
       return isHeld();
     } catch (DtkvException error) {
@@ -119,6 +121,24 @@ public final class Lock implements AutoCloseable {
       }
       throw owner.abandon(error);
     }
+  }
+
+  private Optional<Guard> guard() {
+    return Optional.of(Guard.newBuilder().setLock(Keys.encode(key())).setFencingToken(token).build());
+  }
+
+  /**
+   * Changes the value of a leader without a new election. It fails with {@code FENCED} once the leadership has ended.
+   *
+   * @throws IllegalStateException if this lock is not from {@link Store#elect}
+   */
+  public void proclaim(String value) {
+    String node = published.orElseThrow(() -> new IllegalStateException(key() + " is no leadership; use Store.elect"));
+    if (!isHeld()) {
+      throw new RefusedException(Code.FENCED, node);
+    }
+    var put = Op.put(node, value);
+    Tasks.await(owner.inTurn(() -> owner.replace(put, guard())), true);
   }
 
   /** The key of the lock. */

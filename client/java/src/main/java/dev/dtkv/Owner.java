@@ -9,9 +9,11 @@ import dev.dtkv.v1.DropOwnerRequest;
 import dev.dtkv.v1.Failure.Reason;
 import dev.dtkv.v1.Guard;
 import dev.dtkv.v1.KvGrpc;
+import dev.dtkv.v1.PutRequest;
 import dev.dtkv.v1.Session;
 import dev.dtkv.v1.UpdateLeaseRequest;
 import dev.dtkv.v1.UpdateTtlRequest;
+import dev.dtkv.v1.WriteResponse;
 import io.grpc.MethodDescriptor;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -20,14 +22,17 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BiFunction;
+import java.util.function.Function;
 import java.util.function.Predicate;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 
 /**
  * The client id of one registration, or of one request for a lock.
  *
  * <p>An id of its own makes threads exclude each other, and keeps late requests away from later grants. So its requests
- * are harmless to repeat, need no numbers, and take up no session in the store.
+ * are harmless to repeat, need no numbers, and take up no session in the store. Only new values are numbered.
  */
 final class Owner {
   final String key;
@@ -36,6 +41,8 @@ final class Owner {
   final Settings settings;
   private final Target target;
   private final Map<String, String> headers;
+  private final Sequences sequences;
+  private CompletableFuture<?> turn = completedFuture(null);
   private Call claim;
   private Call renewing;
   private CompletableFuture<?> claimed = completedFuture(null);
@@ -52,27 +59,50 @@ final class Owner {
     target = settings.target();
     headers = target.ownerHeaders(key);
     session = Session.newBuilder().setClientId(target.client.newId()).build();
+    sequences = new Sequences(session.getClientId());
     target.client.adopt(this, () -> release(true));
   }
 
   /** Sends a request that may create something; one at a time. */
-  synchronized <Q, R> CompletableFuture<Answer<R>> claim(MethodDescriptor<Q, R> method, Q request, long timeout) {
+  <Q, R> CompletableFuture<Answer<R>> claim(MethodDescriptor<Q, R> method, Q request, long timeout) {
+    return claim(call -> call.writeRepeatable(method, request), timeout);
+  }
+
+  private synchronized <R> CompletableFuture<Answer<R>> claim(Function<Call, CompletableFuture<R>> send, long timeout) {
     if (isReleased()) {
       return failedFuture(DidNotHappenException.closed());
     }
     var call = call(timeout);
-    var sent = call.writeRepeatable(method, request);
+    var sent = send.apply(call);
     claim = call;
     claimed = sent.exceptionally(error -> null);
     return sent.thenApply(response -> new Answer<>(response, call.sentAt()));
   }
 
+  /** Begins a step once the earlier ones have ended, whether or not their callers still wait. */
+  synchronized <T> CompletableFuture<T> inTurn(Supplier<CompletableFuture<T>> step) {
+    var result = turn.thenCompose(over -> step.get());
+    turn = result.exceptionally(error -> null);
+    return result.copy();
+  }
+
   /** Puts a temporary value, and returns when its TTL began at the earliest. */
   CompletableFuture<Long> put(Op.Put put, Optional<Guard> guard) {
+    return put(put, guard, (call, request) -> call.writeRepeatable(KvGrpc.getPutMethod(), request.build()));
+  }
+
+  /** Like {@link #put(Op.Put, Optional)}, but with a number, so that a late copy cannot undo the next value. */
+  CompletableFuture<Long> replace(Op.Put put, Optional<Guard> guard) {
+    return put(put, guard, (call, request) -> call.write(sequences, KvGrpc.getPutMethod(),
+        numbered -> request.setSession(numbered).build(), WriteResponse::getCode, WriteResponse::getLowestSequence));
+  }
+
+  private CompletableFuture<Long> put(
+      Op.Put put, Optional<Guard> guard, BiFunction<Call, PutRequest.Builder, CompletableFuture<WriteResponse>> send) {
     var request = settings.applyTo(put).getPut().toBuilder()
         .setGroupId(target.group).setSession(session).setTtlMs(ttl).setCreateParents(true);
     guard.ifPresent(request::setGuard);
-    return claim(KvGrpc.getPutMethod(), request.build(), settings.timeout()).thenApply(answer -> {
+    return claim(call -> send.apply(call, request), settings.timeout()).thenApply(answer -> {
       RefusedException.check(answer.response.getCode(), Keys.decode(request.getKey()), Code.SUCCESS_OVERWRITE);
       return answer.sentAt;
     });
@@ -148,6 +178,6 @@ final class Owner {
   }
 
   private Call call(long timeout) {
-    return new Call(target.client.connection, headers, timeout);
+    return target.call(headers, timeout);
   }
 }

@@ -1,5 +1,6 @@
 package dev.dtkv;
 
+import com.google.protobuf.ByteString;
 import dev.dtkv.v1.Code;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -8,9 +9,10 @@ import java.util.concurrent.CompletableFuture;
 /** A temporary value that renews itself. After a loss, it registers again as soon as it can. */
 public final class Registration implements AutoCloseable {
   private static final long RETRY_MS = 500;
+  private static final int VALUE_BYTES_MAX = 1 << 20;
 
   private final Owner owner;
-  private final Op.Put put;
+  private volatile Op.Put put;
   private volatile Renewal renewal;
 
   private Registration(Op.Put put, Owner owner) {
@@ -45,7 +47,7 @@ public final class Registration implements AutoCloseable {
   }
 
   private CompletableFuture<Void> register() {
-    return owner.put(put, owner.settings.guard()).thenAccept(sentAt -> {
+    return owner.inTurn(() -> owner.put(put, owner.settings.guard())).thenAccept(sentAt -> {
       renewal = owner.renewFrom(sentAt, owner.nodeRenewal(Keys.encode(owner.key)));
       renewal.lost.thenRun(() -> registerAgain(0, "it is lost"));
     });
@@ -59,6 +61,33 @@ public final class Registration implements AutoCloseable {
           registerAgain(failures + 1, Tasks.unwrap(error).getMessage());
           return null;
         });
+      }
+    });
+  }
+
+  /**
+   * Changes the value, for example to "draining". Registrations after a loss use the new one too, even if this call
+   * times out, but not if the store refuses it.
+   */
+  public void set(String value) {
+    var bytes = ByteString.copyFromUtf8(value);
+    // During an outage no node would refuse these, and the registration could never return.
+    if (bytes.isEmpty() && !owner.settings.allowEmpty()) {
+      throw new RefusedException(Code.INVALID_VALUE, owner.key);
+    }
+    if (bytes.size() > VALUE_BYTES_MAX) {
+      throw new RefusedException(Code.VALUE_TOO_LONG, owner.key);
+    }
+    var next = Op.put(owner.key, bytes);
+    Tasks.await(owner.inTurn(() -> replace(next)), true);
+  }
+
+  private CompletableFuture<Long> replace(Op.Put next) {
+    return owner.replace(next, owner.settings.guard()).whenComplete((sentAt, error) -> {
+      boolean isRefused =
+          Tasks.unwrap(error) instanceof DidNotHappenException failure && !Attempt.isTransient(failure.reason());
+      if (!isRefused) {
+        put = next;
       }
     });
   }

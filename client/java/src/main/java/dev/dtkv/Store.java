@@ -13,6 +13,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import java.util.function.UnaryOperator;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
@@ -68,6 +69,14 @@ public final class Store {
     return new Store(settings.withWrites(Optional.of(guard), settings.allowEmpty(), settings.createParents()));
   }
 
+  /**
+   * A view whose writes give a reason of at most 512 bytes, for the history and the audit. Locks and registrations give
+   * none.
+   */
+  public Store withReason(String reason) {
+    return new Store(settings.withReason(reason));
+  }
+
   /** Reads a node, if it exists. */
   public Optional<Node> get(String key) {
     return Tasks.await(async.get(key));
@@ -80,14 +89,53 @@ public final class Store {
 
   /** Reads the first page at once, and the others as the stream reaches them. */
   public Stream<Node> list(Listing listing) {
-    UnaryOperator<Listing.Page> next =
-        page -> page.continuation().isEmpty() ? null : page(listing.after(page.continuation()));
-    return Stream.iterate(page(listing), Objects::nonNull, next).flatMap(page -> page.nodes().stream());
+    return pages(page(listing), Listing.Page::continuation, after -> page(listing.after(after)))
+        .flatMap(page -> page.nodes().stream());
   }
 
   /** Reads one page. */
   public Listing.Page page(Listing listing) {
     return Tasks.await(async.page(listing));
+  }
+
+  /**
+   * Reads a node as it was. It has only its key, its value, and whether it was a directory. All calls for the past fail
+   * with {@code NO_HISTORY} if the keyspace keeps none, or if that does not reach back so far.
+   */
+  public Optional<Node> getAt(String key, Moment moment) {
+    return Tasks.await(async.getAt(key, moment));
+  }
+
+  /** The direct children that a directory had, without temporary nodes and locks. See {@link #getAt}. */
+  public Stream<Node> listAt(String directory, Moment moment) {
+    return listAt(Listing.of(directory), moment);
+  }
+
+  /** Like {@link #list(Listing)}, at an earlier moment. See {@link #getAt}. */
+  public Stream<Node> listAt(Listing listing, Moment moment) {
+    return pages(pageAt(listing, moment), Listing.Page::continuation, after -> pageAt(listing.after(after), moment))
+        .flatMap(page -> page.nodes().stream());
+  }
+
+  /** Reads one page of the past, which may be empty although more follow. */
+  public Listing.Page pageAt(Listing listing, Moment moment) {
+    return Tasks.await(async.pageAt(listing, moment));
+  }
+
+  /** The changes of one key, the newest first. */
+  public Stream<History.Change> history(String key) {
+    return history(History.of(key));
+  }
+
+  /** Reads the first page of changes at once, and the others as the stream reaches them. */
+  public Stream<History.Change> history(History history) {
+    return pages(historyPage(history), History.Page::continuation, after -> historyPage(history.after(after)))
+        .flatMap(page -> page.changes().stream());
+  }
+
+  /** Reads one page of changes, which may be empty although more follow. */
+  public History.Page historyPage(History history) {
+    return Tasks.await(async.historyPage(history));
   }
 
   /** Writes text as UTF-8. */
@@ -174,26 +222,45 @@ public final class Store {
     return Leader.among(key, list(key).collect(Collectors.toMap(Node::key, Node::value)));
   }
 
-  /** Calls the listener with the leader of an election, now and whenever it changes. */
+  /** Calls the listener with the leader of an election, now and whenever it or its value changes. */
   public Subscription observe(String key, Consumer<Optional<Leader>> listener) {
-    var cache = cache(key);
+    var cache = new Tracker(settings, key).into(tracker -> new Cache(tracker, settings.timeout(), false));
     cache.follow(() -> Leader.among(key, cache.snapshot()), listener);
     return cache;
   }
 
   /** Delivers the current state of a key or directory, then every change. The key need not exist. */
   public Watch watch(String key) {
-    return new Watch(settings.plain(), key, true);
+    return new Tracker(settings, key).into(Watch::new);
   }
 
   /** Like {@link #watch}, without the state at the start. It delivers every change after this call has returned. */
   public Watch watchChanges(String key) {
-    return new Watch(settings.plain(), key, false);
+    return new Tracker(settings, key).into(tracker -> new Watch(tracker, tracker.present()));
+  }
+
+  /**
+   * Resumes a watch of the same key after its {@link Watch#cursor}. It skips nothing: if the store no longer has the
+   * next change, it begins with an {@link Event.Resync}. Above the partitions, a few changes may come again.
+   */
+  public Watch watchFrom(String key, String cursor) {
+    var start = Cursor.parse(cursor.strip());
+    return new Watch(new Tracker(settings, key), start);
+  }
+
+  /** Like {@link #watchFrom(String, String)}, from the changes with this index on. Only within one partition. */
+  public Watch watchFrom(String key, long index) {
+    return watchFrom(key, new Cursor.InPartition(Math.max(index, 1), 0, 0).text());
   }
 
   /** Loads all values at or below a key, and keeps the copy current. */
   public Cache cache(String directory) {
-    return new Cache(watch(directory));
+    return new Tracker(settings, directory).into(tracker -> new Cache(tracker, settings.timeout(), true));
+  }
+
+  private static <P> Stream<P> pages(P first, Function<P, ByteString> continuation, Function<ByteString, P> read) {
+    UnaryOperator<P> next = page -> continuation.apply(page).isEmpty() ? null : read.apply(continuation.apply(page));
+    return Stream.iterate(first, Objects::nonNull, next);
   }
 
   private static <T> T awaitWrite(CompletableFuture<T> write) {

@@ -16,6 +16,7 @@ final class Target {
   final int group;
   final Map<String, String> headers;
   final Sequences sequences;
+  final Search search;
   private final String keyspace;
   private volatile Integer depth;
 
@@ -25,6 +26,15 @@ final class Target {
     this.group = group;
     headers = keyspace.isEmpty() ? Map.of() : Map.of("dtkv-keyspace", keyspace);
     sequences = new Sequences(client.newId());
+    search = new Search(client.connection);
+  }
+
+  static String percentEncoded(byte[] bytes) {
+    return HexFormat.of().withPrefix("%").formatHex(bytes);
+  }
+
+  Call call(Map<String, String> metadata, long timeout) {
+    return new Call(client.connection, search, metadata, timeout);
   }
 
   /** Lets a watch go on without the shards that fail. */
@@ -36,12 +46,11 @@ final class Target {
 
   /** Labels an owner, and keeps its calls on the shard of its key. */
   Map<String, String> ownerHeaders(String key) {
-    var percent = HexFormat.of().withPrefix("%");
     var all = new HashMap<>(headers);
-    all.put("dtkv-owner-name", percent.formatHex("%.80s".formatted(client.label).getBytes(UTF_8)));
+    all.put("dtkv-owner-name", percentEncoded("%.80s".formatted(client.label).getBytes(UTF_8)));
     if (!keyspace.isEmpty() && key.length() <= 512) {
       // A longer key might exceed the limit of metadata. Its calls go to all shards.
-      all.put("dtkv-partition", percent.formatHex(Keys.encode(key).toByteArray()));
+      all.put("dtkv-partition", percentEncoded(Keys.encode(key).toByteArray()));
     }
     return all;
   }

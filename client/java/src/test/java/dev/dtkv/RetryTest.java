@@ -3,6 +3,7 @@ package dev.dtkv;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotSame;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -15,8 +16,10 @@ import dev.dtkv.v1.Code;
 import dev.dtkv.v1.DropOwnerRequest;
 import dev.dtkv.v1.Failure;
 import dev.dtkv.v1.Failure.Reason;
+import dev.dtkv.v1.GetKeyspaceRequest;
 import dev.dtkv.v1.GetRequest;
 import dev.dtkv.v1.GetResponse;
+import dev.dtkv.v1.Keyspace;
 import dev.dtkv.v1.KvGrpc;
 import dev.dtkv.v1.ListRequest;
 import dev.dtkv.v1.ListResponse;
@@ -31,7 +34,12 @@ import dev.dtkv.v1.WatchEventsResponse;
 import dev.dtkv.v1.WhoAmIRequest;
 import dev.dtkv.v1.WhoAmIResponse;
 import dev.dtkv.v1.WriteResponse;
+import io.grpc.CallOptions;
+import io.grpc.Channel;
+import io.grpc.ClientCall;
+import io.grpc.ClientInterceptor;
 import io.grpc.Context;
+import io.grpc.MethodDescriptor;
 import io.grpc.Server;
 import io.grpc.Status;
 import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
@@ -51,6 +59,7 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -65,6 +74,7 @@ class RetryTest {
   private final CompletableFuture<Void> queued = new CompletableFuture<>();
   private final CompletableFuture<Void> dropped = new CompletableFuture<>();
   private final CompletableFuture<Void> readable = new CompletableFuture<>();
+  private volatile CompletableFuture<Void> writable = CompletableFuture.completedFuture(null);
   private volatile long secondsOfPut;
   private Server server;
   private Client client;
@@ -185,7 +195,7 @@ class RetryTest {
   void impatientCallersLeaveASilentConnection() {
     var link = client.connection.link();
     var store = client.group(1).withTimeout(Duration.ofMillis(200));
-    link.answeredAt().addAndGet(-3_000);
+    link.answeredAt -= 3_000;
     for (int calls = 0; calls < 10 && client.connection.link() == link; calls++) {
       assertThrows(DidNotHappenException.class, () -> store.get("key"));
     }
@@ -194,19 +204,72 @@ class RetryTest {
 
   @Test
   void nextCallLeavesABrokenNode() {
-    for (var reason : List.of(Reason.INTERNAL, Reason.GROUP_NOT_FOUND)) {
-      var link = client.connection.link();
-      assertThrows(DidNotHappenException.class, () -> put(1, reason));
-      assertNotSame(link, client.connection.link());
+    var link = client.connection.link();
+    assertThrows(DidNotHappenException.class, () -> put(1, Reason.INTERNAL));
+    assertNotSame(link, client.connection.link());
+  }
+
+  @Test
+  void callLooksForItsGroupOnOtherNodesAndThenRests() {
+    var link = client.connection.link();
+    assertEquals(List.of(Code.SUCCESS), put(1, Reason.GROUP_NOT_FOUND, Code.SUCCESS));
+    assertNotSame(link, client.connection.link());
+
+    script.addAll(Collections.nCopies(6, Reason.GROUP_NOT_FOUND));
+    assertEquals(Reason.GROUP_NOT_FOUND, assertThrows(DidNotHappenException.class, () -> put(1)).reason());
+    assertEquals(1, script.size());
+    link = client.connection.link();
+    assertThrows(DidNotHappenException.class, () -> put(1));
+    assertSame(link, client.connection.link());
+  }
+
+  @Test
+  void failureOfAFurtherLinkForWatchesLeavesCallsWhereTheyAre() {
+    var connection = client.connection;
+    var first = connection.link();
+    for (int streams = 0; streams < Connection.STREAMS_MAX; streams++) {
+      assertSame(first, connection.linkForStream());
+    }
+    var further = connection.linkForStream();
+    assertNotSame(first, further);
+    connection.leave(further, "it hangs");
+    assertSame(first, connection.link());
+    assertNotSame(further, connection.linkForStream());
+  }
+
+  @Test
+  void largePartsOfABatchTakeTurns() throws InterruptedException {
+    var value = ByteString.copyFrom(new byte[1_000_000]);
+    var items = IntStream.range(0, 6).mapToObj(partition -> Map.entry("p" + partition + ".key", value)).toList();
+    // Nodes up to 0.24.0 take one partition at a time.
+    script.add(Reason.CROSS_PARTITION);
+    script.addAll(Collections.nCopies(items.size(), Code.SUCCESS));
+    var sent = new Semaphore(0);
+    var counter = new ClientInterceptor() {
+      @Override
+      public <Q, R> ClientCall<Q, R> interceptCall(MethodDescriptor<Q, R> method, CallOptions options, Channel next) {
+        sent.release(method.getBareMethodName().equals("BatchPut") ? 1 : 0);
+        return next.newCall(method, options);
+      }
+    };
+    var builder = Client.builder().addresses("127.0.0.1:" + server.getPort()).credentials(null);
+    try (var counted = builder.interceptors(counter).connect()) {
+      writable = new CompletableFuture<>();
+      var codes = counted.keyspace("parts").async().batchPut(items);
+      sent.acquire(1 + 4);
+      assertFalse(sent.tryAcquire(200, TimeUnit.MILLISECONDS), "more than 4 MiB are in flight");
+      writable.complete(null);
+      assertEquals(Collections.nCopies(items.size(), Code.SUCCESS), Tasks.await(codes));
     }
   }
 
   @Test
-  void cacheOutlivesBrokenNodesButNotItsGroup() {
+  void observerOutlivesBrokenNodesButNotItsGroup() {
     script.add(Reason.INTERNAL);
-    script.addAll(Collections.nCopies(Watch.MISSES_MAX + 1, Reason.GROUP_NOT_FOUND));
+    script.addAll(Collections.nCopies(5, Reason.GROUP_NOT_FOUND));
     var link = client.connection.link();
-    var error = assertThrows(DidNotHappenException.class, () -> Tasks.await(client.group(1).cache("key").ended()));
+    var observer = client.group(1).observe("key", leader -> {});
+    var error = assertThrows(DidNotHappenException.class, () -> Tasks.await(observer.ended()));
     assertEquals(Reason.GROUP_NOT_FOUND, error.reason());
     assertTrue(script.isEmpty());
     assertNotSame(link, client.connection.link());
@@ -266,6 +329,11 @@ class RetryTest {
     public void whoAmI(WhoAmIRequest request, StreamObserver<WhoAmIResponse> caller) {
       reply(caller, WhoAmIResponse.getDefaultInstance());
     }
+
+    @Override
+    public void getKeyspace(GetKeyspaceRequest request, StreamObserver<Keyspace> caller) {
+      reply(caller, Keyspace.newBuilder().setPartitionDepth(1).build());
+    }
   }
 
   private final class Kv extends KvGrpc.KvImplBase {
@@ -292,7 +360,8 @@ class RetryTest {
         reply(caller, response);
       } else if (answer instanceof Code code) {
         var codes = Collections.nCopies(request.getItemsCount(), code);
-        reply(caller, BatchWriteResponse.newBuilder().setCode(code).addAllCodes(codes).build());
+        var response = BatchWriteResponse.newBuilder().setCode(code).addAllCodes(codes).build();
+        writable.thenRun(() -> reply(caller, response));
       } else {
         fail(caller, (Reason) answer);
       }

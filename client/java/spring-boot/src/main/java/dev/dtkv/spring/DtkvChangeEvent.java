@@ -1,0 +1,11 @@
+package dev.dtkv.spring;
+
+import java.util.Set;
+
+/**
+ * Published after the properties of an import have changed. The environment has the new values by then.
+ *
+ * @param source the import
+ * @param names the properties that were added, changed or removed
+ */
+public record DtkvChangeEvent(DtkvPropertySource source, Set<String> names) {}

@@ -1,0 +1,31 @@
+package dev.dtkv;
+
+import io.grpc.ManagedChannel;
+import java.util.concurrent.atomic.AtomicInteger;
+
+/** One channel to one node. */
+final class Link {
+  final Address address;
+  final ManagedChannel channel;
+  final Credentials credentials;
+  /** The number of watches on it. */
+  final AtomicInteger streams = new AtomicInteger();
+  /** When it had its latest response, or else was opened. */
+  volatile long answeredAt = Tasks.now();
+  volatile boolean hasAnswered;
+
+  Link(Address address, ManagedChannel channel, Credentials credentials) {
+    this.address = address;
+    this.channel = channel;
+    this.credentials = credentials;
+  }
+
+  void noteAnswer() {
+    answeredAt = Tasks.now();
+    hasAnswered = true;
+  }
+
+  long silence() {
+    return Tasks.now() - answeredAt;
+  }
+}
