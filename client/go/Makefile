@@ -29,3 +29,4 @@ generate:
 bundle:
 	go build -o $(abspath $(OUT))/ ./internal/driver
 	go build -C $(EXAMPLES) -o $(abspath $(OUT))/ ./...
+	go test -C $(EXAMPLES) -vet=off -c -o $(abspath $(OUT))/ ./counter

@@ -18,6 +18,8 @@ const (
 	batchItemsMax    = 1024
 	batchBytesMax    = 4 << 20
 	partitionsAtOnce = 32
+	// The parts under way have so many shares of batchBytesMax. More would slow each other until all time out.
+	shares = 64
 )
 
 // Item is a key with its value.
@@ -125,21 +127,30 @@ func writeLanes(o op, lanes [][]entry, send sender, results []ItemResult) error 
 	var workers sync.WaitGroup
 	var failure atomic.Pointer[error]
 	slots, skipped := make(chan struct{}, partitionsAtOnce), o.error("", "not sent, because another part has failed")
+	room := newRoom()
 	for _, rest := range lanes {
 		slots <- struct{}{}
 		workers.Go(func() {
 			defer func() { <-slots }()
-			for len(rest) > 0 && failure.Load() == nil {
+			for len(rest) > 0 {
 				part, response := firstPart(rest), &pb.BatchWriteResponse{}
+				release := room.take(part)
+				if failure.Load() != nil {
+					release()
+					break
+				}
 				rest = rest[len(part):]
-				if err := send(part, response); errors.Is(err, Code("ABOVE_PARTITION")) {
+				err := send(part, response)
+				if errors.Is(err, Code("ABOVE_PARTITION")) {
 					// Like any other wrong key, this one must not stop the rest.
 					response.Codes = slices.Repeat([]pb.Code{pb.Code_ABOVE_PARTITION}, len(part))
 				} else if err != nil {
 					failure.CompareAndSwap(nil, &err)
 					fail(part, err)
+					release()
 					break
 				}
+				release()
 				for i, code := range response.Codes {
 					err := except(op{o.name, part[i].Key}.check(code), ErrNotFound)
 					index := response.Index
@@ -157,6 +168,33 @@ func writeLanes(o op, lanes [][]entry, send sender, results []ItemResult) error 
 		return *first
 	}
 	return nil
+}
+
+// room limits the bytes that the parts of a batch have under way.
+type room struct {
+	turn  sync.Mutex // Parts that took their shares at the same time could each get too few.
+	taken chan struct{}
+}
+
+func newRoom() *room { return &room{taken: make(chan struct{}, shares)} }
+
+// take waits until a part fits, and returns the function that frees its room.
+func (r *room) take(part []entry) (release func()) {
+	bytes := 0
+	for _, e := range part {
+		bytes += len(e.Key) + len(e.Value)
+	}
+	count := min(bytes/(batchBytesMax/shares)+1, shares)
+	r.turn.Lock()
+	defer r.turn.Unlock()
+	for range count {
+		r.taken <- struct{}{}
+	}
+	return func() {
+		for range count {
+			<-r.taken
+		}
+	}
 }
 
 // summarize returns the error of a whole batch: that of the part that has stopped it, or else that of an item.

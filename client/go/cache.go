@@ -2,71 +2,105 @@ package dtkv
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
 	"sync"
+	"time"
 )
 
-// values is a copy of the watched values, by full key.
-type values map[string][]byte
-
-func (v values) apply(events []Event) {
-	for _, event := range events {
-		switch event.Kind {
-		case EventResync:
-			clear(v)
-			for _, node := range event.Nodes {
-				if !node.Dir && !node.Lock {
-					v[node.Key] = node.Value
-				}
-			}
-		case EventPut:
-			if !event.Lock {
-				v[event.Key] = event.Value
-			}
-		case EventRemove, EventExpire:
-			delete(v, event.Key)
-		}
-	}
-}
+const (
+	// A refused cache tries again after this time, and warns once for so many refusals.
+	refusalPause, refusalsPerWarning = time.Second, 60
+	// A watch that has no events may report its progress only after a while.
+	progressWait = 10 * time.Second
+)
 
 // Cache is a copy of all values below a directory, which a watch keeps current. It lags behind writes, also those of
-// this client, and keeps its last state during an outage.
+// this client, and shows each write wholly or not at all.
+//
+// It keeps trying until it is closed, also while the store refuses it. Meanwhile it keeps its last state, and
+// [Cache.Behind] returns the reason.
 type Cache struct {
 	ctx     context.Context
 	end     context.CancelCauseFunc
 	watcher *watcher
 
 	mu      sync.RWMutex
-	values  values
+	copy    wholeCopy
+	behind  error
 	changed chan struct{} // Closed and replaced by each change.
 }
 
 // Cache loads a directory, which need not exist. The context limits only the loading.
 func (s *Store) Cache(ctx context.Context, key string) (*Cache, error) {
-	w := s.watcher(key)
-	state, err := w.list(ctx)
+	o, loaded := op{"cache", key}, make(chan struct{})
+	c := &Cache{watcher: s.watcher(key), changed: loaded}
+	c.watcher.needsGoal, c.watcher.interrupted = true, c.fallBehind
+	state, err := c.watcher.list(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c := &Cache{watcher: w, values: values{}, changed: make(chan struct{})}
 	c.ctx, c.end = context.WithCancelCause(s.client.life)
-	c.apply(state)
-	err = s.client.spawn(op{"cache", key}, func() {
-		if c.end(w.run(c.ctx, c.apply)); !errors.Is(c.Err(), ErrClosed) {
-			s.client.config.Logger.Warn("dtkv: a cache is no longer updated", "error", c.Err())
-		}
-	})
+	c.apply(update{listing: state})
+	if err = s.client.spawn(o, c.run); err == nil {
+		err = c.awaitLoad(ctx, o, loaded)
+	}
 	if err != nil {
+		c.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-// Follow yields a cache of a directory, at once and after changes. It ends like [Store.Watch], and closes the cache.
+// awaitLoad returns once the first listing has become a snapshot.
+func (c *Cache) awaitLoad(ctx context.Context, o op, loaded <-chan struct{}) error {
+	ctx, cancel := context.WithTimeout(ctx, c.watcher.store.client.config.Timeout+progressWait)
+	defer cancel()
+	select {
+	case <-loaded:
+		return nil
+	case <-c.ctx.Done():
+		if refusal, ok := c.Err().(*Error); ok {
+			return refusal
+		}
+		return o.wrap(c.Err())
+	case <-ctx.Done():
+		e := o.wrap(whyDone(ctx))
+		e.Message = fmt.Sprintf("gave up before the listing was current: %v; %s", c.Behind(), e.Message)
+		return e
+	}
+}
+
+func (c *Cache) run() {
+	for refusals := 0; ; refusals++ {
+		err := c.watcher.run(c.ctx, func(u update) bool {
+			if u.listing == nil {
+				refusals = 0
+			}
+			c.apply(u)
+			return true
+		})
+		// Only this goroutine writes the copy.
+		if hasLoaded := c.copy.shown != nil; !hasLoaded || c.ctx.Err() != nil {
+			c.end(err)
+			return
+		}
+		c.fallBehind(err)
+		if refusals%refusalsPerWarning == 0 {
+			c.watcher.store.client.config.Logger.Warn("dtkv: a cache is behind, still trying", "error", err)
+		}
+		// The keyspace may come back with other indexes.
+		c.watcher.position = position{}
+		sleep(c.ctx, refusalPause)
+	}
+}
+
+// Follow yields a cache of a directory, at once and after changes. It ends with the context, or with an error
+// if the first load fails or the client is closed. Then it closes the cache.
 func (s *Store) Follow(ctx context.Context, key string) iter.Seq2[*Cache, error] {
 	return func(yield func(*Cache, error) bool) {
 		c, err := s.Cache(ctx, key)
@@ -85,34 +119,59 @@ func (s *Store) Follow(ctx context.Context, key string) iter.Seq2[*Cache, error]
 	}
 }
 
-func (c *Cache) apply(events []Event) bool {
+func (c *Cache) apply(u update) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.values.apply(events)
-	close(c.changed)
-	c.changed = make(chan struct{})
-	return true
+	if c.copy.apply(u, c.watcher.position) {
+		close(c.changed)
+		c.changed = make(chan struct{})
+	}
+	if c.copy.staged == nil {
+		c.behind = nil
+	} else if c.behind == nil {
+		c.behind = errReloading
+	}
+}
+
+func (c *Cache) fallBehind(reason error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.behind = reason
 }
 
 // Get returns a copy of the value of a full key, or nil if there is none. An empty value is not nil.
+// A write may arrive between two calls, so take values that belong together from one [Cache.Snapshot].
 func (c *Cache) Get(key string) []byte {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return bytes.Clone(c.values[key])
+	return bytes.Clone(c.copy.shown[key])
+}
+
+// Snapshot returns a copy of all values at one moment, by their full keys.
+func (c *Cache) Snapshot() map[string][]byte {
+	all := c.shown()
+	for key, value := range all {
+		all[key] = bytes.Clone(value)
+	}
+	return all
 }
 
 // All yields the keys in order, with copies of the values that they had when the loop began.
 func (c *Cache) All() iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
-		c.mu.RLock()
-		all := maps.Clone(c.values)
-		c.mu.RUnlock()
+		all := c.shown()
 		for _, key := range slices.Sorted(maps.Keys(all)) {
 			if !yield(key, bytes.Clone(all[key])) {
 				return
 			}
 		}
 	}
+}
+
+func (c *Cache) shown() values {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return maps.Clone(c.copy.shown)
 }
 
 // Changes runs the body of a range loop at once, and again after changes. It merges the changes that arrive while
@@ -141,7 +200,19 @@ func (c *Cache) MissingShards() []uint32 {
 	return slices.Clone(shards)
 }
 
-// Err returns nil until the cache stops following the store for good, and then the reason.
+// Behind returns nil while changes arrive. Otherwise it returns the reason, such as an outage, a missing shard or
+// [ErrForbidden]. It takes two progress intervals of the nodes, 10 s by default, to notice a silent connection.
+func (c *Cache) Behind() error {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	reason := cmp.Or(c.Err(), c.behind)
+	if shards := c.MissingShards(); reason == nil && len(shards) > 0 {
+		return fmt.Errorf("dtkv: cache %q: the changes of the shards %v are held up", c.watcher.key, shards)
+	}
+	return reason
+}
+
+// Err returns nil until the cache or its client is closed, and then [ErrClosed].
 func (c *Cache) Err() error { return context.Cause(c.ctx) }
 
 // Close stops the updates. The last state stays readable.

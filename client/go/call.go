@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
@@ -23,6 +25,8 @@ const (
 	requestBytesMax        = 5 << 20
 	// After a timeout, attempts get a second for so many bytes. That leaves room at 1 Mbit/s.
 	requestBytesPerSecond = 80_000
+	// Encoded, a longer key might exceed the limit of metadata. The calls of its owner go to all shards.
+	partitionBytesMax = 2048
 )
 
 // target is a keyspace if it is named, and a group otherwise.
@@ -39,14 +43,18 @@ type route struct {
 	partition string // If set, the calls of an owner go only to the shard of this key.
 	// A watch goes on without the shards that fail.
 	allowsMissing bool
+	writeReason   string
 }
 
 func (r route) headers() metadata.MD {
 	headers := metadata.MD{}
+	if r.writeReason != "" {
+		headers.Set("dtkv-reason", url.PathEscape(r.writeReason))
+	}
 	if r.named {
 		// Valid names stay as they are, and the node explains what is wrong with the others.
 		headers.Set("dtkv-keyspace", url.PathEscape(r.keyspace))
-		if r.partition != "" {
+		if r.partition != "" && len(r.partition) <= partitionBytesMax {
 			headers.Set("dtkv-partition", url.PathEscape(r.partition))
 		}
 		if r.allowsMissing {
@@ -70,7 +78,7 @@ func (r route) call(ctx context.Context, o op, method string, request, response 
 	deadline, _ := ctx.Deadline()
 	patience := min(max(time.Until(deadline)/3, attemptMin), attemptMax)
 	var last *Error
-	for failures := 0; ; failures++ {
+	for failures, misses := 0, 0; ; failures++ {
 		began := time.Now()
 		e := r.attempt(ctx, patience, o, method, request, response)
 		if e == nil {
@@ -78,6 +86,12 @@ func (r route) call(ctx context.Context, o op, method string, request, response 
 		}
 		if e.Unknown && numbered != nil {
 			numbered.Retry = true
+		}
+		if e.Code == errGroupNotFound && r.client.links.asksAnother(misses) {
+			// The node may be empty, because it has not joined yet.
+			last = e
+			misses++
+			continue
 		}
 		// An attempt that the deadline has cut short says less than the one before it.
 		if last == nil || !e.transient || time.Now().Before(deadline) {
@@ -108,10 +122,10 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 		return o.wrap(err)
 	}
 	defer ls.release(l, 0)
+	deadline, _ := ctx.Deadline()
+	isLast := time.Until(deadline) <= patience
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	deadline, _ := ctx.Deadline()
-	hurried := time.Until(deadline) < attemptMin/2
 	var header metadata.MD
 	var reached peer.Peer // Stays empty if the request has never got a stream.
 	if err = l.conn.Invoke(ctx, method, request, response, grpc.Header(&header), grpc.Peer(&reached)); err == nil {
@@ -119,15 +133,19 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 		return nil
 	}
 	e := o.failure(err, l.name, reached.Addr != nil)
+	// The node may notice the deadline first, and then answers or cancels the stream.
+	isLate := status.Code(err) == codes.DeadlineExceeded || errors.Is(ctx.Err(), context.DeadlineExceeded)
 	switch {
 	case e.Code == errInternal:
 		ls.failed(l, 0)
 	case e.Code == errGroupNotFound:
-		ls.failed(l, attemptMax) // Another node may know the group, but more often the id is wrong.
+		ls.missed(l)
 	case !e.transient:
-	case e.Code == "OVERLOADED" || errors.Is(ctx.Err(), context.Canceled) || hurried && time.Until(deadline) <= 0:
+	case e.Code == "OVERLOADED" || errors.Is(ctx.Err(), context.Canceled) || isLate && isLast:
 		// Neither load nor impatient callers may cause a storm of new connections.
 		ls.failed(l, attemptMax)
+	case isLate:
+		ls.timedOut(l)
 	default:
 		ls.failed(l, 0)
 	}
@@ -172,6 +190,9 @@ func stream[R any, P interface {
 		silence.Reset(2*time.Duration(response.GetProgressIntervalMs())*time.Millisecond + time.Second)
 	}
 	if ctx.Err() != nil {
+		if !opened {
+			ls.failed(l, attemptMax) // The waiters of a lock give up before a stream counts as silent.
+		}
 		return o.wrap(whyDone(ctx))
 	}
 	e := o.failure(err, l.name, false)

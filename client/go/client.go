@@ -15,6 +15,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
 )
 
@@ -27,8 +29,8 @@ const timeoutMax = 30 * time.Minute
 // Config holds the options of a client. All fields are optional.
 type Config struct {
 	// Addresses are the host:port of nodes or of a load balancer. The client uses the first, and moves to the next
-	// after a failure. The prefix http:// turns TLS off. Default: the comma-separated DTKV_ENDPOINTS, or else
-	// 127.0.0.1:9332.
+	// after a failure. The prefix http:// turns TLS off, and https:// insists on it. Default: the comma-separated
+	// DTKV_ENDPOINTS, or else 127.0.0.1:9332.
 	Addresses []string
 	// Credentials is a directory with ca.crt, tls.crt, tls.key and token, or some of them. The client moves to renewed
 	// files by itself. Default: DTKV_CREDENTIALS, or else /var/run/secrets/dtkv if it exists.
@@ -41,6 +43,11 @@ type Config struct {
 	Label string
 	// Logger gets retries at the debug level, and trouble in the background as warnings. Default: [slog.Default].
 	Logger *slog.Logger
+	// Secrets provides the credentials instead of a directory. The client calls it every 10 s while it is in use, and for
+	// each new connection. Calls wait for it, so it must return at once. After an error, the previous credentials stay.
+	Secrets func() (Secrets, error)
+	// DialOptions apply to each gRPC connection, after the client's own: for example interceptors, or a dialer.
+	DialOptions []grpc.DialOption
 }
 
 // Client is a connection to one cluster. Share it in the whole process.
@@ -64,6 +71,9 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 	c := &Client{config: config.withDefaults(), stores: map[target]*Store{}}
 	if config.Timeout < 0 || config.Timeout > timeoutMax {
 		return nil, o.error(ErrInvalidArgument, fmt.Sprintf("Timeout is %v, it must be 0 to %v", config.Timeout, timeoutMax))
+	}
+	if config.Secrets != nil && config.Credentials != "" {
+		return nil, o.error(ErrInvalidArgument, "Credentials and Secrets are both set; leave one out")
 	}
 	var err error
 	if c.defaultTarget, err = targetFromEnv(); err == nil {

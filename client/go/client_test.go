@@ -1,9 +1,12 @@
 package dtkv
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 func TestWrongConfigIsRefused(t *testing.T) {
-	for _, address := range []string{"", "127.0.0.1", ":1", "127.0.0.1:port", "https://127.0.0.1:1"} {
+	for _, address := range []string{"", "127.0.0.1", ":1", "127.0.0.1:port", "127.0.0.1:0", "ftp://127.0.0.1:1", "https://127.0.0.1:1"} {
 		if _, err := newLinks(Config{Addresses: []string{address}}); err == nil {
 			t.Errorf("%q was accepted", address)
 		}
@@ -13,6 +16,12 @@ func TestWrongConfigIsRefused(t *testing.T) {
 	config.Timeout = 2 * timeoutMax
 	_, err := Connect(t.Context(), config)
 	is(t, err, ErrInvalidArgument)
+}
+
+func TestAddressesAreTakenAsPeopleWriteThem(t *testing.T) {
+	endpoints, err := parseEndpoints([]string{" shop_dtkv_1:9332 ", "http://localhost:1/", "https://[::1]:2", ""})
+	is(t, err, nil)
+	equal(t, fmt.Sprint(endpoints), "[{shop_dtkv_1:9332 false false false} {localhost:1 true false true} {[::1]:2 false true true}]")
 }
 
 func TestClosedClientRefusesCalls(t *testing.T) {

@@ -6,27 +6,70 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 )
 
-const defaultCredentials = "/var/run/secrets/dtkv"
+const (
+	defaultCredentials = "/var/run/secrets/dtkv"
+	byteOrderMark      = "\ufeff"
+)
 
-// secrets holds the files of a directory of credentials.
+// Secrets are credentials in memory: what the files of a directory would hold. Leave out the parts that you lack.
+type Secrets struct {
+	CA, Cert, Key []byte // In PEM, like ca.crt, tls.crt and tls.key.
+	Token         string
+}
+
+// Format keeps the secrets out of what package fmt prints.
+func (Secrets) Format(out fmt.State, _ rune) { fmt.Fprint(out, "dtkv.Secrets{...}") }
+
+// LogValue keeps the secrets out of logs.
+func (s Secrets) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(s)) }
+
+func (s Secrets) file(name string) ([]byte, error) {
+	data := map[string][]byte{"ca.crt": s.CA, "tls.crt": s.Cert, "tls.key": s.Key, "token": []byte(s.Token)}[name]
+	if len(data) == 0 {
+		return nil, fmt.Errorf("%s: %w", name, fs.ErrNotExist)
+	}
+	return data, nil
+}
+
+// secrets holds the credentials that are in use.
 type secrets struct{ ca, cert, key, token string }
 
+// renew returns the current credentials from the source that the config names.
+func (s secrets) renew(c Config) (next secrets, config *tls.Config, err error) {
+	source := c.Credentials
+	switch {
+	case c.Secrets != nil:
+		source = "Config.Secrets"
+		var given Secrets
+		if given, err = c.Secrets(); err == nil {
+			next, config, err = s.reread(given.file)
+		}
+	case source != "":
+		next, config, err = s.reread(func(name string) ([]byte, error) { return os.ReadFile(filepath.Join(source, name)) })
+	}
+	if err != nil {
+		return s, nil, fmt.Errorf("the credentials in %s cannot be used: %w", source, err)
+	}
+	return next, config, nil
+}
+
 // reread returns the current files. One that was there before must still exist, so TLS is never turned off.
-func (s secrets) reread(directory string) (secrets, *tls.Config, error) {
+func (s secrets) reread(read func(name string) ([]byte, error)) (secrets, *tls.Config, error) {
 	for name, content := range map[string]*string{"ca.crt": &s.ca, "tls.crt": &s.cert, "tls.key": &s.key, "token": &s.token} {
-		data, err := os.ReadFile(filepath.Join(directory, name))
+		data, err := read(name)
 		if errors.Is(err, fs.ErrNotExist) && *content == "" {
 			continue
 		}
 		if err != nil {
 			return s, nil, err
 		}
-		if *content = strings.TrimSpace(string(data)); *content == "" {
+		if *content = strings.TrimSpace(strings.TrimPrefix(string(data), byteOrderMark)); *content == "" {
 			return s, nil, fmt.Errorf("%s is empty", name)
 		}
 	}

@@ -1,6 +1,7 @@
 package dtkv
 
 import (
+	"bytes"
 	"context"
 	"iter"
 	"strconv"
@@ -35,6 +36,24 @@ func (s *Store) Elect(ctx context.Context, key string, value []byte, ttl time.Du
 	})
 }
 
+// Proclaim replaces the value of a leader, who stays in office. It is only for a lock that [Store.Elect] has returned.
+// It fails with [ErrLost], [ErrFenced] or [ErrClosed] if the caller no longer leads.
+func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
+	o := op{"proclaim", l.owner.key}
+	if l.announced == "" {
+		return o.error(ErrInvalidArgument, "a plain lock has no value; use Elect")
+	}
+	if err := l.Err(); err != nil {
+		return o.wrap(err)
+	}
+	ctx, cancel := until(ctx, l.Context())
+	defer cancel()
+	return l.owner.exclusively(ctx, func(ctx context.Context) error {
+		_, err := l.owner.store.Guarded(l.Guard()).Put(ctx, l.announced, value, TTL(l.owner.ttl))
+		return err
+	})
+}
+
 // Leader returns the current leader of an election.
 func (s *Store) Leader(ctx context.Context, key string) (Leader, error) {
 	state := values{}
@@ -47,15 +66,16 @@ func (s *Store) Leader(ctx context.Context, key string) (Leader, error) {
 	return state.leader(key), nil
 }
 
-// Observe yields the leader of an election, at once and whenever it changes. It resumes and ends like [Store.Watch].
+// Observe yields the leader of an election, at once and whenever the leader or its value changes. It resumes and ends
+// like [Store.Watch].
 func (s *Store) Observe(ctx context.Context, key string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		state := values{}
 		var last *Leader
-		err := s.watcher(key).run(ctx, func(events []Event) bool {
+		err := s.watch(ctx, key, position{}, func(events []Event) bool {
 			state.apply(events)
 			leader := state.leader(key)
-			same := last != nil && last.Token == leader.Token
+			same := last != nil && last.Token == leader.Token && bytes.Equal(last.Value, leader.Value)
 			last = &leader
 			return same || yield(leader, nil)
 		})

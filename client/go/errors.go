@@ -43,6 +43,7 @@ const (
 	ErrForbidden        Code = "FORBIDDEN"
 	ErrUnauthenticated  Code = "UNAUTHENTICATED"
 	ErrInvalidArgument  Code = "INVALID_ARGUMENT"
+	ErrNoHistory        Code = "NO_HISTORY"
 )
 
 // These end a call, but may concern only one node, for example its disk.

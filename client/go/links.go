@@ -4,12 +4,9 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"net"
 	"net/url"
 	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -32,9 +29,11 @@ const (
 // link is one connection. The mutex of links guards the fields that change.
 type link struct {
 	conn           *grpc.ClientConn
+	endpoint       endpoint
 	name           string // For errors.
 	users, watches int
-	worked         time.Time
+	worked         time.Time // When it was opened, or has last answered.
+	hasAnswered    bool
 }
 
 // links provides the connection for each attempt. A load balancer chooses a node for each connection, so only a new
@@ -45,48 +44,40 @@ type links struct {
 	mu        sync.Mutex
 	endpoints []endpoint // The first one is dialed next.
 	current   *link
+	overflow  []*link        // To the address of the current link, for the watches that it has no room for.
 	open      map[*link]bool // Nil once the client is closed.
+	silent    int            // The links in a row that have timed out without any answer.
+	gaveUpAt  time.Time      // When a call has last found its group on none of the nodes that it asked.
 	headers   metadata.MD
 	secrets   secrets
 	tls       *tls.Config
 	readAt    time.Time
 }
 
-type endpoint struct {
-	address             string
-	plaintext, loopback bool
-}
-
 func newLinks(config Config) (*links, error) {
-	host, _ := os.Hostname() // Without it, the node shows the IP address.
-	ls := &links{config: config, open: map[*link]bool{}}
-	ls.headers = metadata.Pairs("dtkv-host", url.PathEscape(host), "dtkv-owner-name", url.PathEscape(config.Label))
-	for _, text := range config.Addresses {
-		address, plaintext := strings.CutPrefix(strings.TrimSpace(text), "http://")
-		host, port, _ := net.SplitHostPort(address)
-		if _, err := strconv.ParseUint(port, 10, 16); err != nil || host == "" {
-			return nil, fmt.Errorf("the address %q is not host:port, like 127.0.0.1:9332", text)
-		}
-		ls.endpoints = append(ls.endpoints, endpoint{address, plaintext, host == "localhost" || net.ParseIP(host).IsLoopback()})
+	endpoints, err := parseEndpoints(config.Addresses)
+	if err != nil {
+		return nil, err
 	}
+	ls := &links{config: config, endpoints: endpoints, open: map[*link]bool{}}
+	host, _ := os.Hostname()                    // Without it, the node shows the IP address.
+	label := fmt.Sprintf("%.80s", config.Label) // Nodes keep no more, and limit the metadata.
+	ls.headers = metadata.Pairs("dtkv-host", url.PathEscape(host), "dtkv-owner-name", url.PathEscape(label))
 	return ls, ls.readCredentials()
 }
 
 func (ls *links) readCredentials() error {
 	ls.readAt = time.Now()
-	if ls.config.Credentials == "" {
-		return nil
-	}
-	next, config, err := ls.secrets.reread(ls.config.Credentials)
+	next, config, err := ls.secrets.renew(ls.config)
 	if err != nil {
-		return fmt.Errorf("the credentials in %s cannot be used: %w", ls.config.Credentials, err)
+		return err
+	}
+	for _, e := range ls.endpoints {
+		if err := e.check(config != nil, next.token != ""); err != nil {
+			return err
+		}
 	}
 	if next.token != "" {
-		for _, e := range ls.endpoints {
-			if (config == nil || e.plaintext) && !e.loopback {
-				return fmt.Errorf("a token is sent to %s only with TLS; provide ca.crt, and do not write http://", e.address)
-			}
-		}
 		ls.headers.Set("authorization", "Bearer "+next.token)
 	}
 	if next != ls.secrets {
@@ -108,20 +99,37 @@ func (ls *links) acquire(ctx context.Context, watches int, headers metadata.MD) 
 			ls.config.Logger.Warn("dtkv: keeping the previous credentials", "error", err)
 		}
 	}
-	if ls.current == nil || ls.current.watches+watches > watchesPerLink {
-		if err := ls.dial(); err != nil {
-			return nil, nil, err
-		}
+	l, err := ls.choose(watches)
+	if err != nil {
+		return nil, nil, err
 	}
-	ls.current.users++
-	ls.current.watches += watches
-	return ls.current, metadata.NewOutgoingContext(ctx, metadata.Join(ls.headers, headers)), nil
+	l.users++
+	l.watches += watches
+	return l, metadata.NewOutgoingContext(ctx, metadata.Join(ls.headers, headers)), nil
 }
 
-// dial replaces the current link. It does not wait for the network.
-func (ls *links) dial() error {
-	e := ls.endpoints[0]
-	ls.endpoints = append(ls.endpoints[1:], e)
+func (ls *links) choose(watches int) (l *link, err error) {
+	if ls.current == nil {
+		next := ls.endpoints[0]
+		ls.endpoints = append(ls.endpoints[1:], next)
+		ls.current, err = ls.dial(next)
+		return ls.current, err
+	}
+	hasRoom := func(l *link) bool { return l.watches+watches <= watchesPerLink }
+	if hasRoom(ls.current) {
+		return ls.current, nil
+	}
+	if i := slices.IndexFunc(ls.overflow, hasRoom); i >= 0 {
+		return ls.overflow[i], nil
+	}
+	if l, err = ls.dial(ls.current.endpoint); err == nil {
+		ls.overflow = append(ls.overflow, l)
+	}
+	return l, err
+}
+
+// dial does not wait for the network.
+func (ls *links) dial(e endpoint) (*link, error) {
 	transport, name := insecure.NewCredentials(), e.address+" (without TLS; if it needs TLS, provide credentials)"
 	if ls.tls != nil && !e.plaintext {
 		transport, name = credentials.NewTLS(ls.tls), e.address
@@ -130,20 +138,21 @@ func (ls *links) dial() error {
 	if ls.config.Gzip {
 		options = append(options, grpc.UseCompressor(gzip.Name))
 	}
-	conn, err := grpc.NewClient("dns:///"+e.address,
+	own := []grpc.DialOption{
 		grpc.WithTransportCredentials(transport),
 		grpc.WithDefaultCallOptions(options...),
-		grpc.WithUserAgent("dtkv-go/"+Version),
+		grpc.WithUserAgent("dtkv-go/" + Version),
 		grpc.WithDisableServiceConfig(),
 		// A name with several addresses must not always lead to the same node.
-		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"pick_first": {"shuffleAddressList": true}}]}`))
-	if err != nil {
-		return err
+		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"pick_first": {"shuffleAddressList": true}}]}`),
 	}
-	ls.retire()
-	ls.current = &link{conn: conn, name: name, worked: time.Now()}
-	ls.open[ls.current] = true
-	return nil
+	conn, err := grpc.NewClient("dns:///"+e.address, append(own, ls.config.DialOptions...)...)
+	if err != nil {
+		return nil, err
+	}
+	l := &link{conn: conn, endpoint: e, name: name, worked: time.Now()}
+	ls.open[l] = true
+	return l, nil
 }
 
 func (ls *links) release(l *link, watches int) {
@@ -159,7 +168,7 @@ func (ls *links) release(l *link, watches int) {
 func (ls *links) succeeded(l *link, header metadata.MD) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	l.worked = time.Now()
+	l.worked, l.hasAnswered, ls.silent = time.Now(), true, 0
 	if own := ls.headers[clusterHeader]; own == nil || slices.Equal(own, header[restoredHeader]) {
 		ls.headers.Set(clusterHeader, header[clusterHeader]...)
 	}
@@ -169,20 +178,71 @@ func (ls *links) succeeded(l *link, header metadata.MD) {
 func (ls *links) failed(l *link, grace time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if l == ls.current && time.Since(l.worked) >= grace {
-		ls.retire()
+	ls.leave(l, grace)
+}
+
+// timedOut is like failed. Each link in a row that has never answered gets more time, because on a long way a
+// handshake takes longer than an attempt.
+func (ls *links) timedOut(l *link) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if l.hasAnswered {
+		ls.leave(l, 0)
+	} else if ls.leave(l, min(time.Duration(ls.silent)*time.Second, attemptMax)) {
+		ls.silent++
 	}
+}
+
+// missed leaves a node that does not know a group. If others have just said the same, the id is probably wrong, which
+// must not cause a storm of new connections.
+func (ls *links) missed(l *link) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if time.Since(ls.gaveUpAt) >= attemptMax {
+		ls.leave(l, 0)
+	}
+}
+
+// asksAnother reports whether a call looks further for its group after so many misses.
+func (ls *links) asksAnother(misses int) bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if misses == ls.missesMax() {
+		ls.gaveUpAt = time.Now()
+	}
+	return time.Since(ls.gaveUpAt) >= attemptMax
+}
+
+// missesMax is more than the number of addresses, because each may lead to several nodes.
+func (ls *links) missesMax() int { return len(ls.config.Addresses) + 3 }
+
+// leave stops giving out a link, and reports whether it was the current one.
+func (ls *links) leave(l *link, grace time.Duration) bool {
+	if time.Since(l.worked) < grace {
+		return false
+	}
+	if l != ls.current {
+		ls.dropOverflow(l)
+		return false
+	}
+	ls.retire()
+	return true
+}
+
+func (ls *links) dropOverflow(l *link) {
+	ls.overflow = slices.DeleteFunc(ls.overflow, func(other *link) bool { return other == l })
 }
 
 func (ls *links) retire() {
 	if old := ls.current; old != nil {
-		ls.current = nil
+		ls.current, ls.overflow = nil, nil
 		ls.closeIfUnused(old)
 	}
 }
 
 func (ls *links) closeIfUnused(l *link) {
 	if l != ls.current && l.users == 0 && ls.open[l] {
+		ls.dropOverflow(l)
 		delete(ls.open, l)
 		go l.conn.Close() // It takes seconds if the peer does not read.
 	}

@@ -1,9 +1,13 @@
 package dtkv
 
 import (
+	"context"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
@@ -17,8 +21,7 @@ func (c incoming) connection() string {
 
 func TestCallsLeaveNodeThatCannotServeThem(t *testing.T) {
 	s, connections := newScript(t), map[string]bool{}
-	s.client.links.current.worked = time.Now().Add(-attemptMax)
-	for _, reason := range []pb.Failure_Reason{pb.Failure_GROUP_NOT_FOUND, pb.Failure_INTERNAL, pb.Failure_FORBIDDEN, pb.Failure_FORBIDDEN} {
+	for _, reason := range []pb.Failure_Reason{pb.Failure_INTERNAL, pb.Failure_FORBIDDEN, pb.Failure_FORBIDDEN} {
 		put := s.startPut(t.Context())
 		call := s.expect("Put", &pb.PutRequest{})
 		connections[call.connection()] = true
@@ -26,7 +29,7 @@ func TestCallsLeaveNodeThatCannotServeThem(t *testing.T) {
 		_, err := put()
 		is(t, err, Code(reason.String()))
 	}
-	equal(t, len(connections), 3)
+	equal(t, len(connections), 2)
 }
 
 func TestCacheOutlivesBrokenNode(t *testing.T) {
@@ -45,20 +48,71 @@ func TestCacheOutlivesBrokenNode(t *testing.T) {
 	}
 }
 
-func TestCacheAsksOtherNodesBeforeItGivesUpItsGroup(t *testing.T) {
+func TestCallAsksOtherNodesForItsGroupButWrongIDCausesNoStorm(t *testing.T) {
 	s, connections := newScript(t), map[string]bool{}
-	load := background(func() (*Cache, error) { return s.Cache(t.Context(), "a") })
-	s.expect("List", &pb.ListRequest{}).answer(&pb.ListResponse{})
-	cache, err := load()
-	is(t, err, nil)
-	for range missesMax + 1 {
+	asked := s.client.links.missesMax() + 1
+	for _, attempts := range []int{asked, 1, 1} {
+		put := s.startPut(t.Context())
+		for range attempts {
+			call := s.expect("Put", &pb.PutRequest{})
+			connections[call.connection()] = true
+			call.fail(pb.Failure_GROUP_NOT_FOUND, false)
+		}
+		_, err := put()
+		is(t, err, errGroupNotFound, ErrDidNotHappen)
+	}
+	equal(t, len(connections), asked+1)
+}
+
+func TestWatchAsksOtherNodesBeforeItGivesUpItsGroup(t *testing.T) {
+	s, connections := newScript(t), map[string]bool{}
+	watch := background(func() (any, error) { return nil, s.watch(t.Context(), "a", Page{}.position(), nil) })
+	for range s.client.links.missesMax() + 1 {
 		call := s.expect("WatchEvents", &pb.WatchEventsRequest{})
 		connections[call.connection()] = true
 		call.fail(pb.Failure_GROUP_NOT_FOUND, false)
 	}
-	<-cache.ctx.Done()
-	is(t, cache.Err(), errGroupNotFound)
+	_, err := watch()
+	is(t, err, errGroupNotFound)
 	equal(t, len(connections) > 1, true)
+}
+
+func TestManyWatchesKeepCallsAndThemselvesAtTheAddressThatWorks(t *testing.T) {
+	hanging, err := net.Listen("tcp", "127.0.0.1:0")
+	is(t, err, nil)
+	defer hanging.Close()
+	s := newScript(t, func(c *Config) { c.Addresses = append(c.Addresses, hanging.Addr().String()) })
+	first := s.client.links.current
+	for range 3 * watchesPerLink {
+		l, _, err := s.client.links.acquire(t.Context(), 1, nil)
+		is(t, err, nil)
+		equal(t, l.endpoint, first.endpoint)
+	}
+	equal(t, s.client.links.current, first)
+	equal(t, len(s.client.links.open), 3)
+}
+
+func TestShortTimeoutsLetSlowConnectionGetReady(t *testing.T) {
+	// With the longer one, the first attempt of each call ends before the call does.
+	for _, timeout := range []time.Duration{300 * time.Millisecond, 600 * time.Millisecond} {
+		var delay atomic.Int64
+		dial := func(ctx context.Context, address string) (net.Conn, error) {
+			sleep(ctx, time.Duration(delay.Load()))
+			return new(net.Dialer).DialContext(ctx, "tcp", address)
+		}
+		s := newScript(t, func(c *Config) { c.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} })
+		delay.Store(int64(time.Second))
+		s.client.links.retire()
+		for calls := 0; len(s.calls) == 0; calls++ {
+			if calls == 30 {
+				t.Fatal("no call has arrived with a timeout of ", timeout)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			_, err := s.Get(ctx, "a")
+			cancel()
+			is(t, err, context.DeadlineExceeded)
+		}
+	}
 }
 
 func TestClientFollowsEveryRestoreAndNeverGoesBack(t *testing.T) {

@@ -31,7 +31,8 @@ type owner struct {
 	end     context.CancelCauseFunc
 	dropped chan struct{}
 	dropErr error
-	mayOwn  bool // A write of the acquisition may have created a node.
+	writing chan struct{} // Holds an element while a value is written, and for good once the drop has begun.
+	mayOwn  bool          // A write of the acquisition may have created a node.
 
 	isRegistration bool
 }
@@ -42,7 +43,7 @@ func (o *owner) start(ctx context.Context, s *Store, acquire func(context.Contex
 		return o.error("INVALID_TTL", fmt.Sprintf("the TTL is %v, it must be at least %v; 10s outlasts an election", o.ttl, ttlMin))
 	}
 	o.store, o.dropped = &Store{route: s.route, allowEmpty: s.allowEmpty}, make(chan struct{})
-	o.store.session = o.takeSession(s)
+	o.store.session, o.writing = o.takeSession(s), make(chan struct{}, 1)
 	o.ctx, o.end = context.WithCancelCause(s.client.life)
 	ctx, cancel := until(ctx, o.ctx)
 	defer cancel()
@@ -131,8 +132,26 @@ func (o *owner) extendNode(ctx context.Context, key string) error {
 	return o.store.read(ctx, op{"renew", key}, pb.Kv_UpdateTtl_FullMethodName, request, &pb.WriteResponse{})
 }
 
+// exclusively runs one write of a value at a time, and none after the drop, because the id may then have another owner.
+func (o *owner) exclusively(ctx context.Context, write func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, o.store.client.config.Timeout)
+	defer cancel()
+	ctx, stop := until(ctx, o.ctx)
+	defer stop()
+	select {
+	case o.writing <- struct{}{}:
+		defer func() { <-o.writing }()
+		return write(ctx)
+	case <-ctx.Done():
+		e := o.wrap(whyDone(ctx))
+		e.transient = o.ctx.Err() == nil
+		return e
+	}
+}
+
 // drop is a numbered write, so the store also refuses earlier requests that are still under way.
 func (o *owner) drop() error {
+	o.writing <- struct{}{}
 	ctx, cancel := context.WithTimeout(context.Background(), o.ttl)
 	defer cancel()
 	request := &pb.DropOwnerRequest{GroupId: o.store.group}

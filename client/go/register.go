@@ -6,15 +6,18 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
 )
 
+const valueBytesMax = 1 << 20
+
 // Registration is a temporary value that the client renews. After a loss, it writes the value again as soon as it can.
 type Registration struct {
 	owner owner
-	value []byte
+	value atomic.Pointer[[]byte]
 	guard *pb.Guard
 
 	mu       sync.Mutex
@@ -30,8 +33,9 @@ type Registration struct {
 func (s *Store) Register(ctx context.Context, key string, value []byte, ttl time.Duration) (*Registration, error) {
 	r := &Registration{
 		owner: owner{op: op{"register", key}, ttl: ttl, isRegistration: true},
-		value: bytes.Clone(value), guard: s.guard, replaced: make(chan struct{}),
+		guard: s.guard, replaced: make(chan struct{}),
 	}
+	r.value.Store(new(bytes.Clone(value)))
 	if err := r.owner.start(ctx, s, r.acquire, r.keep); err != nil {
 		return nil, err
 	}
@@ -58,11 +62,47 @@ func (r *Registration) acquire(ctx context.Context) error {
 	}
 }
 
+// Set replaces the value, for example with "draining". After a loss, the client registers with the new value, also if
+// Set has failed because of an outage. It keeps the previous one only if the store refuses the new one.
+func (r *Registration) Set(ctx context.Context, value []byte) error {
+	// Without an answer of the store, an invalid value would be kept, and then block every later registration.
+	if len(value) > valueBytesMax {
+		return r.owner.check(pb.Code_VALUE_TOO_LONG)
+	}
+	if len(value) == 0 && !r.owner.store.allowEmpty {
+		return r.owner.check(pb.Code_INVALID_VALUE)
+	}
+	own, hadTurn := bytes.Clone(value), false
+	err := r.owner.exclusively(ctx, func(ctx context.Context) error {
+		hadTurn = true
+		err := r.write(ctx, own)
+		if !isRefusal(err) {
+			r.value.Store(&own)
+		}
+		return err
+	})
+	if !hadTurn {
+		r.value.Store(&own)
+	}
+	return err
+}
+
+// isRefusal reports whether the store has refused a value itself, so that waiting would not help.
+func isRefusal(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Code != "" && e.Code != ErrNotOwner && !e.transient && !e.Unknown
+}
+
+func (r *Registration) write(ctx context.Context, value []byte) error {
+	guarded := *r.owner.store
+	guarded.guard = r.guard
+	_, err := guarded.Put(ctx, r.owner.key, value, CreateParents, TTL(r.owner.ttl))
+	return err
+}
+
 func (r *Registration) put(ctx context.Context) error {
 	o, sent := &r.owner, time.Now()
-	guarded := *o.store
-	guarded.guard = r.guard
-	_, err := guarded.Put(ctx, o.key, r.value, CreateParents, TTL(o.ttl))
+	err := o.exclusively(ctx, func(ctx context.Context) error { return r.write(ctx, *r.value.Load()) })
 	o.mayOwn = o.mayOwn || !errors.Is(err, ErrDidNotHappen)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package dtkv
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -35,4 +36,39 @@ func TestOwnerNeverRegistersKeyTwice(t *testing.T) {
 	}
 	equal(t, ids[1], ids[0])
 	equal(t, ids[2] == ids[0], false)
+}
+
+func TestRegistrationReturnsWithTheLastValueThatWasNotRefused(t *testing.T) {
+	s, put := newScript(t), &pb.PutRequest{}
+	register := background(func() (*Registration, error) { return s.Register(t.Context(), "a", []byte("up"), time.Hour) })
+	s.expect("Put", put).answer(&pb.WriteResponse{})
+	registration, err := register()
+	is(t, err, nil)
+	set := func(ctx context.Context, value string) func() (any, error) {
+		return background(func() (any, error) { return nil, registration.Set(ctx, []byte(value)) })
+	}
+
+	ctx, cancel := context.WithCancel(t.Context())
+	unanswered := set(ctx, "draining")
+	s.expect("Put", put)
+	cancel()
+	_, err = unanswered()
+	is(t, err, ErrOutcomeUnknown)
+	refused := set(t.Context(), "larger")
+	s.expect("Put", put).fail(pb.Failure_QUOTA_EXCEEDED, false)
+	_, err = refused()
+	is(t, err, ErrQuotaExceeded)
+	is(t, registration.Set(ctx, nil), Code("INVALID_VALUE"))
+
+	held, _ := registration.current()
+	held.lose("the test says so")
+	s.expect("Put", put).answer(&pb.WriteResponse{})
+	equal(t, string(put.Value), "draining")
+	equal(t, put.GetTtlMs(), millis(time.Hour))
+
+	closed := background(func() (any, error) { return nil, registration.Close() })
+	s.expect("DropOwner", &pb.DropOwnerRequest{}).answer(&pb.OwnedResponse{})
+	_, err = closed()
+	is(t, err, nil)
+	is(t, registration.Set(t.Context(), []byte("late")), ErrClosed, ErrDidNotHappen)
 }

@@ -31,9 +31,10 @@ type incoming struct {
 	end chan error
 }
 
-func newScript(t *testing.T) *script {
+// newScript connects a client, whose config the caller may adjust.
+func newScript(t *testing.T, adjust ...func(*Config)) *script {
 	t.Setenv("DTKV_CREDENTIALS", "")
-	s := &script{t: t, calls: make(chan incoming, 100)}
+	s := &script{t: t, calls: make(chan incoming, 1000)}
 	s.server = grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 		call := incoming{stream, make(chan error, 1)}
 		s.calls <- call
@@ -48,6 +49,9 @@ func newScript(t *testing.T) *script {
 	is(t, err, nil)
 	go s.server.Serve(listener)
 	config := Config{Addresses: []string{"http://" + listener.Addr().String()}, Timeout: time.Minute, Logger: slog.New(slog.DiscardHandler)}
+	for _, change := range adjust {
+		change(&config)
+	}
 	connected := background(func() (*Client, error) { return Connect(t.Context(), config) })
 	s.expect("WhoAmI", &pb.WhoAmIRequest{}).answer(&pb.WhoAmIResponse{OwnerPrefix: []byte("identity")})
 	client, err := connected()
@@ -73,6 +77,17 @@ func (s *script) expect(method string, request proto.Message) incoming {
 	case <-time.After(time.Minute):
 		s.t.Fatal("no call of ", method)
 		return incoming{}
+	}
+}
+
+// expectNone checks that no call arrives for a moment.
+func (s *script) expectNone() {
+	s.t.Helper()
+	select {
+	case call := <-s.calls:
+		name, _ := grpc.MethodFromServerStream(call)
+		s.t.Fatal("an unexpected call of ", name)
+	case <-time.After(200 * time.Millisecond):
 	}
 }
 

@@ -3,6 +3,7 @@ package dtkv
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	mathrand "math/rand/v2"
 	"sync"
 	"time"
@@ -84,6 +85,11 @@ type writeAnswer interface {
 
 // write sends a request exactly once, and turns a refusal into an error. field points to the request's session.
 func (s *Store) write(ctx context.Context, o op, method string, request proto.Message, field **pb.Session, response writeAnswer) error {
+	if len(s.reason) > reasonBytesMax {
+		return o.error(ErrInvalidArgument, fmt.Sprintf("the reason has %d bytes, the limit is %d", len(s.reason), reasonBytesMax))
+	}
+	r := s.route
+	r.writeReason = s.reason
 	ctx, cancel := context.WithTimeout(ctx, s.client.config.Timeout)
 	defer cancel()
 	for failures := 0; ; failures++ {
@@ -92,7 +98,7 @@ func (s *Store) write(ctx context.Context, o op, method string, request proto.Me
 			return o.wrap(whyDone(ctx))
 		}
 		*field = numbered
-		err := s.call(ctx, o, method, request, response, numbered)
+		err := r.call(ctx, o, method, request, response, numbered)
 		s.session.finish(numbered.Sequence)
 		if err != nil {
 			return err

@@ -20,6 +20,7 @@ type Store struct {
 	guard       *pb.Guard
 	consistency pb.Consistency
 	allowEmpty  bool
+	reason      string
 }
 
 // Node is a value or a directory.
@@ -162,19 +163,37 @@ func (s *Store) ListPage(ctx context.Context, key string, options ...ListOption)
 
 // List yields the children of a directory in order. Each page is read when it is needed. An error ends the sequence.
 func (s *Store) List(ctx context.Context, key string, options ...ListOption) iter.Seq2[Node, error] {
-	return func(yield func(Node, error) bool) {
-		page, err := s.ListPage(ctx, key, options...)
+	first := with(&pb.ListRequest{}, options, ListOption.list).Continuation
+	return pages(first, func(next Continuation) ([]Node, Continuation, error) {
+		page, err := s.ListPage(ctx, key, append(slices.Clip(options), next)...)
+		return page.Nodes, page.Next, err
+	})
+}
+
+// pages yields the items of one page after the other. A page may be empty although more follow.
+func pages[T any](first Continuation, read func(Continuation) ([]T, Continuation, error)) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		items, next, err := read(first)
 		for err == nil {
-			for _, node := range page.Nodes {
-				if !yield(node, nil) {
+			for _, item := range items {
+				if !yield(item, nil) {
 					return
 				}
 			}
-			if len(page.Next) == 0 {
+			if len(next) == 0 {
 				return
 			}
-			page, err = s.ListPage(ctx, key, append(slices.Clip(options), page.Next)...)
+			items, next, err = read(next)
 		}
-		yield(Node{}, err)
+		var none T
+		yield(none, err)
 	}
+}
+
+func convert[A, B any](list []A, one func(A) B) []B {
+	converted := make([]B, len(list))
+	for i, item := range list {
+		converted[i] = one(item)
+	}
+	return converted
 }

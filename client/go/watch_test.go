@@ -2,6 +2,7 @@ package dtkv
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
@@ -34,4 +35,24 @@ func TestWatchNeverGoesBehindItsListing(t *testing.T) {
 	seen, err := watched()
 	is(t, err, ErrForbidden)
 	equal(t, seen, "RESYNC 10, PUT 13, RESYNC 20, ")
+}
+
+func TestEachEventHasTheCursorAfterIt(t *testing.T) {
+	before, err := Cursor("7.2.0").position()
+	is(t, err, nil)
+	events := []Event{{Index: 7}, {Index: 9}, {Index: 9}, {Index: 10}}
+	setCursors(events, before, position{events: &pb.WatchCursor{Index: 12, Generation: 1 << 63}})
+	cursors := fmt.Sprint(convert(events, func(e Event) Cursor { return e.Cursor }))
+	equal(t, strings.ReplaceAll(cursors, "9223372036854775808", "G"), "[7.3.G 9.1.G 9.2.G 12.0.G]")
+
+	setCursors(events, position{keyspace: []byte{1}}, position{keyspace: []byte{0xab}})
+	equal(t, fmt.Sprint(convert(events, func(e Event) Cursor { return e.Cursor })), "[k01 k01 k01 kab]")
+}
+
+func TestDamagedCursorIsRefused(t *testing.T) {
+	for _, cursor := range []Cursor{"7", "7.1", "7.1.1.1", "-7.1.1", "7.4294967296.1", "k", "k0", "kzz"} {
+		if _, err := cursor.position(); err == nil {
+			t.Errorf("%q was accepted", cursor)
+		}
+	}
 }

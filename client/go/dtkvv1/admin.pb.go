@@ -1872,8 +1872,10 @@ type GroupStatus struct {
 	// confirmed status, for callers that may operate, and if the keyspace has `max_shards`.
 	LargestPartition []byte `protobuf:"bytes,72,opt,name=largest_partition,json=largestPartition,proto3" json:"largest_partition,omitempty"`
 	BusiestPartition []byte `protobuf:"bytes,73,opt,name=busiest_partition,json=busiestPartition,proto3" json:"busiest_partition,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Only for a shard that keeps a history.
+	History       *HistoryStatus `protobuf:"bytes,74,opt,name=history,proto3" json:"history,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupStatus) Reset() {
@@ -2203,6 +2205,13 @@ func (x *GroupStatus) GetLargestPartition() []byte {
 func (x *GroupStatus) GetBusiestPartition() []byte {
 	if x != nil {
 		return x.BusiestPartition
+	}
+	return nil
+}
+
+func (x *GroupStatus) GetHistory() *HistoryStatus {
+	if x != nil {
+		return x.History
 	}
 	return nil
 }
@@ -4887,7 +4896,10 @@ type BackupHeader struct {
 	// About how much memory the state takes.
 	MemoryBytes uint64 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	// Only for a shard. It can be restored in a keyspace of this name: as itself, or as a shard that has split from it.
-	Shard         *Shard `protobuf:"bytes,8,opt,name=shard,proto3" json:"shard,omitempty"`
+	Shard *Shard `protobuf:"bytes,8,opt,name=shard,proto3" json:"shard,omitempty"`
+	// For a restore: the state has every write up to this time, in ms since the Unix epoch; 0 = unknown. The history
+	// refuses the moments from then until the restore.
+	CompleteAtMs  uint64 `protobuf:"varint,9,opt,name=complete_at_ms,json=completeAtMs,proto3" json:"complete_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4976,6 +4988,13 @@ func (x *BackupHeader) GetShard() *Shard {
 		return x.Shard
 	}
 	return nil
+}
+
+func (x *BackupHeader) GetCompleteAtMs() uint64 {
+	if x != nil {
+		return x.CompleteAtMs
+	}
+	return 0
 }
 
 // Describes all records of a state, as they are streamed.
@@ -5870,7 +5889,9 @@ type Keyspace struct {
 	// Its shards split by themselves until there are this many; 0 = never.
 	MaxShards uint32 `protobuf:"varint,11,opt,name=max_shards,json=maxShards,proto3" json:"max_shards,omitempty"`
 	// Only in ListKeyspaces, and only once the keyspace has split, or should.
-	Growth        *Growth `protobuf:"bytes,12,opt,name=growth,proto3" json:"growth,omitempty"`
+	Growth *Growth `protobuf:"bytes,12,opt,name=growth,proto3" json:"growth,omitempty"`
+	// Absent if it was never set. The shards then stay as they are.
+	History       *HistoryLimits `protobuf:"bytes,13,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5989,6 +6010,149 @@ func (x *Keyspace) GetGrowth() *Growth {
 	return nil
 }
 
+func (x *Keyspace) GetHistory() *HistoryLimits {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// How much of its past a keyspace keeps. Old changes give way at either limit.
+type HistoryLimits struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 0 = it keeps no history.
+	AgeMs uint64 `protobuf:"varint,1,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// For all shards together; 0 = 64 MiB. At most a quarter of the quota is used.
+	SizeBytes     uint64 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryLimits) Reset() {
+	*x = HistoryLimits{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryLimits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryLimits) ProtoMessage() {}
+
+func (x *HistoryLimits) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryLimits.ProtoReflect.Descriptor instead.
+func (*HistoryLimits) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *HistoryLimits) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *HistoryLimits) GetSizeBytes() uint64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+// The history of one shard.
+type HistoryStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The limits that the shard has applied. The size is that of the keyspace, after the default and the quota.
+	Limits *HistoryLimits `protobuf:"bytes,1,opt,name=limits,proto3" json:"limits,omitempty"`
+	// Outside the quota.
+	UsedBytes uint64 `protobuf:"varint,2,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	// The earliest moment that can be read.
+	HorizonIndex uint64 `protobuf:"varint,3,opt,name=horizon_index,json=horizonIndex,proto3" json:"horizon_index,omitempty"`
+	HorizonMs    uint64 `protobuf:"varint,4,opt,name=horizon_ms,json=horizonMs,proto3" json:"horizon_ms,omitempty"`
+	// The size ends the history before half of its age.
+	IsCutShort    bool `protobuf:"varint,5,opt,name=is_cut_short,json=isCutShort,proto3" json:"is_cut_short,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryStatus) Reset() {
+	*x = HistoryStatus{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryStatus) ProtoMessage() {}
+
+func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryStatus.ProtoReflect.Descriptor instead.
+func (*HistoryStatus) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *HistoryStatus) GetLimits() *HistoryLimits {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *HistoryStatus) GetUsedBytes() uint64 {
+	if x != nil {
+		return x.UsedBytes
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetHorizonIndex() uint64 {
+	if x != nil {
+		return x.HorizonIndex
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetHorizonMs() uint64 {
+	if x != nil {
+		return x.HorizonMs
+	}
+	return 0
+}
+
+func (x *HistoryStatus) GetIsCutShort() bool {
+	if x != nil {
+		return x.IsCutShort
+	}
+	return false
+}
+
 // How a keyspace gets more shards. An administrator adds `split`, and the nodes do the rest.
 type Growth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6008,7 +6172,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6020,7 +6184,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6033,7 +6197,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Growth) GetSplit() *Split {
@@ -6086,7 +6250,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6098,7 +6262,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6111,7 +6275,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Split) GetShard() uint32 {
@@ -6145,7 +6309,7 @@ type FirstMembers struct {
 
 func (x *FirstMembers) Reset() {
 	*x = FirstMembers{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6157,7 +6321,7 @@ func (x *FirstMembers) String() string {
 func (*FirstMembers) ProtoMessage() {}
 
 func (x *FirstMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6170,7 +6334,7 @@ func (x *FirstMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstMembers.ProtoReflect.Descriptor instead.
 func (*FirstMembers) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FirstMembers) GetNodes() []uint64 {
@@ -6194,7 +6358,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6206,7 +6370,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6219,7 +6383,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Shard) GetKeyspace() string {
@@ -6261,7 +6425,7 @@ type GetKeyspaceRequest struct {
 
 func (x *GetKeyspaceRequest) Reset() {
 	*x = GetKeyspaceRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6273,7 +6437,7 @@ func (x *GetKeyspaceRequest) String() string {
 func (*GetKeyspaceRequest) ProtoMessage() {}
 
 func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6286,7 +6450,7 @@ func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*GetKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *GetKeyspaceRequest) GetName() string {
@@ -6313,7 +6477,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6325,7 +6489,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6338,7 +6502,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListKeyspacesRequest) GetFresh() bool {
@@ -6362,7 +6526,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6374,7 +6538,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6387,7 +6551,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -6422,7 +6586,7 @@ type DefineShardRequest struct {
 
 func (x *DefineShardRequest) Reset() {
 	*x = DefineShardRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6434,7 +6598,7 @@ func (x *DefineShardRequest) String() string {
 func (*DefineShardRequest) ProtoMessage() {}
 
 func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6447,7 +6611,7 @@ func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardRequest.ProtoReflect.Descriptor instead.
 func (*DefineShardRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DefineShardRequest) GetEpoch() uint64 {
@@ -6479,7 +6643,7 @@ type DefineShardResponse struct {
 
 func (x *DefineShardResponse) Reset() {
 	*x = DefineShardResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6491,7 +6655,7 @@ func (x *DefineShardResponse) String() string {
 func (*DefineShardResponse) ProtoMessage() {}
 
 func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6504,7 +6668,7 @@ func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardResponse.ProtoReflect.Descriptor instead.
 func (*DefineShardResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
@@ -6653,7 +6817,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06groups\x18\x01 \x03(\v2\x14.dtkv.v1.GroupStatusR\x06groups\"I\n" +
 	"\x12GroupStatusRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x18\n" +
-	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xc1\v\n" +
+	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xf3\v\n" +
 	"\vGroupStatus\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12!\n" +
@@ -6705,7 +6869,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\vfirst_index\x18< \x01(\x04R\n" +
 	"firstIndex\x12+\n" +
 	"\x11largest_partition\x18H \x01(\fR\x10largestPartition\x12+\n" +
-	"\x11busiest_partition\x18I \x01(\fR\x10busiestPartition\"\x9e\x01\n" +
+	"\x11busiest_partition\x18I \x01(\fR\x10busiestPartition\x120\n" +
+	"\ahistory\x18J \x01(\v2\x16.dtkv.v1.HistoryStatusR\ahistory\"\x9e\x01\n" +
 	"\fPeerProgress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vmatch_index\x18\x02 \x01(\x04R\n" +
@@ -6870,7 +7035,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x15.dtkv.v1.BackupHeaderH\x00R\x06header\x12\x1a\n" +
 	"\arecords\x18\x02 \x01(\fH\x00R\arecords\x12'\n" +
 	"\x03end\x18\x03 \x01(\v2\x13.dtkv.v1.RecordsSumH\x00R\x03endB\x06\n" +
-	"\x04part\"\xfb\x01\n" +
+	"\x04part\"\xa1\x02\n" +
 	"\fBackupHeader\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1e\n" +
@@ -6883,7 +7048,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\vdata_format\x18\x06 \x01(\rR\n" +
 	"dataFormat\x12!\n" +
 	"\fmemory_bytes\x18\a \x01(\x04R\vmemoryBytes\x12$\n" +
-	"\x05shard\x18\b \x01(\v2\x0e.dtkv.v1.ShardR\x05shard\"T\n" +
+	"\x05shard\x18\b \x01(\v2\x0e.dtkv.v1.ShardR\x05shard\x12$\n" +
+	"\x0ecomplete_at_ms\x18\t \x01(\x04R\fcompleteAtMs\"T\n" +
 	"\n" +
 	"RecordsSum\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x14\n" +
@@ -6952,7 +7118,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"P\n" +
 	"\x14RecordRestoreRequest\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x04R\x04atMs\x12#\n" +
-	"\rrestored_from\x18\x02 \x01(\tR\frestoredFrom\"\xf4\x03\n" +
+	"\rrestored_from\x18\x02 \x01(\tR\frestoredFrom\"\xa6\x04\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12*\n" +
@@ -6969,14 +7135,28 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"firstIndex\x12\x1d\n" +
 	"\n" +
 	"max_shards\x18\v \x01(\rR\tmaxShards\x12'\n" +
-	"\x06growth\x18\f \x01(\v2\x0f.dtkv.v1.GrowthR\x06growth\"\x10\n" +
+	"\x06growth\x18\f \x01(\v2\x0f.dtkv.v1.GrowthR\x06growth\x120\n" +
+	"\ahistory\x18\r \x01(\v2\x16.dtkv.v1.HistoryLimitsR\ahistory\"\x10\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04TREE\x10\x00\"0\n" +
 	"\x05State\x12\f\n" +
 	"\bCREATING\x10\x00\x12\t\n" +
 	"\x05READY\x10\x01\x12\x0e\n" +
 	"\n" +
-	"DESTROYING\x10\x02\"\x9a\x01\n" +
+	"DESTROYING\x10\x02\"E\n" +
+	"\rHistoryLimits\x12\x15\n" +
+	"\x06age_ms\x18\x01 \x01(\x04R\x05ageMs\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\"\xc4\x01\n" +
+	"\rHistoryStatus\x12.\n" +
+	"\x06limits\x18\x01 \x01(\v2\x16.dtkv.v1.HistoryLimitsR\x06limits\x12\x1d\n" +
+	"\n" +
+	"used_bytes\x18\x02 \x01(\x04R\tusedBytes\x12#\n" +
+	"\rhorizon_index\x18\x03 \x01(\x04R\fhorizonIndex\x12\x1d\n" +
+	"\n" +
+	"horizon_ms\x18\x04 \x01(\x04R\thorizonMs\x12 \n" +
+	"\fis_cut_short\x18\x05 \x01(\bR\n" +
+	"isCutShort\"\x9a\x01\n" +
 	"\x06Growth\x12$\n" +
 	"\x05split\x18\x01 \x01(\v2\x0e.dtkv.v1.SplitR\x05split\x12\x12\n" +
 	"\x04note\x18\x02 \x01(\tR\x04note\x12\x18\n" +
@@ -7080,7 +7260,7 @@ func file_dtkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_dtkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
+var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_dtkv_v1_admin_proto_goTypes = []any{
 	(Role)(0),                             // 0: dtkv.v1.Role
 	(Integrity)(0),                        // 1: dtkv.v1.Integrity
@@ -7169,19 +7349,21 @@ var file_dtkv_v1_admin_proto_goTypes = []any{
 	(*RecordBackupRequest)(nil),           // 84: dtkv.v1.RecordBackupRequest
 	(*RecordRestoreRequest)(nil),          // 85: dtkv.v1.RecordRestoreRequest
 	(*Keyspace)(nil),                      // 86: dtkv.v1.Keyspace
-	(*Growth)(nil),                        // 87: dtkv.v1.Growth
-	(*Split)(nil),                         // 88: dtkv.v1.Split
-	(*FirstMembers)(nil),                  // 89: dtkv.v1.FirstMembers
-	(*Shard)(nil),                         // 90: dtkv.v1.Shard
-	(*GetKeyspaceRequest)(nil),            // 91: dtkv.v1.GetKeyspaceRequest
-	(*ListKeyspacesRequest)(nil),          // 92: dtkv.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),         // 93: dtkv.v1.ListKeyspacesResponse
-	(*DefineShardRequest)(nil),            // 94: dtkv.v1.DefineShardRequest
-	(*DefineShardResponse)(nil),           // 95: dtkv.v1.DefineShardResponse
-	(*NodeAddress)(nil),                   // 96: dtkv.v1.NodeAddress
+	(*HistoryLimits)(nil),                 // 87: dtkv.v1.HistoryLimits
+	(*HistoryStatus)(nil),                 // 88: dtkv.v1.HistoryStatus
+	(*Growth)(nil),                        // 89: dtkv.v1.Growth
+	(*Split)(nil),                         // 90: dtkv.v1.Split
+	(*FirstMembers)(nil),                  // 91: dtkv.v1.FirstMembers
+	(*Shard)(nil),                         // 92: dtkv.v1.Shard
+	(*GetKeyspaceRequest)(nil),            // 93: dtkv.v1.GetKeyspaceRequest
+	(*ListKeyspacesRequest)(nil),          // 94: dtkv.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),         // 95: dtkv.v1.ListKeyspacesResponse
+	(*DefineShardRequest)(nil),            // 96: dtkv.v1.DefineShardRequest
+	(*DefineShardResponse)(nil),           // 97: dtkv.v1.DefineShardResponse
+	(*NodeAddress)(nil),                   // 98: dtkv.v1.NodeAddress
 }
 var file_dtkv_v1_admin_proto_depIdxs = []int32{
-	96, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
+	98, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
 	11, // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
 	13, // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
 	79, // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
@@ -7199,112 +7381,115 @@ var file_dtkv_v1_admin_proto_depIdxs = []int32{
 	22, // 15: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
 	1,  // 16: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
 	68, // 17: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
-	90, // 18: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
-	25, // 19: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
-	96, // 20: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
-	96, // 21: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	28, // 22: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
-	28, // 23: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
-	96, // 24: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	96, // 25: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
-	52, // 26: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
-	61, // 27: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
-	71, // 28: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
-	72, // 29: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
-	90, // 30: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
-	74, // 31: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
-	68, // 32: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
-	71, // 33: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
-	72, // 34: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
-	81, // 35: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
-	2,  // 36: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
-	3,  // 37: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
-	89, // 38: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
-	87, // 39: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
-	88, // 40: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
-	86, // 41: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
-	90, // 42: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
-	4,  // 43: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
-	14, // 44: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
-	16, // 45: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
-	18, // 46: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
-	20, // 47: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
-	23, // 48: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
-	26, // 49: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
-	29, // 50: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
-	31, // 51: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
-	33, // 52: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
-	35, // 53: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
-	37, // 54: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
-	38, // 55: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
-	40, // 56: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
-	42, // 57: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
-	44, // 58: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
-	46, // 59: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
-	48, // 60: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
-	50, // 61: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
-	53, // 62: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
-	55, // 63: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
-	57, // 64: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
-	59, // 65: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
-	62, // 66: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
-	64, // 67: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
-	66, // 68: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
-	69, // 69: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
-	73, // 70: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
-	50, // 71: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
-	76, // 72: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
-	78, // 73: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
-	82, // 74: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
-	84, // 75: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
-	85, // 76: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
-	80, // 77: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
-	91, // 78: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
-	92, // 79: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
-	94, // 80: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
-	5,  // 81: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
-	15, // 82: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
-	17, // 83: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
-	19, // 84: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
-	21, // 85: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
-	24, // 86: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
-	27, // 87: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
-	30, // 88: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
-	32, // 89: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
-	34, // 90: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
-	36, // 91: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
-	39, // 92: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
-	39, // 93: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
-	41, // 94: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
-	43, // 95: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
-	45, // 96: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
-	47, // 97: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
-	49, // 98: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
-	51, // 99: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
-	54, // 100: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
-	56, // 101: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
-	58, // 102: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
-	60, // 103: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
-	63, // 104: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
-	65, // 105: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
-	67, // 106: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
-	70, // 107: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
-	75, // 108: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
-	51, // 109: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
-	77, // 110: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
-	49, // 111: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
-	83, // 112: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
-	79, // 113: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
-	79, // 114: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
-	80, // 115: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
-	86, // 116: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
-	93, // 117: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
-	95, // 118: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
-	81, // [81:119] is the sub-list for method output_type
-	43, // [43:81] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	92, // 18: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
+	88, // 19: dtkv.v1.GroupStatus.history:type_name -> dtkv.v1.HistoryStatus
+	25, // 20: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
+	98, // 21: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
+	98, // 22: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	28, // 23: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
+	28, // 24: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
+	98, // 25: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	98, // 26: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
+	52, // 27: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
+	61, // 28: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
+	71, // 29: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
+	72, // 30: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
+	92, // 31: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
+	74, // 32: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
+	68, // 33: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
+	71, // 34: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
+	72, // 35: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
+	81, // 36: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
+	2,  // 37: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
+	3,  // 38: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
+	91, // 39: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
+	89, // 40: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
+	87, // 41: dtkv.v1.Keyspace.history:type_name -> dtkv.v1.HistoryLimits
+	87, // 42: dtkv.v1.HistoryStatus.limits:type_name -> dtkv.v1.HistoryLimits
+	90, // 43: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
+	86, // 44: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
+	92, // 45: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
+	4,  // 46: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
+	14, // 47: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
+	16, // 48: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
+	18, // 49: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
+	20, // 50: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
+	23, // 51: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
+	26, // 52: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
+	29, // 53: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
+	31, // 54: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
+	33, // 55: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
+	35, // 56: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
+	37, // 57: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
+	38, // 58: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
+	40, // 59: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
+	42, // 60: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
+	44, // 61: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
+	46, // 62: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
+	48, // 63: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
+	50, // 64: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
+	53, // 65: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
+	55, // 66: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
+	57, // 67: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
+	59, // 68: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
+	62, // 69: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
+	64, // 70: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
+	66, // 71: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
+	69, // 72: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
+	73, // 73: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
+	50, // 74: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
+	76, // 75: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
+	78, // 76: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
+	82, // 77: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
+	84, // 78: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
+	85, // 79: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
+	80, // 80: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
+	93, // 81: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
+	94, // 82: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
+	96, // 83: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
+	5,  // 84: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
+	15, // 85: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
+	17, // 86: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
+	19, // 87: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
+	21, // 88: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
+	24, // 89: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
+	27, // 90: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
+	30, // 91: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
+	32, // 92: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
+	34, // 93: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
+	36, // 94: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
+	39, // 95: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
+	39, // 96: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
+	41, // 97: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
+	43, // 98: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
+	45, // 99: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
+	47, // 100: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
+	49, // 101: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
+	51, // 102: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
+	54, // 103: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
+	56, // 104: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
+	58, // 105: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
+	60, // 106: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
+	63, // 107: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
+	65, // 108: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
+	67, // 109: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
+	70, // 110: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
+	75, // 111: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
+	51, // 112: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
+	77, // 113: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
+	49, // 114: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
+	83, // 115: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
+	79, // 116: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
+	79, // 117: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
+	80, // 118: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
+	86, // 119: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
+	95, // 120: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
+	97, // 121: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
+	84, // [84:122] is the sub-list for method output_type
+	46, // [46:84] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_dtkv_v1_admin_proto_init() }
@@ -7325,7 +7510,7 @@ func file_dtkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_dtkv_v1_admin_proto_rawDesc), len(file_dtkv_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   92,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,7 +23,9 @@
 //   With `off` it returns NOT_LEADER with the leader's address instead, which saves later calls the hop.
 // - `dtkv-errors`: `status` or `failure`, the format of the error details; see `Failure`. The default is
 //   `status`.
-// - `dtkv-owner-name`, `dtkv-host`: percent-encoded texts for the `OwnerLabel` of what the call creates.
+// - `dtkv-owner-name`, `dtkv-host`: percent-encoded texts for the `OwnerLabel` of what the call creates or
+//   changes.
+// - `dtkv-reason`: percent-encoded, at most 512 bytes. Why the caller writes; the history and the audit show it.
 //
 // For user agents that contain `tonic/` (Rust), the defaults are `off` and `failure`, as before 0.8.0, and a
 // node without a replica returns GROUP_NOT_FOUND unless forwarding is `on`.
@@ -414,6 +416,113 @@ func (Compare_Relation) EnumDescriptor() ([]byte, []int) {
 	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{29, 0}
 }
 
+type KeyState_Kind int32
+
+const (
+	KeyState_ABSENT    KeyState_Kind = 0
+	KeyState_VALUE     KeyState_Kind = 1
+	KeyState_DIRECTORY KeyState_Kind = 2
+	// It was below a directory whose contents were TOO_LARGE.
+	KeyState_UNKNOWN KeyState_Kind = 3
+	// In a diff with the present: it is temporary or a lock, or is below one. So it counts as absent, but cannot be written.
+	KeyState_TEMPORARY KeyState_Kind = 4
+)
+
+// Enum value maps for KeyState_Kind.
+var (
+	KeyState_Kind_name = map[int32]string{
+		0: "ABSENT",
+		1: "VALUE",
+		2: "DIRECTORY",
+		3: "UNKNOWN",
+		4: "TEMPORARY",
+	}
+	KeyState_Kind_value = map[string]int32{
+		"ABSENT":    0,
+		"VALUE":     1,
+		"DIRECTORY": 2,
+		"UNKNOWN":   3,
+		"TEMPORARY": 4,
+	}
+)
+
+func (x KeyState_Kind) Enum() *KeyState_Kind {
+	p := new(KeyState_Kind)
+	*p = x
+	return p
+}
+
+func (x KeyState_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KeyState_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_dtkv_v1_kv_proto_enumTypes[5].Descriptor()
+}
+
+func (KeyState_Kind) Type() protoreflect.EnumType {
+	return &file_dtkv_v1_kv_proto_enumTypes[5]
+}
+
+func (x KeyState_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KeyState_Kind.Descriptor instead.
+func (KeyState_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{35, 0}
+}
+
+// Why the history lacks the value, or the contents of the directory.
+type KeyState_Gap int32
+
+const (
+	KeyState_NONE      KeyState_Gap = 0
+	KeyState_FORGOTTEN KeyState_Gap = 1
+	KeyState_TOO_LARGE KeyState_Gap = 2
+)
+
+// Enum value maps for KeyState_Gap.
+var (
+	KeyState_Gap_name = map[int32]string{
+		0: "NONE",
+		1: "FORGOTTEN",
+		2: "TOO_LARGE",
+	}
+	KeyState_Gap_value = map[string]int32{
+		"NONE":      0,
+		"FORGOTTEN": 1,
+		"TOO_LARGE": 2,
+	}
+)
+
+func (x KeyState_Gap) Enum() *KeyState_Gap {
+	p := new(KeyState_Gap)
+	*p = x
+	return p
+}
+
+func (x KeyState_Gap) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KeyState_Gap) Descriptor() protoreflect.EnumDescriptor {
+	return file_dtkv_v1_kv_proto_enumTypes[6].Descriptor()
+}
+
+func (KeyState_Gap) Type() protoreflect.EnumType {
+	return &file_dtkv_v1_kv_proto_enumTypes[6]
+}
+
+func (x KeyState_Gap) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KeyState_Gap.Descriptor instead.
+func (KeyState_Gap) EnumDescriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{35, 1}
+}
+
 // Later releases add reasons.
 type Failure_Reason int32
 
@@ -456,6 +565,8 @@ const (
 	Failure_CROSS_PARTITION Failure_Reason = 17
 	// The key has fewer segments than a partition.
 	Failure_ABOVE_PARTITION Failure_Reason = 18
+	// The keyspace keeps no history, or that lacks this moment or value; `message` says which.
+	Failure_NO_HISTORY Failure_Reason = 19
 )
 
 // Enum value maps for Failure_Reason.
@@ -480,6 +591,7 @@ var (
 		16: "QUOTA_EXCEEDED",
 		17: "CROSS_PARTITION",
 		18: "ABOVE_PARTITION",
+		19: "NO_HISTORY",
 	}
 	Failure_Reason_value = map[string]int32{
 		"UNSPECIFIED":        0,
@@ -501,6 +613,7 @@ var (
 		"QUOTA_EXCEEDED":     16,
 		"CROSS_PARTITION":    17,
 		"ABOVE_PARTITION":    18,
+		"NO_HISTORY":         19,
 	}
 )
 
@@ -515,11 +628,11 @@ func (x Failure_Reason) String() string {
 }
 
 func (Failure_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_dtkv_v1_kv_proto_enumTypes[5].Descriptor()
+	return file_dtkv_v1_kv_proto_enumTypes[7].Descriptor()
 }
 
 func (Failure_Reason) Type() protoreflect.EnumType {
-	return &file_dtkv_v1_kv_proto_enumTypes[5]
+	return &file_dtkv_v1_kv_proto_enumTypes[7]
 }
 
 func (x Failure_Reason) Number() protoreflect.EnumNumber {
@@ -528,7 +641,7 @@ func (x Failure_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Failure_Reason.Descriptor instead.
 func (Failure_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{36, 0}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{50, 0}
 }
 
 // Identifies the client of a write: the owner of its temporary nodes and locks. A sequence makes the
@@ -820,8 +933,8 @@ func (x *Node) GetOwnerLabel() *OwnerLabel {
 	return nil
 }
 
-// The caller that has last put a temporary node or requested a lock, for people. Each part may be empty, and is cut
-// to 80 bytes.
+// The caller that has last put a temporary node, requested a lock or changed a key, for people. Each part may be empty,
+// and is cut to 80 bytes.
 type OwnerLabel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As the caller has given it in `dtkv-owner-name`.
@@ -3263,6 +3376,1130 @@ func (x *TxnOpResult) GetNode() *Node {
 	return nil
 }
 
+// A moment in the past. Without a field, it is the present.
+type Moment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to At:
+	//
+	//	*Moment_Index
+	//	*Moment_TimeMs
+	At            isMoment_At `protobuf_oneof:"at"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Moment) Reset() {
+	*x = Moment{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Moment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Moment) ProtoMessage() {}
+
+func (x *Moment) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Moment.ProtoReflect.Descriptor instead.
+func (*Moment) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *Moment) GetAt() isMoment_At {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *Moment) GetIndex() uint64 {
+	if x != nil {
+		if x, ok := x.At.(*Moment_Index); ok {
+			return x.Index
+		}
+	}
+	return 0
+}
+
+func (x *Moment) GetTimeMs() uint64 {
+	if x != nil {
+		if x, ok := x.At.(*Moment_TimeMs); ok {
+			return x.TimeMs
+		}
+	}
+	return 0
+}
+
+type isMoment_At interface {
+	isMoment_At()
+}
+
+type Moment_Index struct {
+	// The state with all writes up to this index. Only within one partition.
+	Index uint64 `protobuf:"varint,1,opt,name=index,proto3,oneof"`
+}
+
+type Moment_TimeMs struct {
+	// The state with all writes up to this time, in ms since the Unix epoch. Each shard goes by the clocks of its leaders.
+	TimeMs uint64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3,oneof"`
+}
+
+func (*Moment_Index) isMoment_At() {}
+
+func (*Moment_TimeMs) isMoment_At() {}
+
+// What a key is at some moment.
+type KeyState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  KeyState_Kind          `protobuf:"varint,1,opt,name=kind,proto3,enum=dtkv.v1.KeyState_Kind" json:"kind,omitempty"`
+	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Gap   KeyState_Gap           `protobuf:"varint,3,opt,name=gap,proto3,enum=dtkv.v1.KeyState_Gap" json:"gap,omitempty"`
+	// Only for the present: the update index of a value, or the create index of a directory.
+	Index uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	// Only for the present: the number of direct children, temporary ones among them.
+	ChildCount    uint32 `protobuf:"varint,5,opt,name=child_count,json=childCount,proto3" json:"child_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyState) Reset() {
+	*x = KeyState{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyState) ProtoMessage() {}
+
+func (x *KeyState) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyState.ProtoReflect.Descriptor instead.
+func (*KeyState) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *KeyState) GetKind() KeyState_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return KeyState_ABSENT
+}
+
+func (x *KeyState) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *KeyState) GetGap() KeyState_Gap {
+	if x != nil {
+		return x.Gap
+	}
+	return KeyState_NONE
+}
+
+func (x *KeyState) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *KeyState) GetChildCount() uint32 {
+	if x != nil {
+		return x.ChildCount
+	}
+	return 0
+}
+
+// A difference in one key.
+type Edit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// Apply reads only `kind` and `index`; leave the value out there.
+	Before *KeyState `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
+	// For Apply: absent = only check `before`.
+	After         *KeyState `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Edit) Reset() {
+	*x = Edit{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Edit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Edit) ProtoMessage() {}
+
+func (x *Edit) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Edit.ProtoReflect.Descriptor instead.
+func (*Edit) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *Edit) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Edit) GetBefore() *KeyState {
+	if x != nil {
+		return x.Before
+	}
+	return nil
+}
+
+func (x *Edit) GetAfter() *KeyState {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+type ApplyRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	GroupId uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// One for each key, in any order. At most 10,000 create or overwrite a key, and at most 20,000 remove or only check
+	// one. With 32 bytes for each, and each key counted twice, they have at most 4 MiB. Missing parents are created.
+	Edits         []*Edit  `protobuf:"bytes,2,rep,name=edits,proto3" json:"edits,omitempty"`
+	Session       *Session `protobuf:"bytes,3,opt,name=session,proto3" json:"session,omitempty"`
+	Guard         *Guard   `protobuf:"bytes,4,opt,name=guard,proto3" json:"guard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApplyRequest) Reset() {
+	*x = ApplyRequest{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyRequest) ProtoMessage() {}
+
+func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
+func (*ApplyRequest) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *ApplyRequest) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *ApplyRequest) GetEdits() []*Edit {
+	if x != nil {
+		return x.Edits
+	}
+	return nil
+}
+
+func (x *ApplyRequest) GetSession() *Session {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *ApplyRequest) GetGuard() *Guard {
+	if x != nil {
+		return x.Guard
+	}
+	return nil
+}
+
+type ApplyResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unless it is SUCCESS, nothing has happened.
+	Code  Code   `protobuf:"varint,1,opt,name=code,proto3,enum=dtkv.v1.Code" json:"code,omitempty"`
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// A key that has caused the refusal; empty if that is not known.
+	Key []byte `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// As in `WriteResponse`.
+	LowestSequence *uint64 `protobuf:"varint,4,opt,name=lowest_sequence,json=lowestSequence,proto3,oneof" json:"lowest_sequence,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ApplyResponse) Reset() {
+	*x = ApplyResponse{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyResponse) ProtoMessage() {}
+
+func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
+func (*ApplyResponse) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ApplyResponse) GetCode() Code {
+	if x != nil {
+		return x.Code
+	}
+	return Code_SUCCESS
+}
+
+func (x *ApplyResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ApplyResponse) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ApplyResponse) GetLowestSequence() uint64 {
+	if x != nil && x.LowestSequence != nil {
+		return *x.LowestSequence
+	}
+	return 0
+}
+
+type ListChangesRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	GroupId uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// Need not exist. Empty for the root.
+	Key         []byte      `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Consistency Consistency `protobuf:"varint,3,opt,name=consistency,proto3,enum=dtkv.v1.Consistency" json:"consistency,omitempty"`
+	// Maximum number of changes; 0 = as many as fit into 1 MiB, up to 10,000.
+	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The `continuation` of the previous page; empty for the first page.
+	Continuation []byte `protobuf:"bytes,5,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	// Omits the values.
+	KeysOnly bool `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	// Also the changes of everything below the key.
+	Recursive bool `protobuf:"varint,7,opt,name=recursive,proto3" json:"recursive,omitempty"`
+	// Only the changes that have removed a key.
+	RemovalsOnly bool `protobuf:"varint,8,opt,name=removals_only,json=removalsOnly,proto3" json:"removals_only,omitempty"`
+	// Asks for `is_removal_too_large`.
+	CheckRemoval  bool `protobuf:"varint,9,opt,name=check_removal,json=checkRemoval,proto3" json:"check_removal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListChangesRequest) Reset() {
+	*x = ListChangesRequest{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListChangesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListChangesRequest) ProtoMessage() {}
+
+func (x *ListChangesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListChangesRequest.ProtoReflect.Descriptor instead.
+func (*ListChangesRequest) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ListChangesRequest) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *ListChangesRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ListChangesRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_LINEARIZABLE
+}
+
+func (x *ListChangesRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListChangesRequest) GetContinuation() []byte {
+	if x != nil {
+		return x.Continuation
+	}
+	return nil
+}
+
+func (x *ListChangesRequest) GetKeysOnly() bool {
+	if x != nil {
+		return x.KeysOnly
+	}
+	return false
+}
+
+func (x *ListChangesRequest) GetRecursive() bool {
+	if x != nil {
+		return x.Recursive
+	}
+	return false
+}
+
+func (x *ListChangesRequest) GetRemovalsOnly() bool {
+	if x != nil {
+		return x.RemovalsOnly
+	}
+	return false
+}
+
+func (x *ListChangesRequest) GetCheckRemoval() bool {
+	if x != nil {
+		return x.CheckRemoval
+	}
+	return false
+}
+
+type ListChangesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Applied index that the read saw.
+	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// Those of one write are sorted by key.
+	Changes []*KeyChange `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
+	// Not empty if there may be more changes.
+	Continuation []byte  `protobuf:"bytes,3,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	LagMs        *uint64 `protobuf:"varint,4,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
+	// The horizon: the earliest moment that can be read. Across partitions, the index is 0.
+	HorizonIndex uint64 `protobuf:"varint,5,opt,name=horizon_index,json=horizonIndex,proto3" json:"horizon_index,omitempty"`
+	HorizonMs    uint64 `protobuf:"varint,6,opt,name=horizon_ms,json=horizonMs,proto3" json:"horizon_ms,omitempty"`
+	// If the key were removed now, the history could not keep all that it contains.
+	IsRemovalTooLarge bool `protobuf:"varint,7,opt,name=is_removal_too_large,json=isRemovalTooLarge,proto3" json:"is_removal_too_large,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *ListChangesResponse) Reset() {
+	*x = ListChangesResponse{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListChangesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListChangesResponse) ProtoMessage() {}
+
+func (x *ListChangesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListChangesResponse.ProtoReflect.Descriptor instead.
+func (*ListChangesResponse) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ListChangesResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ListChangesResponse) GetChanges() []*KeyChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *ListChangesResponse) GetContinuation() []byte {
+	if x != nil {
+		return x.Continuation
+	}
+	return nil
+}
+
+func (x *ListChangesResponse) GetLagMs() uint64 {
+	if x != nil && x.LagMs != nil {
+		return *x.LagMs
+	}
+	return 0
+}
+
+func (x *ListChangesResponse) GetHorizonIndex() uint64 {
+	if x != nil {
+		return x.HorizonIndex
+	}
+	return 0
+}
+
+func (x *ListChangesResponse) GetHorizonMs() uint64 {
+	if x != nil {
+		return x.HorizonMs
+	}
+	return 0
+}
+
+func (x *ListChangesResponse) GetIsRemovalTooLarge() bool {
+	if x != nil {
+		return x.IsRemovalTooLarge
+	}
+	return false
+}
+
+// What one write has done to one key.
+type KeyChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Index uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// Wall clock of the leader, in ms since the Unix epoch. Within a shard, it never decreases.
+	TimeMs uint64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// The caller. Empty for a write that was in flight when the history was turned on.
+	Author *OwnerLabel `protobuf:"bytes,4,opt,name=author,proto3" json:"author,omitempty"`
+	// As the caller has given it in `dtkv-reason`.
+	Reason        string    `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	Before        *KeyState `protobuf:"bytes,6,opt,name=before,proto3" json:"before,omitempty"`
+	After         *KeyState `protobuf:"bytes,7,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyChange) Reset() {
+	*x = KeyChange{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyChange) ProtoMessage() {}
+
+func (x *KeyChange) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyChange.ProtoReflect.Descriptor instead.
+func (*KeyChange) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *KeyChange) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *KeyChange) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *KeyChange) GetTimeMs() uint64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *KeyChange) GetAuthor() *OwnerLabel {
+	if x != nil {
+		return x.Author
+	}
+	return nil
+}
+
+func (x *KeyChange) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *KeyChange) GetBefore() *KeyState {
+	if x != nil {
+		return x.Before
+	}
+	return nil
+}
+
+func (x *KeyChange) GetAfter() *KeyState {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+type GetAtRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	GroupId       uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Consistency   Consistency            `protobuf:"varint,3,opt,name=consistency,proto3,enum=dtkv.v1.Consistency" json:"consistency,omitempty"`
+	Moment        *Moment                `protobuf:"bytes,4,opt,name=moment,proto3" json:"moment,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetAtRequest) Reset() {
+	*x = GetAtRequest{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetAtRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetAtRequest) ProtoMessage() {}
+
+func (x *GetAtRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetAtRequest.ProtoReflect.Descriptor instead.
+func (*GetAtRequest) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *GetAtRequest) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *GetAtRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *GetAtRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_LINEARIZABLE
+}
+
+func (x *GetAtRequest) GetMoment() *Moment {
+	if x != nil {
+		return x.Moment
+	}
+	return nil
+}
+
+type ListAtRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	GroupId uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// The following fields are as in `ListRequest`.
+	Key           []byte      `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Consistency   Consistency `protobuf:"varint,3,opt,name=consistency,proto3,enum=dtkv.v1.Consistency" json:"consistency,omitempty"`
+	Limit         uint32      `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Continuation  []byte      `protobuf:"bytes,5,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	KeysOnly      bool        `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	Recursive     bool        `protobuf:"varint,7,opt,name=recursive,proto3" json:"recursive,omitempty"`
+	Moment        *Moment     `protobuf:"bytes,8,opt,name=moment,proto3" json:"moment,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListAtRequest) Reset() {
+	*x = ListAtRequest{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListAtRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListAtRequest) ProtoMessage() {}
+
+func (x *ListAtRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListAtRequest.ProtoReflect.Descriptor instead.
+func (*ListAtRequest) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ListAtRequest) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *ListAtRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ListAtRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_LINEARIZABLE
+}
+
+func (x *ListAtRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListAtRequest) GetContinuation() []byte {
+	if x != nil {
+		return x.Continuation
+	}
+	return nil
+}
+
+func (x *ListAtRequest) GetKeysOnly() bool {
+	if x != nil {
+		return x.KeysOnly
+	}
+	return false
+}
+
+func (x *ListAtRequest) GetRecursive() bool {
+	if x != nil {
+		return x.Recursive
+	}
+	return false
+}
+
+func (x *ListAtRequest) GetMoment() *Moment {
+	if x != nil {
+		return x.Moment
+	}
+	return nil
+}
+
+type DiffRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	GroupId uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// The following fields are as in `ListChangesRequest`.
+	Key          []byte      `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Consistency  Consistency `protobuf:"varint,3,opt,name=consistency,proto3,enum=dtkv.v1.Consistency" json:"consistency,omitempty"`
+	Limit        uint32      `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Continuation []byte      `protobuf:"bytes,5,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	KeysOnly     bool        `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	// The moments of `before` and of `after`. Either may be the earlier one.
+	From          *Moment `protobuf:"bytes,7,opt,name=from,proto3" json:"from,omitempty"`
+	To            *Moment `protobuf:"bytes,8,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiffRequest) Reset() {
+	*x = DiffRequest{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiffRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiffRequest) ProtoMessage() {}
+
+func (x *DiffRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiffRequest.ProtoReflect.Descriptor instead.
+func (*DiffRequest) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *DiffRequest) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *DiffRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *DiffRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_LINEARIZABLE
+}
+
+func (x *DiffRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *DiffRequest) GetContinuation() []byte {
+	if x != nil {
+		return x.Continuation
+	}
+	return nil
+}
+
+func (x *DiffRequest) GetKeysOnly() bool {
+	if x != nil {
+		return x.KeysOnly
+	}
+	return false
+}
+
+func (x *DiffRequest) GetFrom() *Moment {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *DiffRequest) GetTo() *Moment {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+type DiffResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Applied index that the read saw.
+	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// A value with a gap counts as different from any other.
+	Edits []*Edit `protobuf:"bytes,2,rep,name=edits,proto3" json:"edits,omitempty"`
+	// Not empty if there may be more edits. Each page has a present of its own.
+	Continuation  []byte  `protobuf:"bytes,3,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	LagMs         *uint64 `protobuf:"varint,4,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiffResponse) Reset() {
+	*x = DiffResponse{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiffResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiffResponse) ProtoMessage() {}
+
+func (x *DiffResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiffResponse.ProtoReflect.Descriptor instead.
+func (*DiffResponse) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *DiffResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *DiffResponse) GetEdits() []*Edit {
+	if x != nil {
+		return x.Edits
+	}
+	return nil
+}
+
+func (x *DiffResponse) GetContinuation() []byte {
+	if x != nil {
+		return x.Continuation
+	}
+	return nil
+}
+
+func (x *DiffResponse) GetLagMs() uint64 {
+	if x != nil && x.LagMs != nil {
+		return *x.LagMs
+	}
+	return 0
+}
+
+type ForgetHistoryRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	GroupId uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	Key     []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// Also those of everything below the key.
+	Recursive     bool `protobuf:"varint,3,opt,name=recursive,proto3" json:"recursive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetHistoryRequest) Reset() {
+	*x = ForgetHistoryRequest{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetHistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetHistoryRequest) ProtoMessage() {}
+
+func (x *ForgetHistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetHistoryRequest.ProtoReflect.Descriptor instead.
+func (*ForgetHistoryRequest) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *ForgetHistoryRequest) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *ForgetHistoryRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ForgetHistoryRequest) GetRecursive() bool {
+	if x != nil {
+		return x.Recursive
+	}
+	return false
+}
+
+type ForgetHistoryResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of values that this call has erased.
+	Count         uint64 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetHistoryResponse) Reset() {
+	*x = ForgetHistoryResponse{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetHistoryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetHistoryResponse) ProtoMessage() {}
+
+func (x *ForgetHistoryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetHistoryResponse.ProtoReflect.Descriptor instead.
+func (*ForgetHistoryResponse) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ForgetHistoryResponse) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 // Many operations on one group, either all writes or all reads.
 type Frame struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3284,14 +4521,16 @@ type Frame struct {
 	Generation uint64 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
 	// What the client takes this shard for, see `Keyspace`; 0 = not checked. A shard of another keyspace or of a higher
 	// level answers WRONG_SHARD, and one of a lower level GROUP_NOT_READY.
-	ShardStamp    uint64 `protobuf:"fixed64,9,opt,name=shard_stamp,json=shardStamp,proto3" json:"shard_stamp,omitempty"`
+	ShardStamp uint64 `protobuf:"fixed64,9,opt,name=shard_stamp,json=shardStamp,proto3" json:"shard_stamp,omitempty"`
+	// Writes only: like the metadata `dtkv-reason`, but not encoded.
+	Reason        string `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Frame) Reset() {
 	*x = Frame{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[34]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3303,7 +4542,7 @@ func (x *Frame) String() string {
 func (*Frame) ProtoMessage() {}
 
 func (x *Frame) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[34]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3316,7 +4555,7 @@ func (x *Frame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Frame.ProtoReflect.Descriptor instead.
 func (*Frame) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Frame) GetId() uint64 {
@@ -3382,6 +4621,13 @@ func (x *Frame) GetShardStamp() uint64 {
 	return 0
 }
 
+func (x *Frame) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type FrameReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3403,7 +4649,7 @@ type FrameReply struct {
 
 func (x *FrameReply) Reset() {
 	*x = FrameReply{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[35]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3415,7 +4661,7 @@ func (x *FrameReply) String() string {
 func (*FrameReply) ProtoMessage() {}
 
 func (x *FrameReply) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[35]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3428,7 +4674,7 @@ func (x *FrameReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameReply.ProtoReflect.Descriptor instead.
 func (*FrameReply) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *FrameReply) GetId() uint64 {
@@ -3512,6 +4758,7 @@ func (x *FrameReply) GetLowestSequence() uint64 {
 // | QUOTA_EXCEEDED     | FAILED_PRECONDITION | once there is room          |
 // | CROSS_PARTITION    | INVALID_ARGUMENT    | no                          |
 // | ABOVE_PARTITION    | INVALID_ARGUMENT    | no                          |
+// | NO_HISTORY         | FAILED_PRECONDITION | no                          |
 //
 // If `outcome_unknown` is set, a retry of a write is safe only with its sequence. Apart from UNIMPLEMENTED for an
 // unknown call or compression, an error without details comes from your gRPC library or a proxy: treat its
@@ -3532,7 +4779,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[36]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3544,7 +4791,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[36]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3557,7 +4804,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Failure) GetReason() Failure_Reason {
@@ -3615,7 +4862,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[37]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3627,7 +4874,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[37]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3640,7 +4887,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *NodeAddress) GetNodeId() uint64 {
@@ -3680,7 +4927,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[38]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3692,7 +4939,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[38]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3705,7 +4952,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{38}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *WatchRequest) GetCreate() []*WatchCreate {
@@ -3756,7 +5003,7 @@ type WatchCreate struct {
 
 func (x *WatchCreate) Reset() {
 	*x = WatchCreate{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[39]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3768,7 +5015,7 @@ func (x *WatchCreate) String() string {
 func (*WatchCreate) ProtoMessage() {}
 
 func (x *WatchCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[39]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3781,7 +5028,7 @@ func (x *WatchCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCreate.ProtoReflect.Descriptor instead.
 func (*WatchCreate) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{39}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *WatchCreate) GetWatchId() uint32 {
@@ -3867,7 +5114,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[40]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3879,7 +5126,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[40]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3892,7 +5139,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{40}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *WatchResponse) GetBytes() uint32 {
@@ -3958,7 +5205,7 @@ type WatchOpened struct {
 
 func (x *WatchOpened) Reset() {
 	*x = WatchOpened{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[41]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3970,7 +5217,7 @@ func (x *WatchOpened) String() string {
 func (*WatchOpened) ProtoMessage() {}
 
 func (x *WatchOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[41]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3983,7 +5230,7 @@ func (x *WatchOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchOpened.ProtoReflect.Descriptor instead.
 func (*WatchOpened) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{41}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *WatchOpened) GetProgressIntervalMs() uint32 {
@@ -4020,7 +5267,7 @@ type WatchCreated struct {
 
 func (x *WatchCreated) Reset() {
 	*x = WatchCreated{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[42]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4032,7 +5279,7 @@ func (x *WatchCreated) String() string {
 func (*WatchCreated) ProtoMessage() {}
 
 func (x *WatchCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[42]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4045,7 +5292,7 @@ func (x *WatchCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCreated.ProtoReflect.Descriptor instead.
 func (*WatchCreated) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *WatchCreated) GetWatchId() uint32 {
@@ -4089,7 +5336,7 @@ type WatchEnded struct {
 
 func (x *WatchEnded) Reset() {
 	*x = WatchEnded{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[43]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4101,7 +5348,7 @@ func (x *WatchEnded) String() string {
 func (*WatchEnded) ProtoMessage() {}
 
 func (x *WatchEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[43]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4114,7 +5361,7 @@ func (x *WatchEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEnded.ProtoReflect.Descriptor instead.
 func (*WatchEnded) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{43}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *WatchEnded) GetWatchIds() []uint32 {
@@ -4166,7 +5413,7 @@ type WatchProgress struct {
 
 func (x *WatchProgress) Reset() {
 	*x = WatchProgress{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[44]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +5425,7 @@ func (x *WatchProgress) String() string {
 func (*WatchProgress) ProtoMessage() {}
 
 func (x *WatchProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[44]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +5438,7 @@ func (x *WatchProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchProgress.ProtoReflect.Descriptor instead.
 func (*WatchProgress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{44}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *WatchProgress) GetGroupId() uint32 {
@@ -4231,7 +5478,7 @@ type WatchStateRequest struct {
 
 func (x *WatchStateRequest) Reset() {
 	*x = WatchStateRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[45]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4243,7 +5490,7 @@ func (x *WatchStateRequest) String() string {
 func (*WatchStateRequest) ProtoMessage() {}
 
 func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[45]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4256,7 +5503,7 @@ func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateRequest.ProtoReflect.Descriptor instead.
 func (*WatchStateRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{45}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *WatchStateRequest) GetGroupId() uint32 {
@@ -4299,7 +5546,7 @@ type WatchedKey struct {
 
 func (x *WatchedKey) Reset() {
 	*x = WatchedKey{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[46]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4311,7 +5558,7 @@ func (x *WatchedKey) String() string {
 func (*WatchedKey) ProtoMessage() {}
 
 func (x *WatchedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[46]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4324,7 +5571,7 @@ func (x *WatchedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedKey.ProtoReflect.Descriptor instead.
 func (*WatchedKey) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{46}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WatchedKey) GetKey() []byte {
@@ -4357,7 +5604,7 @@ type WatchStateResponse struct {
 
 func (x *WatchStateResponse) Reset() {
 	*x = WatchStateResponse{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[47]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4369,7 +5616,7 @@ func (x *WatchStateResponse) String() string {
 func (*WatchStateResponse) ProtoMessage() {}
 
 func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[47]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4382,7 +5629,7 @@ func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateResponse.ProtoReflect.Descriptor instead.
 func (*WatchStateResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{47}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WatchStateResponse) GetStates() []*WatchedState {
@@ -4432,7 +5679,7 @@ type WatchedState struct {
 
 func (x *WatchedState) Reset() {
 	*x = WatchedState{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[48]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4444,7 +5691,7 @@ func (x *WatchedState) String() string {
 func (*WatchedState) ProtoMessage() {}
 
 func (x *WatchedState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[48]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4457,7 +5704,7 @@ func (x *WatchedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedState.ProtoReflect.Descriptor instead.
 func (*WatchedState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{48}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WatchedState) GetKey() []byte {
@@ -4520,7 +5767,7 @@ type WatchEventsRequest struct {
 
 func (x *WatchEventsRequest) Reset() {
 	*x = WatchEventsRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[49]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4532,7 +5779,7 @@ func (x *WatchEventsRequest) String() string {
 func (*WatchEventsRequest) ProtoMessage() {}
 
 func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[49]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4545,7 +5792,7 @@ func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEventsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{49}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchEventsRequest) GetGroupId() uint32 {
@@ -4599,7 +5846,7 @@ type WatchCursor struct {
 
 func (x *WatchCursor) Reset() {
 	*x = WatchCursor{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[50]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4611,7 +5858,7 @@ func (x *WatchCursor) String() string {
 func (*WatchCursor) ProtoMessage() {}
 
 func (x *WatchCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[50]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4624,7 +5871,7 @@ func (x *WatchCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCursor.ProtoReflect.Descriptor instead.
 func (*WatchCursor) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{50}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WatchCursor) GetIndex() uint64 {
@@ -4664,7 +5911,7 @@ type WatchEventsResponse struct {
 
 func (x *WatchEventsResponse) Reset() {
 	*x = WatchEventsResponse{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[51]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4676,7 +5923,7 @@ func (x *WatchEventsResponse) String() string {
 func (*WatchEventsResponse) ProtoMessage() {}
 
 func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[51]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4689,7 +5936,7 @@ func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEventsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{51}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WatchEventsResponse) GetEvents() []*WatchedEvent {
@@ -4736,14 +5983,17 @@ type WatchedEvent struct {
 	// Wall clock of the leader when it accepted the operation, in ms since the Unix epoch.
 	TimeMs uint64 `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// The node is, or was, a lock or an entry in one. Nodes before 0.21.0 do not set it.
-	Lock          bool `protobuf:"varint,8,opt,name=lock,proto3" json:"lock,omitempty"`
+	Lock bool `protobuf:"varint,8,opt,name=lock,proto3" json:"lock,omitempty"`
+	// This watch has further events with the same index, maybe in a later response. To apply each write as a whole, hold
+	// the events of a shard back until one comes without it. Nodes before 0.25.0 do not set it.
+	More          bool `protobuf:"varint,9,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchedEvent) Reset() {
 	*x = WatchedEvent{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[52]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4755,7 +6005,7 @@ func (x *WatchedEvent) String() string {
 func (*WatchedEvent) ProtoMessage() {}
 
 func (x *WatchedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[52]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4768,7 +6018,7 @@ func (x *WatchedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedEvent.ProtoReflect.Descriptor instead.
 func (*WatchedEvent) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{52}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WatchedEvent) GetKind() EventKind {
@@ -4827,6 +6077,13 @@ func (x *WatchedEvent) GetLock() bool {
 	return false
 }
 
+func (x *WatchedEvent) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
 // Why a watch cannot continue from its index.
 type WatchEnd struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4843,7 +6100,7 @@ type WatchEnd struct {
 
 func (x *WatchEnd) Reset() {
 	*x = WatchEnd{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[53]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4855,7 +6112,7 @@ func (x *WatchEnd) String() string {
 func (*WatchEnd) ProtoMessage() {}
 
 func (x *WatchEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[53]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4868,7 +6125,7 @@ func (x *WatchEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEnd.ProtoReflect.Descriptor instead.
 func (*WatchEnd) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{53}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *WatchEnd) GetCode() Code {
@@ -4907,7 +6164,7 @@ type WatchKeyspaceRequest struct {
 
 func (x *WatchKeyspaceRequest) Reset() {
 	*x = WatchKeyspaceRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[54]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4919,7 +6176,7 @@ func (x *WatchKeyspaceRequest) String() string {
 func (*WatchKeyspaceRequest) ProtoMessage() {}
 
 func (x *WatchKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[54]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4932,7 +6189,7 @@ func (x *WatchKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*WatchKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{54}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *WatchKeyspaceRequest) GetKeys() [][]byte {
@@ -4983,7 +6240,7 @@ type WatchKeyspaceResponse struct {
 
 func (x *WatchKeyspaceResponse) Reset() {
 	*x = WatchKeyspaceResponse{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[55]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4995,7 +6252,7 @@ func (x *WatchKeyspaceResponse) String() string {
 func (*WatchKeyspaceResponse) ProtoMessage() {}
 
 func (x *WatchKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[55]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5008,7 +6265,7 @@ func (x *WatchKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*WatchKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{55}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *WatchKeyspaceResponse) GetEvents() []*WatchedEvent {
@@ -5296,7 +6553,107 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\x10_lowest_sequence\"S\n" +
 	"\vTxnOpResult\x12!\n" +
 	"\x04code\x18\x01 \x01(\x0e2\r.dtkv.v1.CodeR\x04code\x12!\n" +
-	"\x04node\x18\x02 \x01(\v2\r.dtkv.v1.NodeR\x04node\"\x86\x02\n" +
+	"\x04node\x18\x02 \x01(\v2\r.dtkv.v1.NodeR\x04node\"A\n" +
+	"\x06Moment\x12\x16\n" +
+	"\x05index\x18\x01 \x01(\x04H\x00R\x05index\x12\x19\n" +
+	"\atime_ms\x18\x02 \x01(\x04H\x00R\x06timeMsB\x04\n" +
+	"\x02at\"\xa5\x02\n" +
+	"\bKeyState\x12*\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x16.dtkv.v1.KeyState.KindR\x04kind\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +
+	"\x03gap\x18\x03 \x01(\x0e2\x15.dtkv.v1.KeyState.GapR\x03gap\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x1f\n" +
+	"\vchild_count\x18\x05 \x01(\rR\n" +
+	"childCount\"H\n" +
+	"\x04Kind\x12\n" +
+	"\n" +
+	"\x06ABSENT\x10\x00\x12\t\n" +
+	"\x05VALUE\x10\x01\x12\r\n" +
+	"\tDIRECTORY\x10\x02\x12\v\n" +
+	"\aUNKNOWN\x10\x03\x12\r\n" +
+	"\tTEMPORARY\x10\x04\"-\n" +
+	"\x03Gap\x12\b\n" +
+	"\x04NONE\x10\x00\x12\r\n" +
+	"\tFORGOTTEN\x10\x01\x12\r\n" +
+	"\tTOO_LARGE\x10\x02\"l\n" +
+	"\x04Edit\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
+	"\x06before\x18\x02 \x01(\v2\x11.dtkv.v1.KeyStateR\x06before\x12'\n" +
+	"\x05after\x18\x03 \x01(\v2\x11.dtkv.v1.KeyStateR\x05after\"\xa0\x01\n" +
+	"\fApplyRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12#\n" +
+	"\x05edits\x18\x02 \x03(\v2\r.dtkv.v1.EditR\x05edits\x12*\n" +
+	"\asession\x18\x03 \x01(\v2\x10.dtkv.v1.SessionR\asession\x12$\n" +
+	"\x05guard\x18\x04 \x01(\v2\x0e.dtkv.v1.GuardR\x05guard\"\x9c\x01\n" +
+	"\rApplyResponse\x12!\n" +
+	"\x04code\x18\x01 \x01(\x0e2\r.dtkv.v1.CodeR\x04code\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\fR\x03key\x12,\n" +
+	"\x0flowest_sequence\x18\x04 \x01(\x04H\x00R\x0elowestSequence\x88\x01\x01B\x12\n" +
+	"\x10_lowest_sequence\"\xb8\x02\n" +
+	"\x12ListChangesRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x126\n" +
+	"\vconsistency\x18\x03 \x01(\x0e2\x14.dtkv.v1.ConsistencyR\vconsistency\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\"\n" +
+	"\fcontinuation\x18\x05 \x01(\fR\fcontinuation\x12\x1b\n" +
+	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12\x1c\n" +
+	"\trecursive\x18\a \x01(\bR\trecursive\x12#\n" +
+	"\rremovals_only\x18\b \x01(\bR\fremovalsOnly\x12#\n" +
+	"\rcheck_removal\x18\t \x01(\bR\fcheckRemoval\"\x99\x02\n" +
+	"\x13ListChangesResponse\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12,\n" +
+	"\achanges\x18\x02 \x03(\v2\x12.dtkv.v1.KeyChangeR\achanges\x12\"\n" +
+	"\fcontinuation\x18\x03 \x01(\fR\fcontinuation\x12\x1a\n" +
+	"\x06lag_ms\x18\x04 \x01(\x04H\x00R\x05lagMs\x88\x01\x01\x12#\n" +
+	"\rhorizon_index\x18\x05 \x01(\x04R\fhorizonIndex\x12\x1d\n" +
+	"\n" +
+	"horizon_ms\x18\x06 \x01(\x04R\thorizonMs\x12/\n" +
+	"\x14is_removal_too_large\x18\a \x01(\bR\x11isRemovalTooLargeB\t\n" +
+	"\a_lag_ms\"\xe5\x01\n" +
+	"\tKeyChange\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x17\n" +
+	"\atime_ms\x18\x03 \x01(\x04R\x06timeMs\x12+\n" +
+	"\x06author\x18\x04 \x01(\v2\x13.dtkv.v1.OwnerLabelR\x06author\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12)\n" +
+	"\x06before\x18\x06 \x01(\v2\x11.dtkv.v1.KeyStateR\x06before\x12'\n" +
+	"\x05after\x18\a \x01(\v2\x11.dtkv.v1.KeyStateR\x05after\"\x9c\x01\n" +
+	"\fGetAtRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x126\n" +
+	"\vconsistency\x18\x03 \x01(\x0e2\x14.dtkv.v1.ConsistencyR\vconsistency\x12'\n" +
+	"\x06moment\x18\x04 \x01(\v2\x0f.dtkv.v1.MomentR\x06moment\"\x92\x02\n" +
+	"\rListAtRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x126\n" +
+	"\vconsistency\x18\x03 \x01(\x0e2\x14.dtkv.v1.ConsistencyR\vconsistency\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\"\n" +
+	"\fcontinuation\x18\x05 \x01(\fR\fcontinuation\x12\x1b\n" +
+	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12\x1c\n" +
+	"\trecursive\x18\a \x01(\bR\trecursive\x12'\n" +
+	"\x06moment\x18\b \x01(\v2\x0f.dtkv.v1.MomentR\x06moment\"\x8f\x02\n" +
+	"\vDiffRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x126\n" +
+	"\vconsistency\x18\x03 \x01(\x0e2\x14.dtkv.v1.ConsistencyR\vconsistency\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\"\n" +
+	"\fcontinuation\x18\x05 \x01(\fR\fcontinuation\x12\x1b\n" +
+	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12#\n" +
+	"\x04from\x18\a \x01(\v2\x0f.dtkv.v1.MomentR\x04from\x12\x1f\n" +
+	"\x02to\x18\b \x01(\v2\x0f.dtkv.v1.MomentR\x02to\"\x94\x01\n" +
+	"\fDiffResponse\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12#\n" +
+	"\x05edits\x18\x02 \x03(\v2\r.dtkv.v1.EditR\x05edits\x12\"\n" +
+	"\fcontinuation\x18\x03 \x01(\fR\fcontinuation\x12\x1a\n" +
+	"\x06lag_ms\x18\x04 \x01(\x04H\x00R\x05lagMs\x88\x01\x01B\t\n" +
+	"\a_lag_ms\"a\n" +
+	"\x14ForgetHistoryRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1c\n" +
+	"\trecursive\x18\x03 \x01(\bR\trecursive\"-\n" +
+	"\x15ForgetHistoryResponse\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\x9e\x02\n" +
 	"\x05Frame\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\rR\agroupId\x12\x14\n" +
@@ -5310,7 +6667,9 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"generation\x18\b \x01(\x04R\n" +
 	"generation\x12\x1f\n" +
 	"\vshard_stamp\x18\t \x01(\x06R\n" +
-	"shardStamp\"\x81\x02\n" +
+	"shardStamp\x12\x16\n" +
+	"\x06reason\x18\n" +
+	" \x01(\tR\x06reason\"\x81\x02\n" +
 	"\n" +
 	"FrameReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
@@ -5323,14 +6682,14 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"generation\x12,\n" +
 	"\x0flowest_sequence\x18\a \x01(\x04H\x01R\x0elowestSequence\x88\x01\x01B\t\n" +
 	"\a_lag_msB\x12\n" +
-	"\x10_lowest_sequence\"\xd4\x04\n" +
+	"\x10_lowest_sequence\"\xe4\x04\n" +
 	"\aFailure\x12/\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x17.dtkv.v1.Failure.ReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12'\n" +
 	"\x0foutcome_unknown\x18\x03 \x01(\bR\x0eoutcomeUnknown\x12,\n" +
 	"\x06leader\x18\x04 \x01(\v2\x14.dtkv.v1.NodeAddressR\x06leader\x12$\n" +
 	"\x0eretry_after_ms\x18\x05 \x01(\rR\fretryAfterMs\x12\x14\n" +
-	"\x05field\x18\x06 \x01(\tR\x05field\"\xea\x02\n" +
+	"\x05field\x18\x06 \x01(\tR\x05field\"\xfa\x02\n" +
 	"\x06Reason\x12\x0f\n" +
 	"\vUNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -5353,7 +6712,9 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\vWRONG_SHARD\x10\x0f\x12\x12\n" +
 	"\x0eQUOTA_EXCEEDED\x10\x10\x12\x13\n" +
 	"\x0fCROSS_PARTITION\x10\x11\x12\x13\n" +
-	"\x0fABOVE_PARTITION\x10\x12\"p\n" +
+	"\x0fABOVE_PARTITION\x10\x12\x12\x0e\n" +
+	"\n" +
+	"NO_HISTORY\x10\x13\"p\n" +
 	"\vNodeAddress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12!\n" +
@@ -5450,7 +6811,7 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\x06events\x18\x01 \x03(\v2\x15.dtkv.v1.WatchedEventR\x06events\x12,\n" +
 	"\x06cursor\x18\x02 \x01(\v2\x14.dtkv.v1.WatchCursorR\x06cursor\x120\n" +
 	"\x14progress_interval_ms\x18\x03 \x01(\rR\x12progressIntervalMs\x12#\n" +
-	"\x03end\x18\x04 \x01(\v2\x11.dtkv.v1.WatchEndR\x03end\"\xd2\x01\n" +
+	"\x03end\x18\x04 \x01(\v2\x11.dtkv.v1.WatchEndR\x03end\"\xe6\x01\n" +
 	"\fWatchedEvent\x12&\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x12.dtkv.v1.EventKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -5460,7 +6821,8 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"prev_index\x18\x06 \x01(\x04R\tprevIndex\x12\x17\n" +
 	"\atime_ms\x18\a \x01(\x04R\x06timeMs\x12\x12\n" +
-	"\x04lock\x18\b \x01(\bR\x04lock\"s\n" +
+	"\x04lock\x18\b \x01(\bR\x04lock\x12\x12\n" +
+	"\x04more\x18\t \x01(\bR\x04more\"s\n" +
 	"\bWatchEnd\x12!\n" +
 	"\x04code\x18\x01 \x01(\x0e2\r.dtkv.v1.CodeR\x04code\x12!\n" +
 	"\foldest_index\x18\x02 \x01(\x04R\voldestIndex\x12!\n" +
@@ -5529,7 +6891,7 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\tEVENT_PUT\x10\x01\x12\x10\n" +
 	"\fEVENT_REMOVE\x10\x02\x12\x10\n" +
 	"\fEVENT_EXPIRE\x10\x03\x12\x0f\n" +
-	"\vEVENT_MKDIR\x10\x042\xa8\v\n" +
+	"\vEVENT_MKDIR\x10\x042\x9e\x0e\n" +
 	"\x02Kv\x122\n" +
 	"\x03Put\x12\x13.dtkv.v1.PutRequest\x1a\x16.dtkv.v1.WriteResponse\x120\n" +
 	"\x03Get\x12\x13.dtkv.v1.GetRequest\x1a\x14.dtkv.v1.GetResponse\x123\n" +
@@ -5548,7 +6910,13 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\aTryLock\x12\x17.dtkv.v1.TryLockRequest\x1a\x15.dtkv.v1.LockResponse\x128\n" +
 	"\x06Unlock\x12\x16.dtkv.v1.UnlockRequest\x1a\x16.dtkv.v1.WriteResponse\x12A\n" +
 	"\vUpdateLease\x12\x1b.dtkv.v1.UpdateLeaseRequest\x1a\x15.dtkv.v1.LockResponse\x120\n" +
-	"\x03Txn\x12\x13.dtkv.v1.TxnRequest\x1a\x14.dtkv.v1.TxnResponse\x12G\n" +
+	"\x03Txn\x12\x13.dtkv.v1.TxnRequest\x1a\x14.dtkv.v1.TxnResponse\x126\n" +
+	"\x05Apply\x12\x15.dtkv.v1.ApplyRequest\x1a\x16.dtkv.v1.ApplyResponse\x12H\n" +
+	"\vListChanges\x12\x1b.dtkv.v1.ListChangesRequest\x1a\x1c.dtkv.v1.ListChangesResponse\x124\n" +
+	"\x05GetAt\x12\x15.dtkv.v1.GetAtRequest\x1a\x14.dtkv.v1.GetResponse\x127\n" +
+	"\x06ListAt\x12\x16.dtkv.v1.ListAtRequest\x1a\x15.dtkv.v1.ListResponse\x123\n" +
+	"\x04Diff\x12\x14.dtkv.v1.DiffRequest\x1a\x15.dtkv.v1.DiffResponse\x12N\n" +
+	"\rForgetHistory\x12\x1d.dtkv.v1.ForgetHistoryRequest\x1a\x1e.dtkv.v1.ForgetHistoryResponse\x12G\n" +
 	"\n" +
 	"WatchState\x12\x1a.dtkv.v1.WatchStateRequest\x1a\x1b.dtkv.v1.WatchStateResponse0\x01\x12J\n" +
 	"\vWatchEvents\x12\x1b.dtkv.v1.WatchEventsRequest\x1a\x1c.dtkv.v1.WatchEventsResponse0\x01\x12P\n" +
@@ -5569,206 +6937,255 @@ func file_dtkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_dtkv_v1_kv_proto_rawDescData
 }
 
-var file_dtkv_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_dtkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_dtkv_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_dtkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_dtkv_v1_kv_proto_goTypes = []any{
 	(Code)(0),                     // 0: dtkv.v1.Code
 	(Consistency)(0),              // 1: dtkv.v1.Consistency
 	(WatchMode)(0),                // 2: dtkv.v1.WatchMode
 	(EventKind)(0),                // 3: dtkv.v1.EventKind
 	(Compare_Relation)(0),         // 4: dtkv.v1.Compare.Relation
-	(Failure_Reason)(0),           // 5: dtkv.v1.Failure.Reason
-	(*Session)(nil),               // 6: dtkv.v1.Session
-	(*Guard)(nil),                 // 7: dtkv.v1.Guard
-	(*Node)(nil),                  // 8: dtkv.v1.Node
-	(*OwnerLabel)(nil),            // 9: dtkv.v1.OwnerLabel
-	(*PutRequest)(nil),            // 10: dtkv.v1.PutRequest
-	(*WriteResponse)(nil),         // 11: dtkv.v1.WriteResponse
-	(*GetRequest)(nil),            // 12: dtkv.v1.GetRequest
-	(*GetResponse)(nil),           // 13: dtkv.v1.GetResponse
-	(*ListRequest)(nil),           // 14: dtkv.v1.ListRequest
-	(*ListResponse)(nil),          // 15: dtkv.v1.ListResponse
-	(*RemoveRequest)(nil),         // 16: dtkv.v1.RemoveRequest
-	(*MkdirRequest)(nil),          // 17: dtkv.v1.MkdirRequest
-	(*KeyValue)(nil),              // 18: dtkv.v1.KeyValue
-	(*BatchPutRequest)(nil),       // 19: dtkv.v1.BatchPutRequest
-	(*BatchWriteResponse)(nil),    // 20: dtkv.v1.BatchWriteResponse
-	(*BatchGetRequest)(nil),       // 21: dtkv.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),      // 22: dtkv.v1.BatchGetResponse
-	(*BatchGetItem)(nil),          // 23: dtkv.v1.BatchGetItem
-	(*BatchRemoveRequest)(nil),    // 24: dtkv.v1.BatchRemoveRequest
-	(*CompareAndSetRequest)(nil),  // 25: dtkv.v1.CompareAndSetRequest
-	(*UpdateTtlRequest)(nil),      // 26: dtkv.v1.UpdateTtlRequest
-	(*KeepAliveRequest)(nil),      // 27: dtkv.v1.KeepAliveRequest
-	(*DropOwnerRequest)(nil),      // 28: dtkv.v1.DropOwnerRequest
-	(*OwnedResponse)(nil),         // 29: dtkv.v1.OwnedResponse
-	(*ListOwnedRequest)(nil),      // 30: dtkv.v1.ListOwnedRequest
-	(*TryLockRequest)(nil),        // 31: dtkv.v1.TryLockRequest
-	(*LockResponse)(nil),          // 32: dtkv.v1.LockResponse
-	(*UnlockRequest)(nil),         // 33: dtkv.v1.UnlockRequest
-	(*UpdateLeaseRequest)(nil),    // 34: dtkv.v1.UpdateLeaseRequest
-	(*Compare)(nil),               // 35: dtkv.v1.Compare
-	(*TxnOp)(nil),                 // 36: dtkv.v1.TxnOp
-	(*TxnRequest)(nil),            // 37: dtkv.v1.TxnRequest
-	(*TxnResponse)(nil),           // 38: dtkv.v1.TxnResponse
-	(*TxnOpResult)(nil),           // 39: dtkv.v1.TxnOpResult
-	(*Frame)(nil),                 // 40: dtkv.v1.Frame
-	(*FrameReply)(nil),            // 41: dtkv.v1.FrameReply
-	(*Failure)(nil),               // 42: dtkv.v1.Failure
-	(*NodeAddress)(nil),           // 43: dtkv.v1.NodeAddress
-	(*WatchRequest)(nil),          // 44: dtkv.v1.WatchRequest
-	(*WatchCreate)(nil),           // 45: dtkv.v1.WatchCreate
-	(*WatchResponse)(nil),         // 46: dtkv.v1.WatchResponse
-	(*WatchOpened)(nil),           // 47: dtkv.v1.WatchOpened
-	(*WatchCreated)(nil),          // 48: dtkv.v1.WatchCreated
-	(*WatchEnded)(nil),            // 49: dtkv.v1.WatchEnded
-	(*WatchProgress)(nil),         // 50: dtkv.v1.WatchProgress
-	(*WatchStateRequest)(nil),     // 51: dtkv.v1.WatchStateRequest
-	(*WatchedKey)(nil),            // 52: dtkv.v1.WatchedKey
-	(*WatchStateResponse)(nil),    // 53: dtkv.v1.WatchStateResponse
-	(*WatchedState)(nil),          // 54: dtkv.v1.WatchedState
-	(*WatchEventsRequest)(nil),    // 55: dtkv.v1.WatchEventsRequest
-	(*WatchCursor)(nil),           // 56: dtkv.v1.WatchCursor
-	(*WatchEventsResponse)(nil),   // 57: dtkv.v1.WatchEventsResponse
-	(*WatchedEvent)(nil),          // 58: dtkv.v1.WatchedEvent
-	(*WatchEnd)(nil),              // 59: dtkv.v1.WatchEnd
-	(*WatchKeyspaceRequest)(nil),  // 60: dtkv.v1.WatchKeyspaceRequest
-	(*WatchKeyspaceResponse)(nil), // 61: dtkv.v1.WatchKeyspaceResponse
+	(KeyState_Kind)(0),            // 5: dtkv.v1.KeyState.Kind
+	(KeyState_Gap)(0),             // 6: dtkv.v1.KeyState.Gap
+	(Failure_Reason)(0),           // 7: dtkv.v1.Failure.Reason
+	(*Session)(nil),               // 8: dtkv.v1.Session
+	(*Guard)(nil),                 // 9: dtkv.v1.Guard
+	(*Node)(nil),                  // 10: dtkv.v1.Node
+	(*OwnerLabel)(nil),            // 11: dtkv.v1.OwnerLabel
+	(*PutRequest)(nil),            // 12: dtkv.v1.PutRequest
+	(*WriteResponse)(nil),         // 13: dtkv.v1.WriteResponse
+	(*GetRequest)(nil),            // 14: dtkv.v1.GetRequest
+	(*GetResponse)(nil),           // 15: dtkv.v1.GetResponse
+	(*ListRequest)(nil),           // 16: dtkv.v1.ListRequest
+	(*ListResponse)(nil),          // 17: dtkv.v1.ListResponse
+	(*RemoveRequest)(nil),         // 18: dtkv.v1.RemoveRequest
+	(*MkdirRequest)(nil),          // 19: dtkv.v1.MkdirRequest
+	(*KeyValue)(nil),              // 20: dtkv.v1.KeyValue
+	(*BatchPutRequest)(nil),       // 21: dtkv.v1.BatchPutRequest
+	(*BatchWriteResponse)(nil),    // 22: dtkv.v1.BatchWriteResponse
+	(*BatchGetRequest)(nil),       // 23: dtkv.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),      // 24: dtkv.v1.BatchGetResponse
+	(*BatchGetItem)(nil),          // 25: dtkv.v1.BatchGetItem
+	(*BatchRemoveRequest)(nil),    // 26: dtkv.v1.BatchRemoveRequest
+	(*CompareAndSetRequest)(nil),  // 27: dtkv.v1.CompareAndSetRequest
+	(*UpdateTtlRequest)(nil),      // 28: dtkv.v1.UpdateTtlRequest
+	(*KeepAliveRequest)(nil),      // 29: dtkv.v1.KeepAliveRequest
+	(*DropOwnerRequest)(nil),      // 30: dtkv.v1.DropOwnerRequest
+	(*OwnedResponse)(nil),         // 31: dtkv.v1.OwnedResponse
+	(*ListOwnedRequest)(nil),      // 32: dtkv.v1.ListOwnedRequest
+	(*TryLockRequest)(nil),        // 33: dtkv.v1.TryLockRequest
+	(*LockResponse)(nil),          // 34: dtkv.v1.LockResponse
+	(*UnlockRequest)(nil),         // 35: dtkv.v1.UnlockRequest
+	(*UpdateLeaseRequest)(nil),    // 36: dtkv.v1.UpdateLeaseRequest
+	(*Compare)(nil),               // 37: dtkv.v1.Compare
+	(*TxnOp)(nil),                 // 38: dtkv.v1.TxnOp
+	(*TxnRequest)(nil),            // 39: dtkv.v1.TxnRequest
+	(*TxnResponse)(nil),           // 40: dtkv.v1.TxnResponse
+	(*TxnOpResult)(nil),           // 41: dtkv.v1.TxnOpResult
+	(*Moment)(nil),                // 42: dtkv.v1.Moment
+	(*KeyState)(nil),              // 43: dtkv.v1.KeyState
+	(*Edit)(nil),                  // 44: dtkv.v1.Edit
+	(*ApplyRequest)(nil),          // 45: dtkv.v1.ApplyRequest
+	(*ApplyResponse)(nil),         // 46: dtkv.v1.ApplyResponse
+	(*ListChangesRequest)(nil),    // 47: dtkv.v1.ListChangesRequest
+	(*ListChangesResponse)(nil),   // 48: dtkv.v1.ListChangesResponse
+	(*KeyChange)(nil),             // 49: dtkv.v1.KeyChange
+	(*GetAtRequest)(nil),          // 50: dtkv.v1.GetAtRequest
+	(*ListAtRequest)(nil),         // 51: dtkv.v1.ListAtRequest
+	(*DiffRequest)(nil),           // 52: dtkv.v1.DiffRequest
+	(*DiffResponse)(nil),          // 53: dtkv.v1.DiffResponse
+	(*ForgetHistoryRequest)(nil),  // 54: dtkv.v1.ForgetHistoryRequest
+	(*ForgetHistoryResponse)(nil), // 55: dtkv.v1.ForgetHistoryResponse
+	(*Frame)(nil),                 // 56: dtkv.v1.Frame
+	(*FrameReply)(nil),            // 57: dtkv.v1.FrameReply
+	(*Failure)(nil),               // 58: dtkv.v1.Failure
+	(*NodeAddress)(nil),           // 59: dtkv.v1.NodeAddress
+	(*WatchRequest)(nil),          // 60: dtkv.v1.WatchRequest
+	(*WatchCreate)(nil),           // 61: dtkv.v1.WatchCreate
+	(*WatchResponse)(nil),         // 62: dtkv.v1.WatchResponse
+	(*WatchOpened)(nil),           // 63: dtkv.v1.WatchOpened
+	(*WatchCreated)(nil),          // 64: dtkv.v1.WatchCreated
+	(*WatchEnded)(nil),            // 65: dtkv.v1.WatchEnded
+	(*WatchProgress)(nil),         // 66: dtkv.v1.WatchProgress
+	(*WatchStateRequest)(nil),     // 67: dtkv.v1.WatchStateRequest
+	(*WatchedKey)(nil),            // 68: dtkv.v1.WatchedKey
+	(*WatchStateResponse)(nil),    // 69: dtkv.v1.WatchStateResponse
+	(*WatchedState)(nil),          // 70: dtkv.v1.WatchedState
+	(*WatchEventsRequest)(nil),    // 71: dtkv.v1.WatchEventsRequest
+	(*WatchCursor)(nil),           // 72: dtkv.v1.WatchCursor
+	(*WatchEventsResponse)(nil),   // 73: dtkv.v1.WatchEventsResponse
+	(*WatchedEvent)(nil),          // 74: dtkv.v1.WatchedEvent
+	(*WatchEnd)(nil),              // 75: dtkv.v1.WatchEnd
+	(*WatchKeyspaceRequest)(nil),  // 76: dtkv.v1.WatchKeyspaceRequest
+	(*WatchKeyspaceResponse)(nil), // 77: dtkv.v1.WatchKeyspaceResponse
 }
 var file_dtkv_v1_kv_proto_depIdxs = []int32{
-	9,   // 0: dtkv.v1.Node.owner_label:type_name -> dtkv.v1.OwnerLabel
-	6,   // 1: dtkv.v1.PutRequest.session:type_name -> dtkv.v1.Session
-	7,   // 2: dtkv.v1.PutRequest.guard:type_name -> dtkv.v1.Guard
+	11,  // 0: dtkv.v1.Node.owner_label:type_name -> dtkv.v1.OwnerLabel
+	8,   // 1: dtkv.v1.PutRequest.session:type_name -> dtkv.v1.Session
+	9,   // 2: dtkv.v1.PutRequest.guard:type_name -> dtkv.v1.Guard
 	0,   // 3: dtkv.v1.WriteResponse.code:type_name -> dtkv.v1.Code
 	1,   // 4: dtkv.v1.GetRequest.consistency:type_name -> dtkv.v1.Consistency
 	0,   // 5: dtkv.v1.GetResponse.code:type_name -> dtkv.v1.Code
-	8,   // 6: dtkv.v1.GetResponse.node:type_name -> dtkv.v1.Node
+	10,  // 6: dtkv.v1.GetResponse.node:type_name -> dtkv.v1.Node
 	1,   // 7: dtkv.v1.ListRequest.consistency:type_name -> dtkv.v1.Consistency
 	0,   // 8: dtkv.v1.ListResponse.code:type_name -> dtkv.v1.Code
-	8,   // 9: dtkv.v1.ListResponse.nodes:type_name -> dtkv.v1.Node
-	6,   // 10: dtkv.v1.RemoveRequest.session:type_name -> dtkv.v1.Session
-	7,   // 11: dtkv.v1.RemoveRequest.guard:type_name -> dtkv.v1.Guard
-	6,   // 12: dtkv.v1.MkdirRequest.session:type_name -> dtkv.v1.Session
-	7,   // 13: dtkv.v1.MkdirRequest.guard:type_name -> dtkv.v1.Guard
-	18,  // 14: dtkv.v1.BatchPutRequest.items:type_name -> dtkv.v1.KeyValue
-	6,   // 15: dtkv.v1.BatchPutRequest.session:type_name -> dtkv.v1.Session
-	7,   // 16: dtkv.v1.BatchPutRequest.guard:type_name -> dtkv.v1.Guard
+	10,  // 9: dtkv.v1.ListResponse.nodes:type_name -> dtkv.v1.Node
+	8,   // 10: dtkv.v1.RemoveRequest.session:type_name -> dtkv.v1.Session
+	9,   // 11: dtkv.v1.RemoveRequest.guard:type_name -> dtkv.v1.Guard
+	8,   // 12: dtkv.v1.MkdirRequest.session:type_name -> dtkv.v1.Session
+	9,   // 13: dtkv.v1.MkdirRequest.guard:type_name -> dtkv.v1.Guard
+	20,  // 14: dtkv.v1.BatchPutRequest.items:type_name -> dtkv.v1.KeyValue
+	8,   // 15: dtkv.v1.BatchPutRequest.session:type_name -> dtkv.v1.Session
+	9,   // 16: dtkv.v1.BatchPutRequest.guard:type_name -> dtkv.v1.Guard
 	0,   // 17: dtkv.v1.BatchWriteResponse.codes:type_name -> dtkv.v1.Code
 	0,   // 18: dtkv.v1.BatchWriteResponse.code:type_name -> dtkv.v1.Code
 	1,   // 19: dtkv.v1.BatchGetRequest.consistency:type_name -> dtkv.v1.Consistency
-	23,  // 20: dtkv.v1.BatchGetResponse.items:type_name -> dtkv.v1.BatchGetItem
+	25,  // 20: dtkv.v1.BatchGetResponse.items:type_name -> dtkv.v1.BatchGetItem
 	0,   // 21: dtkv.v1.BatchGetItem.code:type_name -> dtkv.v1.Code
-	8,   // 22: dtkv.v1.BatchGetItem.node:type_name -> dtkv.v1.Node
-	6,   // 23: dtkv.v1.BatchRemoveRequest.session:type_name -> dtkv.v1.Session
-	7,   // 24: dtkv.v1.BatchRemoveRequest.guard:type_name -> dtkv.v1.Guard
-	6,   // 25: dtkv.v1.CompareAndSetRequest.session:type_name -> dtkv.v1.Session
-	7,   // 26: dtkv.v1.CompareAndSetRequest.guard:type_name -> dtkv.v1.Guard
-	6,   // 27: dtkv.v1.UpdateTtlRequest.session:type_name -> dtkv.v1.Session
-	7,   // 28: dtkv.v1.UpdateTtlRequest.guard:type_name -> dtkv.v1.Guard
-	6,   // 29: dtkv.v1.KeepAliveRequest.session:type_name -> dtkv.v1.Session
-	6,   // 30: dtkv.v1.DropOwnerRequest.session:type_name -> dtkv.v1.Session
+	10,  // 22: dtkv.v1.BatchGetItem.node:type_name -> dtkv.v1.Node
+	8,   // 23: dtkv.v1.BatchRemoveRequest.session:type_name -> dtkv.v1.Session
+	9,   // 24: dtkv.v1.BatchRemoveRequest.guard:type_name -> dtkv.v1.Guard
+	8,   // 25: dtkv.v1.CompareAndSetRequest.session:type_name -> dtkv.v1.Session
+	9,   // 26: dtkv.v1.CompareAndSetRequest.guard:type_name -> dtkv.v1.Guard
+	8,   // 27: dtkv.v1.UpdateTtlRequest.session:type_name -> dtkv.v1.Session
+	9,   // 28: dtkv.v1.UpdateTtlRequest.guard:type_name -> dtkv.v1.Guard
+	8,   // 29: dtkv.v1.KeepAliveRequest.session:type_name -> dtkv.v1.Session
+	8,   // 30: dtkv.v1.DropOwnerRequest.session:type_name -> dtkv.v1.Session
 	0,   // 31: dtkv.v1.OwnedResponse.code:type_name -> dtkv.v1.Code
 	1,   // 32: dtkv.v1.ListOwnedRequest.consistency:type_name -> dtkv.v1.Consistency
-	6,   // 33: dtkv.v1.TryLockRequest.session:type_name -> dtkv.v1.Session
+	8,   // 33: dtkv.v1.TryLockRequest.session:type_name -> dtkv.v1.Session
 	0,   // 34: dtkv.v1.LockResponse.code:type_name -> dtkv.v1.Code
-	6,   // 35: dtkv.v1.UnlockRequest.session:type_name -> dtkv.v1.Session
-	7,   // 36: dtkv.v1.UnlockRequest.guard:type_name -> dtkv.v1.Guard
-	6,   // 37: dtkv.v1.UpdateLeaseRequest.session:type_name -> dtkv.v1.Session
-	7,   // 38: dtkv.v1.UpdateLeaseRequest.guard:type_name -> dtkv.v1.Guard
+	8,   // 35: dtkv.v1.UnlockRequest.session:type_name -> dtkv.v1.Session
+	9,   // 36: dtkv.v1.UnlockRequest.guard:type_name -> dtkv.v1.Guard
+	8,   // 37: dtkv.v1.UpdateLeaseRequest.session:type_name -> dtkv.v1.Session
+	9,   // 38: dtkv.v1.UpdateLeaseRequest.guard:type_name -> dtkv.v1.Guard
 	4,   // 39: dtkv.v1.Compare.relation:type_name -> dtkv.v1.Compare.Relation
-	10,  // 40: dtkv.v1.TxnOp.put:type_name -> dtkv.v1.PutRequest
-	16,  // 41: dtkv.v1.TxnOp.remove:type_name -> dtkv.v1.RemoveRequest
-	17,  // 42: dtkv.v1.TxnOp.mkdir:type_name -> dtkv.v1.MkdirRequest
-	25,  // 43: dtkv.v1.TxnOp.compare_and_set:type_name -> dtkv.v1.CompareAndSetRequest
-	26,  // 44: dtkv.v1.TxnOp.update_ttl:type_name -> dtkv.v1.UpdateTtlRequest
-	12,  // 45: dtkv.v1.TxnOp.get:type_name -> dtkv.v1.GetRequest
-	35,  // 46: dtkv.v1.TxnRequest.compares:type_name -> dtkv.v1.Compare
-	36,  // 47: dtkv.v1.TxnRequest.then_ops:type_name -> dtkv.v1.TxnOp
-	36,  // 48: dtkv.v1.TxnRequest.else_ops:type_name -> dtkv.v1.TxnOp
-	6,   // 49: dtkv.v1.TxnRequest.session:type_name -> dtkv.v1.Session
-	7,   // 50: dtkv.v1.TxnRequest.guard:type_name -> dtkv.v1.Guard
+	12,  // 40: dtkv.v1.TxnOp.put:type_name -> dtkv.v1.PutRequest
+	18,  // 41: dtkv.v1.TxnOp.remove:type_name -> dtkv.v1.RemoveRequest
+	19,  // 42: dtkv.v1.TxnOp.mkdir:type_name -> dtkv.v1.MkdirRequest
+	27,  // 43: dtkv.v1.TxnOp.compare_and_set:type_name -> dtkv.v1.CompareAndSetRequest
+	28,  // 44: dtkv.v1.TxnOp.update_ttl:type_name -> dtkv.v1.UpdateTtlRequest
+	14,  // 45: dtkv.v1.TxnOp.get:type_name -> dtkv.v1.GetRequest
+	37,  // 46: dtkv.v1.TxnRequest.compares:type_name -> dtkv.v1.Compare
+	38,  // 47: dtkv.v1.TxnRequest.then_ops:type_name -> dtkv.v1.TxnOp
+	38,  // 48: dtkv.v1.TxnRequest.else_ops:type_name -> dtkv.v1.TxnOp
+	8,   // 49: dtkv.v1.TxnRequest.session:type_name -> dtkv.v1.Session
+	9,   // 50: dtkv.v1.TxnRequest.guard:type_name -> dtkv.v1.Guard
 	0,   // 51: dtkv.v1.TxnResponse.code:type_name -> dtkv.v1.Code
-	39,  // 52: dtkv.v1.TxnResponse.results:type_name -> dtkv.v1.TxnOpResult
+	41,  // 52: dtkv.v1.TxnResponse.results:type_name -> dtkv.v1.TxnOpResult
 	0,   // 53: dtkv.v1.TxnOpResult.code:type_name -> dtkv.v1.Code
-	8,   // 54: dtkv.v1.TxnOpResult.node:type_name -> dtkv.v1.Node
-	1,   // 55: dtkv.v1.Frame.consistency:type_name -> dtkv.v1.Consistency
-	42,  // 56: dtkv.v1.FrameReply.failure:type_name -> dtkv.v1.Failure
-	5,   // 57: dtkv.v1.Failure.reason:type_name -> dtkv.v1.Failure.Reason
-	43,  // 58: dtkv.v1.Failure.leader:type_name -> dtkv.v1.NodeAddress
-	45,  // 59: dtkv.v1.WatchRequest.create:type_name -> dtkv.v1.WatchCreate
-	2,   // 60: dtkv.v1.WatchCreate.mode:type_name -> dtkv.v1.WatchMode
-	3,   // 61: dtkv.v1.WatchCreate.kinds:type_name -> dtkv.v1.EventKind
-	47,  // 62: dtkv.v1.WatchResponse.opened:type_name -> dtkv.v1.WatchOpened
-	48,  // 63: dtkv.v1.WatchResponse.created:type_name -> dtkv.v1.WatchCreated
-	49,  // 64: dtkv.v1.WatchResponse.ended:type_name -> dtkv.v1.WatchEnded
-	50,  // 65: dtkv.v1.WatchResponse.progress:type_name -> dtkv.v1.WatchProgress
-	49,  // 66: dtkv.v1.WatchResponse.refused:type_name -> dtkv.v1.WatchEnded
-	0,   // 67: dtkv.v1.WatchEnded.code:type_name -> dtkv.v1.Code
-	42,  // 68: dtkv.v1.WatchEnded.failure:type_name -> dtkv.v1.Failure
-	52,  // 69: dtkv.v1.WatchStateRequest.keys:type_name -> dtkv.v1.WatchedKey
-	54,  // 70: dtkv.v1.WatchStateResponse.states:type_name -> dtkv.v1.WatchedState
-	59,  // 71: dtkv.v1.WatchStateResponse.end:type_name -> dtkv.v1.WatchEnd
-	56,  // 72: dtkv.v1.WatchEventsRequest.cursor:type_name -> dtkv.v1.WatchCursor
-	3,   // 73: dtkv.v1.WatchEventsRequest.kinds:type_name -> dtkv.v1.EventKind
-	58,  // 74: dtkv.v1.WatchEventsResponse.events:type_name -> dtkv.v1.WatchedEvent
-	56,  // 75: dtkv.v1.WatchEventsResponse.cursor:type_name -> dtkv.v1.WatchCursor
-	59,  // 76: dtkv.v1.WatchEventsResponse.end:type_name -> dtkv.v1.WatchEnd
-	3,   // 77: dtkv.v1.WatchedEvent.kind:type_name -> dtkv.v1.EventKind
-	0,   // 78: dtkv.v1.WatchEnd.code:type_name -> dtkv.v1.Code
-	3,   // 79: dtkv.v1.WatchKeyspaceRequest.kinds:type_name -> dtkv.v1.EventKind
-	58,  // 80: dtkv.v1.WatchKeyspaceResponse.events:type_name -> dtkv.v1.WatchedEvent
-	59,  // 81: dtkv.v1.WatchKeyspaceResponse.end:type_name -> dtkv.v1.WatchEnd
-	10,  // 82: dtkv.v1.Kv.Put:input_type -> dtkv.v1.PutRequest
-	12,  // 83: dtkv.v1.Kv.Get:input_type -> dtkv.v1.GetRequest
-	14,  // 84: dtkv.v1.Kv.List:input_type -> dtkv.v1.ListRequest
-	16,  // 85: dtkv.v1.Kv.Remove:input_type -> dtkv.v1.RemoveRequest
-	17,  // 86: dtkv.v1.Kv.Mkdir:input_type -> dtkv.v1.MkdirRequest
-	19,  // 87: dtkv.v1.Kv.BatchPut:input_type -> dtkv.v1.BatchPutRequest
-	21,  // 88: dtkv.v1.Kv.BatchGet:input_type -> dtkv.v1.BatchGetRequest
-	21,  // 89: dtkv.v1.Kv.BatchGetPage:input_type -> dtkv.v1.BatchGetRequest
-	24,  // 90: dtkv.v1.Kv.BatchRemove:input_type -> dtkv.v1.BatchRemoveRequest
-	25,  // 91: dtkv.v1.Kv.CompareAndSet:input_type -> dtkv.v1.CompareAndSetRequest
-	26,  // 92: dtkv.v1.Kv.UpdateTtl:input_type -> dtkv.v1.UpdateTtlRequest
-	27,  // 93: dtkv.v1.Kv.KeepAlive:input_type -> dtkv.v1.KeepAliveRequest
-	28,  // 94: dtkv.v1.Kv.DropOwner:input_type -> dtkv.v1.DropOwnerRequest
-	30,  // 95: dtkv.v1.Kv.ListOwned:input_type -> dtkv.v1.ListOwnedRequest
-	31,  // 96: dtkv.v1.Kv.TryLock:input_type -> dtkv.v1.TryLockRequest
-	33,  // 97: dtkv.v1.Kv.Unlock:input_type -> dtkv.v1.UnlockRequest
-	34,  // 98: dtkv.v1.Kv.UpdateLease:input_type -> dtkv.v1.UpdateLeaseRequest
-	37,  // 99: dtkv.v1.Kv.Txn:input_type -> dtkv.v1.TxnRequest
-	51,  // 100: dtkv.v1.Kv.WatchState:input_type -> dtkv.v1.WatchStateRequest
-	55,  // 101: dtkv.v1.Kv.WatchEvents:input_type -> dtkv.v1.WatchEventsRequest
-	60,  // 102: dtkv.v1.Kv.WatchKeyspace:input_type -> dtkv.v1.WatchKeyspaceRequest
-	44,  // 103: dtkv.v1.Kv.Watch:input_type -> dtkv.v1.WatchRequest
-	40,  // 104: dtkv.v1.Kv.Pipe:input_type -> dtkv.v1.Frame
-	11,  // 105: dtkv.v1.Kv.Put:output_type -> dtkv.v1.WriteResponse
-	13,  // 106: dtkv.v1.Kv.Get:output_type -> dtkv.v1.GetResponse
-	15,  // 107: dtkv.v1.Kv.List:output_type -> dtkv.v1.ListResponse
-	11,  // 108: dtkv.v1.Kv.Remove:output_type -> dtkv.v1.WriteResponse
-	11,  // 109: dtkv.v1.Kv.Mkdir:output_type -> dtkv.v1.WriteResponse
-	20,  // 110: dtkv.v1.Kv.BatchPut:output_type -> dtkv.v1.BatchWriteResponse
-	22,  // 111: dtkv.v1.Kv.BatchGet:output_type -> dtkv.v1.BatchGetResponse
-	22,  // 112: dtkv.v1.Kv.BatchGetPage:output_type -> dtkv.v1.BatchGetResponse
-	20,  // 113: dtkv.v1.Kv.BatchRemove:output_type -> dtkv.v1.BatchWriteResponse
-	11,  // 114: dtkv.v1.Kv.CompareAndSet:output_type -> dtkv.v1.WriteResponse
-	11,  // 115: dtkv.v1.Kv.UpdateTtl:output_type -> dtkv.v1.WriteResponse
-	29,  // 116: dtkv.v1.Kv.KeepAlive:output_type -> dtkv.v1.OwnedResponse
-	29,  // 117: dtkv.v1.Kv.DropOwner:output_type -> dtkv.v1.OwnedResponse
-	15,  // 118: dtkv.v1.Kv.ListOwned:output_type -> dtkv.v1.ListResponse
-	32,  // 119: dtkv.v1.Kv.TryLock:output_type -> dtkv.v1.LockResponse
-	11,  // 120: dtkv.v1.Kv.Unlock:output_type -> dtkv.v1.WriteResponse
-	32,  // 121: dtkv.v1.Kv.UpdateLease:output_type -> dtkv.v1.LockResponse
-	38,  // 122: dtkv.v1.Kv.Txn:output_type -> dtkv.v1.TxnResponse
-	53,  // 123: dtkv.v1.Kv.WatchState:output_type -> dtkv.v1.WatchStateResponse
-	57,  // 124: dtkv.v1.Kv.WatchEvents:output_type -> dtkv.v1.WatchEventsResponse
-	61,  // 125: dtkv.v1.Kv.WatchKeyspace:output_type -> dtkv.v1.WatchKeyspaceResponse
-	46,  // 126: dtkv.v1.Kv.Watch:output_type -> dtkv.v1.WatchResponse
-	41,  // 127: dtkv.v1.Kv.Pipe:output_type -> dtkv.v1.FrameReply
-	105, // [105:128] is the sub-list for method output_type
-	82,  // [82:105] is the sub-list for method input_type
-	82,  // [82:82] is the sub-list for extension type_name
-	82,  // [82:82] is the sub-list for extension extendee
-	0,   // [0:82] is the sub-list for field type_name
+	10,  // 54: dtkv.v1.TxnOpResult.node:type_name -> dtkv.v1.Node
+	5,   // 55: dtkv.v1.KeyState.kind:type_name -> dtkv.v1.KeyState.Kind
+	6,   // 56: dtkv.v1.KeyState.gap:type_name -> dtkv.v1.KeyState.Gap
+	43,  // 57: dtkv.v1.Edit.before:type_name -> dtkv.v1.KeyState
+	43,  // 58: dtkv.v1.Edit.after:type_name -> dtkv.v1.KeyState
+	44,  // 59: dtkv.v1.ApplyRequest.edits:type_name -> dtkv.v1.Edit
+	8,   // 60: dtkv.v1.ApplyRequest.session:type_name -> dtkv.v1.Session
+	9,   // 61: dtkv.v1.ApplyRequest.guard:type_name -> dtkv.v1.Guard
+	0,   // 62: dtkv.v1.ApplyResponse.code:type_name -> dtkv.v1.Code
+	1,   // 63: dtkv.v1.ListChangesRequest.consistency:type_name -> dtkv.v1.Consistency
+	49,  // 64: dtkv.v1.ListChangesResponse.changes:type_name -> dtkv.v1.KeyChange
+	11,  // 65: dtkv.v1.KeyChange.author:type_name -> dtkv.v1.OwnerLabel
+	43,  // 66: dtkv.v1.KeyChange.before:type_name -> dtkv.v1.KeyState
+	43,  // 67: dtkv.v1.KeyChange.after:type_name -> dtkv.v1.KeyState
+	1,   // 68: dtkv.v1.GetAtRequest.consistency:type_name -> dtkv.v1.Consistency
+	42,  // 69: dtkv.v1.GetAtRequest.moment:type_name -> dtkv.v1.Moment
+	1,   // 70: dtkv.v1.ListAtRequest.consistency:type_name -> dtkv.v1.Consistency
+	42,  // 71: dtkv.v1.ListAtRequest.moment:type_name -> dtkv.v1.Moment
+	1,   // 72: dtkv.v1.DiffRequest.consistency:type_name -> dtkv.v1.Consistency
+	42,  // 73: dtkv.v1.DiffRequest.from:type_name -> dtkv.v1.Moment
+	42,  // 74: dtkv.v1.DiffRequest.to:type_name -> dtkv.v1.Moment
+	44,  // 75: dtkv.v1.DiffResponse.edits:type_name -> dtkv.v1.Edit
+	1,   // 76: dtkv.v1.Frame.consistency:type_name -> dtkv.v1.Consistency
+	58,  // 77: dtkv.v1.FrameReply.failure:type_name -> dtkv.v1.Failure
+	7,   // 78: dtkv.v1.Failure.reason:type_name -> dtkv.v1.Failure.Reason
+	59,  // 79: dtkv.v1.Failure.leader:type_name -> dtkv.v1.NodeAddress
+	61,  // 80: dtkv.v1.WatchRequest.create:type_name -> dtkv.v1.WatchCreate
+	2,   // 81: dtkv.v1.WatchCreate.mode:type_name -> dtkv.v1.WatchMode
+	3,   // 82: dtkv.v1.WatchCreate.kinds:type_name -> dtkv.v1.EventKind
+	63,  // 83: dtkv.v1.WatchResponse.opened:type_name -> dtkv.v1.WatchOpened
+	64,  // 84: dtkv.v1.WatchResponse.created:type_name -> dtkv.v1.WatchCreated
+	65,  // 85: dtkv.v1.WatchResponse.ended:type_name -> dtkv.v1.WatchEnded
+	66,  // 86: dtkv.v1.WatchResponse.progress:type_name -> dtkv.v1.WatchProgress
+	65,  // 87: dtkv.v1.WatchResponse.refused:type_name -> dtkv.v1.WatchEnded
+	0,   // 88: dtkv.v1.WatchEnded.code:type_name -> dtkv.v1.Code
+	58,  // 89: dtkv.v1.WatchEnded.failure:type_name -> dtkv.v1.Failure
+	68,  // 90: dtkv.v1.WatchStateRequest.keys:type_name -> dtkv.v1.WatchedKey
+	70,  // 91: dtkv.v1.WatchStateResponse.states:type_name -> dtkv.v1.WatchedState
+	75,  // 92: dtkv.v1.WatchStateResponse.end:type_name -> dtkv.v1.WatchEnd
+	72,  // 93: dtkv.v1.WatchEventsRequest.cursor:type_name -> dtkv.v1.WatchCursor
+	3,   // 94: dtkv.v1.WatchEventsRequest.kinds:type_name -> dtkv.v1.EventKind
+	74,  // 95: dtkv.v1.WatchEventsResponse.events:type_name -> dtkv.v1.WatchedEvent
+	72,  // 96: dtkv.v1.WatchEventsResponse.cursor:type_name -> dtkv.v1.WatchCursor
+	75,  // 97: dtkv.v1.WatchEventsResponse.end:type_name -> dtkv.v1.WatchEnd
+	3,   // 98: dtkv.v1.WatchedEvent.kind:type_name -> dtkv.v1.EventKind
+	0,   // 99: dtkv.v1.WatchEnd.code:type_name -> dtkv.v1.Code
+	3,   // 100: dtkv.v1.WatchKeyspaceRequest.kinds:type_name -> dtkv.v1.EventKind
+	74,  // 101: dtkv.v1.WatchKeyspaceResponse.events:type_name -> dtkv.v1.WatchedEvent
+	75,  // 102: dtkv.v1.WatchKeyspaceResponse.end:type_name -> dtkv.v1.WatchEnd
+	12,  // 103: dtkv.v1.Kv.Put:input_type -> dtkv.v1.PutRequest
+	14,  // 104: dtkv.v1.Kv.Get:input_type -> dtkv.v1.GetRequest
+	16,  // 105: dtkv.v1.Kv.List:input_type -> dtkv.v1.ListRequest
+	18,  // 106: dtkv.v1.Kv.Remove:input_type -> dtkv.v1.RemoveRequest
+	19,  // 107: dtkv.v1.Kv.Mkdir:input_type -> dtkv.v1.MkdirRequest
+	21,  // 108: dtkv.v1.Kv.BatchPut:input_type -> dtkv.v1.BatchPutRequest
+	23,  // 109: dtkv.v1.Kv.BatchGet:input_type -> dtkv.v1.BatchGetRequest
+	23,  // 110: dtkv.v1.Kv.BatchGetPage:input_type -> dtkv.v1.BatchGetRequest
+	26,  // 111: dtkv.v1.Kv.BatchRemove:input_type -> dtkv.v1.BatchRemoveRequest
+	27,  // 112: dtkv.v1.Kv.CompareAndSet:input_type -> dtkv.v1.CompareAndSetRequest
+	28,  // 113: dtkv.v1.Kv.UpdateTtl:input_type -> dtkv.v1.UpdateTtlRequest
+	29,  // 114: dtkv.v1.Kv.KeepAlive:input_type -> dtkv.v1.KeepAliveRequest
+	30,  // 115: dtkv.v1.Kv.DropOwner:input_type -> dtkv.v1.DropOwnerRequest
+	32,  // 116: dtkv.v1.Kv.ListOwned:input_type -> dtkv.v1.ListOwnedRequest
+	33,  // 117: dtkv.v1.Kv.TryLock:input_type -> dtkv.v1.TryLockRequest
+	35,  // 118: dtkv.v1.Kv.Unlock:input_type -> dtkv.v1.UnlockRequest
+	36,  // 119: dtkv.v1.Kv.UpdateLease:input_type -> dtkv.v1.UpdateLeaseRequest
+	39,  // 120: dtkv.v1.Kv.Txn:input_type -> dtkv.v1.TxnRequest
+	45,  // 121: dtkv.v1.Kv.Apply:input_type -> dtkv.v1.ApplyRequest
+	47,  // 122: dtkv.v1.Kv.ListChanges:input_type -> dtkv.v1.ListChangesRequest
+	50,  // 123: dtkv.v1.Kv.GetAt:input_type -> dtkv.v1.GetAtRequest
+	51,  // 124: dtkv.v1.Kv.ListAt:input_type -> dtkv.v1.ListAtRequest
+	52,  // 125: dtkv.v1.Kv.Diff:input_type -> dtkv.v1.DiffRequest
+	54,  // 126: dtkv.v1.Kv.ForgetHistory:input_type -> dtkv.v1.ForgetHistoryRequest
+	67,  // 127: dtkv.v1.Kv.WatchState:input_type -> dtkv.v1.WatchStateRequest
+	71,  // 128: dtkv.v1.Kv.WatchEvents:input_type -> dtkv.v1.WatchEventsRequest
+	76,  // 129: dtkv.v1.Kv.WatchKeyspace:input_type -> dtkv.v1.WatchKeyspaceRequest
+	60,  // 130: dtkv.v1.Kv.Watch:input_type -> dtkv.v1.WatchRequest
+	56,  // 131: dtkv.v1.Kv.Pipe:input_type -> dtkv.v1.Frame
+	13,  // 132: dtkv.v1.Kv.Put:output_type -> dtkv.v1.WriteResponse
+	15,  // 133: dtkv.v1.Kv.Get:output_type -> dtkv.v1.GetResponse
+	17,  // 134: dtkv.v1.Kv.List:output_type -> dtkv.v1.ListResponse
+	13,  // 135: dtkv.v1.Kv.Remove:output_type -> dtkv.v1.WriteResponse
+	13,  // 136: dtkv.v1.Kv.Mkdir:output_type -> dtkv.v1.WriteResponse
+	22,  // 137: dtkv.v1.Kv.BatchPut:output_type -> dtkv.v1.BatchWriteResponse
+	24,  // 138: dtkv.v1.Kv.BatchGet:output_type -> dtkv.v1.BatchGetResponse
+	24,  // 139: dtkv.v1.Kv.BatchGetPage:output_type -> dtkv.v1.BatchGetResponse
+	22,  // 140: dtkv.v1.Kv.BatchRemove:output_type -> dtkv.v1.BatchWriteResponse
+	13,  // 141: dtkv.v1.Kv.CompareAndSet:output_type -> dtkv.v1.WriteResponse
+	13,  // 142: dtkv.v1.Kv.UpdateTtl:output_type -> dtkv.v1.WriteResponse
+	31,  // 143: dtkv.v1.Kv.KeepAlive:output_type -> dtkv.v1.OwnedResponse
+	31,  // 144: dtkv.v1.Kv.DropOwner:output_type -> dtkv.v1.OwnedResponse
+	17,  // 145: dtkv.v1.Kv.ListOwned:output_type -> dtkv.v1.ListResponse
+	34,  // 146: dtkv.v1.Kv.TryLock:output_type -> dtkv.v1.LockResponse
+	13,  // 147: dtkv.v1.Kv.Unlock:output_type -> dtkv.v1.WriteResponse
+	34,  // 148: dtkv.v1.Kv.UpdateLease:output_type -> dtkv.v1.LockResponse
+	40,  // 149: dtkv.v1.Kv.Txn:output_type -> dtkv.v1.TxnResponse
+	46,  // 150: dtkv.v1.Kv.Apply:output_type -> dtkv.v1.ApplyResponse
+	48,  // 151: dtkv.v1.Kv.ListChanges:output_type -> dtkv.v1.ListChangesResponse
+	15,  // 152: dtkv.v1.Kv.GetAt:output_type -> dtkv.v1.GetResponse
+	17,  // 153: dtkv.v1.Kv.ListAt:output_type -> dtkv.v1.ListResponse
+	53,  // 154: dtkv.v1.Kv.Diff:output_type -> dtkv.v1.DiffResponse
+	55,  // 155: dtkv.v1.Kv.ForgetHistory:output_type -> dtkv.v1.ForgetHistoryResponse
+	69,  // 156: dtkv.v1.Kv.WatchState:output_type -> dtkv.v1.WatchStateResponse
+	73,  // 157: dtkv.v1.Kv.WatchEvents:output_type -> dtkv.v1.WatchEventsResponse
+	77,  // 158: dtkv.v1.Kv.WatchKeyspace:output_type -> dtkv.v1.WatchKeyspaceResponse
+	62,  // 159: dtkv.v1.Kv.Watch:output_type -> dtkv.v1.WatchResponse
+	57,  // 160: dtkv.v1.Kv.Pipe:output_type -> dtkv.v1.FrameReply
+	132, // [132:161] is the sub-list for method output_type
+	103, // [103:132] is the sub-list for method input_type
+	103, // [103:103] is the sub-list for extension type_name
+	103, // [103:103] is the sub-list for extension extendee
+	0,   // [0:103] is the sub-list for field type_name
 }
 
 func init() { file_dtkv_v1_kv_proto_init() }
@@ -5803,16 +7220,23 @@ func file_dtkv_v1_kv_proto_init() {
 		(*TxnOp_Get)(nil),
 	}
 	file_dtkv_v1_kv_proto_msgTypes[32].OneofWrappers = []any{}
-	file_dtkv_v1_kv_proto_msgTypes[35].OneofWrappers = []any{}
-	file_dtkv_v1_kv_proto_msgTypes[39].OneofWrappers = []any{}
-	file_dtkv_v1_kv_proto_msgTypes[46].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[34].OneofWrappers = []any{
+		(*Moment_Index)(nil),
+		(*Moment_TimeMs)(nil),
+	}
+	file_dtkv_v1_kv_proto_msgTypes[38].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[40].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[45].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[49].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[53].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[60].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_dtkv_v1_kv_proto_rawDesc), len(file_dtkv_v1_kv_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   56,
+			NumEnums:      8,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,7 +23,9 @@
 //   With `off` it returns NOT_LEADER with the leader's address instead, which saves later calls the hop.
 // - `dtkv-errors`: `status` or `failure`, the format of the error details; see `Failure`. The default is
 //   `status`.
-// - `dtkv-owner-name`, `dtkv-host`: percent-encoded texts for the `OwnerLabel` of what the call creates.
+// - `dtkv-owner-name`, `dtkv-host`: percent-encoded texts for the `OwnerLabel` of what the call creates or
+//   changes.
+// - `dtkv-reason`: percent-encoded, at most 512 bytes. Why the caller writes; the history and the audit show it.
 //
 // For user agents that contain `tonic/` (Rust), the defaults are `off` and `failure`, as before 0.8.0, and a
 // node without a replica returns GROUP_NOT_FOUND unless forwarding is `on`.
@@ -63,6 +65,12 @@ const (
 	Kv_Unlock_FullMethodName        = "/dtkv.v1.Kv/Unlock"
 	Kv_UpdateLease_FullMethodName   = "/dtkv.v1.Kv/UpdateLease"
 	Kv_Txn_FullMethodName           = "/dtkv.v1.Kv/Txn"
+	Kv_Apply_FullMethodName         = "/dtkv.v1.Kv/Apply"
+	Kv_ListChanges_FullMethodName   = "/dtkv.v1.Kv/ListChanges"
+	Kv_GetAt_FullMethodName         = "/dtkv.v1.Kv/GetAt"
+	Kv_ListAt_FullMethodName        = "/dtkv.v1.Kv/ListAt"
+	Kv_Diff_FullMethodName          = "/dtkv.v1.Kv/Diff"
+	Kv_ForgetHistory_FullMethodName = "/dtkv.v1.Kv/ForgetHistory"
 	Kv_WatchState_FullMethodName    = "/dtkv.v1.Kv/WatchState"
 	Kv_WatchEvents_FullMethodName   = "/dtkv.v1.Kv/WatchEvents"
 	Kv_WatchKeyspace_FullMethodName = "/dtkv.v1.Kv/WatchKeyspace"
@@ -212,6 +220,37 @@ type KvClient interface {
 	// VALUE_TOO_LONG if the gets read too much.
 	// Repeated: the conditions are checked again, so either list may be applied. Use a sequence.
 	Txn(ctx context.Context, in *TxnRequest, opts ...grpc.CallOption) (*TxnResponse, error)
+	// Changes up to 10,000 permanent keys of one partition in one log entry, if none of them has changed since the
+	// caller has read it: all or nothing. To roll a directory back, pass the edits of a Diff from now to an earlier moment.
+	//
+	// Codes: SUCCESS; CAS_MISMATCH (a key is not as `before` says), HAS_CHILDREN (a directory to be removed has other
+	// keys), and those of Put, Mkdir and Remove.
+	// Repeated: CAS_MISMATCH. Use a sequence.
+	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
+	// Returns one page of the changes of a key, the newest first. This call and the next four need a keyspace that keeps a
+	// history, and otherwise fail with NO_HISTORY. They cover permanent values and directories, but no temporary nodes,
+	// nothing below those, and no locks. A page may be short or empty although more follow.
+	//
+	// No codes. Safe to retry.
+	ListChanges(ctx context.Context, in *ListChangesRequest, opts ...grpc.CallOption) (*ListChangesResponse, error)
+	// Like Get, at an earlier moment. The node has only `key`, `value` and `dir`.
+	//
+	// Codes: SUCCESS, NOT_FOUND. Safe to retry.
+	GetAt(ctx context.Context, in *GetAtRequest, opts ...grpc.CallOption) (*GetResponse, error)
+	// Like List, at an earlier moment. The nodes have only `key`, `value` and `dir`. A recursive listing leaves out the
+	// directories above the partitions.
+	//
+	// Codes: SUCCESS, NOT_FOUND, PARENT_NOT_DIR. Safe to retry.
+	ListAt(ctx context.Context, in *ListAtRequest, opts ...grpc.CallOption) (*ListResponse, error)
+	// Returns one page of the keys at or below a key that differ between two moments, sorted by segment.
+	//
+	// No codes. Safe to retry.
+	Diff(ctx context.Context, in *DiffRequest, opts ...grpc.CallOption) (*DiffResponse, error)
+	// Erases the earlier values of a key from the history. Who has changed it, when and why stays, and so does its
+	// present value. It needs the right to operate.
+	//
+	// No codes. Repeated: harmless; it also completes a call that has failed.
+	ForgetHistory(ctx context.Context, in *ForgetHistoryRequest, opts ...grpc.CallOption) (*ForgetHistoryResponse, error)
 	// Returns the state of each key, at once and whenever it changes; for a directory, whenever anything below
 	// it changes. States in between may be skipped, but never the last one. Nothing needs to be acknowledged.
 	// A response arrives at least every `progress_interval_ms`.
@@ -433,6 +472,66 @@ func (c *kvClient) Txn(ctx context.Context, in *TxnRequest, opts ...grpc.CallOpt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TxnResponse)
 	err := c.cc.Invoke(ctx, Kv_Txn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kvClient) Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyResponse)
+	err := c.cc.Invoke(ctx, Kv_Apply_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kvClient) ListChanges(ctx context.Context, in *ListChangesRequest, opts ...grpc.CallOption) (*ListChangesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListChangesResponse)
+	err := c.cc.Invoke(ctx, Kv_ListChanges_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kvClient) GetAt(ctx context.Context, in *GetAtRequest, opts ...grpc.CallOption) (*GetResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetResponse)
+	err := c.cc.Invoke(ctx, Kv_GetAt_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kvClient) ListAt(ctx context.Context, in *ListAtRequest, opts ...grpc.CallOption) (*ListResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListResponse)
+	err := c.cc.Invoke(ctx, Kv_ListAt_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kvClient) Diff(ctx context.Context, in *DiffRequest, opts ...grpc.CallOption) (*DiffResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiffResponse)
+	err := c.cc.Invoke(ctx, Kv_Diff_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kvClient) ForgetHistory(ctx context.Context, in *ForgetHistoryRequest, opts ...grpc.CallOption) (*ForgetHistoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ForgetHistoryResponse)
+	err := c.cc.Invoke(ctx, Kv_ForgetHistory_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -664,6 +763,37 @@ type KvServer interface {
 	// VALUE_TOO_LONG if the gets read too much.
 	// Repeated: the conditions are checked again, so either list may be applied. Use a sequence.
 	Txn(context.Context, *TxnRequest) (*TxnResponse, error)
+	// Changes up to 10,000 permanent keys of one partition in one log entry, if none of them has changed since the
+	// caller has read it: all or nothing. To roll a directory back, pass the edits of a Diff from now to an earlier moment.
+	//
+	// Codes: SUCCESS; CAS_MISMATCH (a key is not as `before` says), HAS_CHILDREN (a directory to be removed has other
+	// keys), and those of Put, Mkdir and Remove.
+	// Repeated: CAS_MISMATCH. Use a sequence.
+	Apply(context.Context, *ApplyRequest) (*ApplyResponse, error)
+	// Returns one page of the changes of a key, the newest first. This call and the next four need a keyspace that keeps a
+	// history, and otherwise fail with NO_HISTORY. They cover permanent values and directories, but no temporary nodes,
+	// nothing below those, and no locks. A page may be short or empty although more follow.
+	//
+	// No codes. Safe to retry.
+	ListChanges(context.Context, *ListChangesRequest) (*ListChangesResponse, error)
+	// Like Get, at an earlier moment. The node has only `key`, `value` and `dir`.
+	//
+	// Codes: SUCCESS, NOT_FOUND. Safe to retry.
+	GetAt(context.Context, *GetAtRequest) (*GetResponse, error)
+	// Like List, at an earlier moment. The nodes have only `key`, `value` and `dir`. A recursive listing leaves out the
+	// directories above the partitions.
+	//
+	// Codes: SUCCESS, NOT_FOUND, PARENT_NOT_DIR. Safe to retry.
+	ListAt(context.Context, *ListAtRequest) (*ListResponse, error)
+	// Returns one page of the keys at or below a key that differ between two moments, sorted by segment.
+	//
+	// No codes. Safe to retry.
+	Diff(context.Context, *DiffRequest) (*DiffResponse, error)
+	// Erases the earlier values of a key from the history. Who has changed it, when and why stays, and so does its
+	// present value. It needs the right to operate.
+	//
+	// No codes. Repeated: harmless; it also completes a call that has failed.
+	ForgetHistory(context.Context, *ForgetHistoryRequest) (*ForgetHistoryResponse, error)
 	// Returns the state of each key, at once and whenever it changes; for a directory, whenever anything below
 	// it changes. States in between may be skipped, but never the last one. Nothing needs to be acknowledged.
 	// A response arrives at least every `progress_interval_ms`.
@@ -764,6 +894,24 @@ func (UnimplementedKvServer) UpdateLease(context.Context, *UpdateLeaseRequest) (
 }
 func (UnimplementedKvServer) Txn(context.Context, *TxnRequest) (*TxnResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Txn not implemented")
+}
+func (UnimplementedKvServer) Apply(context.Context, *ApplyRequest) (*ApplyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Apply not implemented")
+}
+func (UnimplementedKvServer) ListChanges(context.Context, *ListChangesRequest) (*ListChangesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListChanges not implemented")
+}
+func (UnimplementedKvServer) GetAt(context.Context, *GetAtRequest) (*GetResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetAt not implemented")
+}
+func (UnimplementedKvServer) ListAt(context.Context, *ListAtRequest) (*ListResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListAt not implemented")
+}
+func (UnimplementedKvServer) Diff(context.Context, *DiffRequest) (*DiffResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Diff not implemented")
+}
+func (UnimplementedKvServer) ForgetHistory(context.Context, *ForgetHistoryRequest) (*ForgetHistoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ForgetHistory not implemented")
 }
 func (UnimplementedKvServer) WatchState(*WatchStateRequest, grpc.ServerStreamingServer[WatchStateResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchState not implemented")
@@ -1125,6 +1273,114 @@ func _Kv_Txn_Handler(srv interface{}, ctx context.Context, dec func(interface{})
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Kv_Apply_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ApplyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).Apply(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_Apply_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).Apply(ctx, req.(*ApplyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kv_ListChanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListChangesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).ListChanges(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_ListChanges_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).ListChanges(ctx, req.(*ListChangesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kv_GetAt_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetAtRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).GetAt(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_GetAt_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).GetAt(ctx, req.(*GetAtRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kv_ListAt_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListAtRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).ListAt(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_ListAt_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).ListAt(ctx, req.(*ListAtRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kv_Diff_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiffRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).Diff(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_Diff_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).Diff(ctx, req.(*DiffRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kv_ForgetHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ForgetHistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).ForgetHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_ForgetHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).ForgetHistory(ctx, req.(*ForgetHistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Kv_WatchState_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(WatchStateRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -1250,6 +1506,30 @@ var Kv_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Txn",
 			Handler:    _Kv_Txn_Handler,
+		},
+		{
+			MethodName: "Apply",
+			Handler:    _Kv_Apply_Handler,
+		},
+		{
+			MethodName: "ListChanges",
+			Handler:    _Kv_ListChanges_Handler,
+		},
+		{
+			MethodName: "GetAt",
+			Handler:    _Kv_GetAt_Handler,
+		},
+		{
+			MethodName: "ListAt",
+			Handler:    _Kv_ListAt_Handler,
+		},
+		{
+			MethodName: "Diff",
+			Handler:    _Kv_Diff_Handler,
+		},
+		{
+			MethodName: "ForgetHistory",
+			Handler:    _Kv_ForgetHistory_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

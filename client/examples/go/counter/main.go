@@ -17,26 +17,57 @@ func main() {
 	if len(os.Args) != 3 {
 		log.Fatal("usage: counter KEY PAUSE_MS")
 	}
-	ctx, key, pause := context.Background(), os.Args[1], must(time.ParseDuration(os.Args[2]+"ms"))
-	store := must(dtkv.Connect(ctx, dtkv.Config{Timeout: time.Minute})).DefaultStore()
+	pause, err := time.ParseDuration(os.Args[2] + "ms")
+	if err != nil {
+		log.Fatal("PAUSE_MS must be a number: ", err)
+	}
+	if err := run(context.Background(), os.Args[1], pause); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context, key string, pause time.Duration) error {
+	client, err := dtkv.Connect(ctx, dtkv.Config{Timeout: time.Minute})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+
 	for {
-		next := 1
-		node, err := store.Get(ctx, key)
-		if !errors.Is(err, dtkv.ErrNotFound) {
-			next += must(strconv.Atoi(string(must(node, err).Value)))
+		number, err := increment(ctx, client.DefaultStore(), key)
+		if err != nil {
+			return err
 		}
-		put, err := store.Put(ctx, key, fmt.Append(nil, next), dtkv.IfIndex(node.UpdateIndex), dtkv.CreateParents)
-		if !errors.Is(err, dtkv.ErrMismatch) { // A mismatch comes from another client, never from a retry.
-			must(put, err)
-			fmt.Println(next)
-			time.Sleep(pause)
+		fmt.Println(number)
+		time.Sleep(pause)
+	}
+}
+
+// increment returns the new number.
+func increment(ctx context.Context, store *dtkv.Store, key string) (int, error) {
+	for {
+		number, index, err := read(ctx, store, key)
+		if err != nil {
+			return 0, err
+		}
+		number++
+		_, err = store.Put(ctx, key, []byte(strconv.Itoa(number)), dtkv.IfIndex(index), dtkv.CreateParents)
+		// A mismatch comes from another client, never from a retry.
+		if !errors.Is(err, dtkv.ErrMismatch) {
+			return number, err
 		}
 	}
 }
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		log.Fatal(err)
+// read returns the number and its update index. Both are 0 if the key is missing.
+func read(ctx context.Context, store *dtkv.Store, key string) (int, uint64, error) {
+	node, err := store.Get(ctx, key)
+	if errors.Is(err, dtkv.ErrNotFound) {
+		return 0, 0, nil
 	}
-	return value
+	if err != nil {
+		return 0, 0, err
+	}
+	number, err := strconv.Atoi(string(node.Value))
+	return number, node.UpdateIndex, err
 }

@@ -8,6 +8,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -18,30 +19,50 @@ func main() {
 	if len(os.Args) != 3 {
 		log.Fatal("usage: lock LOCK KEY")
 	}
-	ctx, _ := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	client := must(dtkv.Connect(ctx, dtkv.Config{Timeout: time.Minute}))
-	defer client.Close() // Also releases the lock.
-	context.AfterFunc(ctx, func() { client.Close() })
-	for store := client.DefaultStore(); ; {
-		lock, err := store.Lock(ctx, os.Args[1], 10*time.Second)
-		if ctx.Err() != nil {
-			return
-		}
-		fmt.Println("acquired", must(lock, err).Token())
-		// The lock can expire while this process is paused. The guard makes that safe.
-		put, err := store.Guarded(lock.Guard()).Put(lock.Context(), os.Args[2], fmt.Append(nil, lock.Token()))
-		if lock.Err() == nil && !errors.Is(err, dtkv.ErrFenced) {
-			must(put, err)
-		}
-		if <-lock.Context().Done(); errors.Is(lock.Close(), dtkv.ErrLost) {
-			fmt.Println("lost", lock.Token())
+	if err := run(os.Args[1], os.Args[2]); err != nil && !errors.Is(err, context.Canceled) {
+		log.Fatal(err)
+	}
+}
+
+func run(lockKey, key string) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	client, err := dtkv.Connect(ctx, dtkv.Config{Timeout: time.Minute})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+
+	for {
+		if err := hold(ctx, client.DefaultStore(), lockKey, key); err != nil {
+			return err
 		}
 	}
 }
 
-func must[T any](value T, err error) T {
+// hold waits for the lock, and keeps it for as long as it can. It returns nil after a loss.
+func hold(ctx context.Context, store *dtkv.Store, lockKey, key string) error {
+	lock, err := store.Lock(ctx, lockKey, 10*time.Second)
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
-	return value
+	defer lock.Close()
+	fmt.Println("acquired", lock.Token())
+
+	// The lock can expire while this process is paused. The guard makes that safe.
+	token := strconv.FormatUint(lock.Token(), 10)
+	_, err = store.Guarded(lock.Guard()).Put(lock.Context(), key, []byte(token))
+	isLost := lock.Err() != nil || errors.Is(err, dtkv.ErrFenced)
+	if err != nil && !isLost {
+		return err
+	}
+
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-lock.Context().Done():
+		fmt.Println("lost", lock.Token())
+		return nil
+	}
 }

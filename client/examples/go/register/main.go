@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -17,20 +18,34 @@ func main() {
 	if len(os.Args) != 3 {
 		log.Fatal("usage: register KEY ADDRESS")
 	}
-	ctx, _ := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	client := must(dtkv.Connect(ctx, dtkv.Config{Timeout: time.Minute}))
-	defer client.Close() // Also removes the registration.
-	registration := must(client.DefaultStore().Register(ctx, os.Args[1], []byte(os.Args[2]), 10*time.Second))
-	context.AfterFunc(ctx, func() { registration.Close() })
-	for registration.Wait(ctx) == nil {
-		fmt.Println("registered")
-		<-registration.Lost()
+	if err := run(os.Args[1], os.Args[2]); err != nil && !errors.Is(err, context.Canceled) {
+		log.Fatal(err)
 	}
 }
 
-func must[T any](value T, err error) T {
+func run(key, address string) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	client, err := dtkv.Connect(ctx, dtkv.Config{Timeout: time.Minute})
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
-	return value
+	defer client.Close() // Also removes the registration.
+
+	registration, err := client.DefaultStore().Register(ctx, key, []byte(address), 10*time.Second)
+	if err != nil {
+		return err
+	}
+	for {
+		fmt.Println("registered")
+		select {
+		case <-ctx.Done():
+		case <-registration.Lost():
+		}
+		// After a loss, the client registers again by itself.
+		if err := registration.Wait(ctx); err != nil {
+			return err
+		}
+	}
 }

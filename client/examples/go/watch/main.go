@@ -15,23 +15,34 @@ func main() {
 	if len(os.Args) != 2 {
 		log.Fatal("usage: watch DIRECTORY")
 	}
-	ctx := context.Background()
-	store := must(dtkv.Connect(ctx, dtkv.Config{Timeout: time.Minute})).DefaultStore()
-	for event, err := range store.Watch(ctx, os.Args[1]) {
-		if must(event, err).Kind != dtkv.EventResync {
-			fmt.Printf("%s %s %s\n", event.Kind, event.Key, event.Value)
-			continue
-		}
-		fmt.Println("LISTING")
-		for _, node := range event.Nodes {
-			fmt.Printf("NODE %s %s\n", node.Key, node.Value)
-		}
+	if err := run(context.Background(), os.Args[1]); err != nil {
+		log.Fatal(err)
 	}
 }
 
-func must[T any](value T, err error) T {
+func run(ctx context.Context, directory string) error {
+	client, err := dtkv.Connect(ctx, dtkv.Config{Timeout: time.Minute})
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
-	return value
+	defer client.Close()
+
+	for event, err := range client.DefaultStore().Watch(ctx, directory) {
+		if err != nil {
+			return err
+		}
+		show(event)
+	}
+	return nil
+}
+
+func show(event dtkv.Event) {
+	if event.Kind != dtkv.EventResync {
+		fmt.Printf("%s %s %s\n", event.Kind, event.Key, event.Value)
+		return
+	}
+	fmt.Println("LISTING")
+	for _, node := range event.Nodes {
+		fmt.Printf("NODE %s %s\n", node.Key, node.Value)
+	}
 }

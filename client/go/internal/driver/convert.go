@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"iter"
 	"slices"
 
 	dtkv "dtkv.dev/dtkv.git/client/go"
@@ -24,7 +25,28 @@ func node(n *dtkv.Node) object {
 
 func event(e dtkv.Event) object {
 	nodes := each(e.Nodes, func(n dtkv.Node) object { return node(&n) })
-	return object{"kind": e.Kind, "key": e.Key, "value": text(e.Value), "index": e.Index, "prev_index": e.PrevIndex, "nodes": nodes}
+	return object{
+		"kind": e.Kind, "key": e.Key, "value": text(e.Value), "index": e.Index, "prev_index": e.PrevIndex, "nodes": nodes,
+		"cursor": e.Cursor,
+	}
+}
+
+func change(c dtkv.Change) object {
+	return object{
+		"key": c.Key, "index": c.Index, "time_ms": c.Time.UnixMilli(), "identity": c.Author.Identity, "reason": c.Reason,
+		"before": text(c.Before.Value), "after": text(c.After.Value),
+	}
+}
+
+func collect[T any](items iter.Seq2[T, error], convert func(T) object) ([]object, error) {
+	all := []object{}
+	for item, err := range items {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, convert(item))
+	}
+	return all, nil
 }
 
 func leader(l dtkv.Leader) object { return object{"value": text(l.Value)} }

@@ -10,8 +10,12 @@ import (
 	"iter"
 	"log"
 	"os"
+	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc"
 
 	dtkv "dtkv.dev/dtkv.git/client/go"
 )
@@ -22,13 +26,19 @@ type request struct {
 	ID, On                                      int
 	Guard                                       *int
 	Op, Key, Value, Path, Keyspace, Credentials string
+	Reason, Cursor                              string
 	Addresses, Keys                             []string
 	Items                                       [][2]string
 	Expect, New                                 *string
 	Group                                       uint32
-	Gzip, Recursive                             bool
+	Gzip, Recursive, Report                     bool
 	If, Then, Else                              []request
 
+	AtIndex     *uint64 `json:"at_index"`
+	AtMs        *int64  `json:"at_ms"`
+	CountCalls  bool    `json:"count_calls"`
+	FromIndex   *uint64 `json:"from_index"`
+	InMemory    bool    `json:"in_memory"`
 	AllowEmpty  bool    `json:"allow_empty"`
 	ExpectIndex *uint64 `json:"expect_index"`
 	UpdateIndex *uint64 `json:"update_index"`
@@ -45,6 +55,8 @@ type handle struct {
 	cache *dtkv.Cache
 	guard dtkv.Guard
 	lost  <-chan struct{}
+	set   func(context.Context, []byte) error
+	calls *atomic.Int64
 }
 
 var (
@@ -81,15 +93,7 @@ func (r request) send(field string, content object) {
 func (r request) run(ctx context.Context) (object, error) {
 	switch r.Op {
 	case "connect":
-		config := dtkv.Config{Addresses: r.Addresses, Credentials: r.Credentials, Timeout: ms(r.TimeoutMs), Gzip: r.Gzip}
-		client, err := dtkv.Connect(ctx, config)
-		if err != nil {
-			return nil, err
-		}
-		if r.Keyspace != "" {
-			return r.made(handle{close: client.Close, store: client.Keyspace(r.Keyspace)})
-		}
-		return r.made(handle{close: client.Close, store: client.Group(r.Group)})
+		return r.connect(ctx)
 	case "close":
 		if err := find(r.On).close(); !errors.Is(err, dtkv.ErrLost) {
 			return object{}, err
@@ -100,15 +104,20 @@ func (r request) run(ctx context.Context) (object, error) {
 		return object{}, nil
 	case "cached":
 		values := object{}
-		for key, value := range find(r.On).cache.All() {
+		behind := find(r.On).cache.Behind()
+		for key, value := range find(r.On).cache.Snapshot() {
 			values[key] = text(value)
 		}
-		return object{"values": values}, nil
+		return object{"values": values, "behind": behind != nil}, nil
+	case "set":
+		return object{}, find(r.On).set(ctx, []byte(r.Value))
+	case "calls":
+		return object{"count": find(r.On).calls.Load()}, nil
 	case "path":
 		key := dtkv.PathToKey(r.Path, "/")
 		return object{"key": key, "path": dtkv.KeyToPath(key, "/")}, nil
 	}
-	store := find(r.On).store
+	store := find(r.On).store.WithReason(r.Reason)
 	if r.Guard != nil {
 		store = store.Guarded(find(*r.Guard).guard)
 	}
@@ -118,10 +127,70 @@ func (r request) run(ctx context.Context) (object, error) {
 	return r.onKeys(ctx, store)
 }
 
+func (r request) connect(ctx context.Context) (object, error) {
+	config := dtkv.Config{Addresses: r.Addresses, Credentials: r.Credentials, Timeout: ms(r.TimeoutMs), Gzip: r.Gzip}
+	if r.InMemory {
+		read := func(name string) []byte {
+			data, _ := os.ReadFile(filepath.Join(r.Credentials, name)) // Each file is optional.
+			return data
+		}
+		secrets := dtkv.Secrets{CA: read("ca.crt"), Cert: read("tls.crt"), Key: read("tls.key"), Token: string(read("token"))}
+		config.Credentials, config.Secrets = "", func() (dtkv.Secrets, error) { return secrets, nil }
+	}
+	calls := new(atomic.Int64)
+	if r.CountCalls {
+		count := func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, next grpc.UnaryInvoker, options ...grpc.CallOption) error {
+			calls.Add(1)
+			return next(ctx, method, in, out, conn, options...)
+		}
+		config.DialOptions = []grpc.DialOption{grpc.WithChainUnaryInterceptor(count)}
+	}
+	client, err := dtkv.Connect(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+	store := client.Group(r.Group)
+	if r.Keyspace != "" {
+		store = client.Keyspace(r.Keyspace)
+	}
+	return r.made(handle{close: client.Close, store: store, calls: calls})
+}
+
+func (r request) moment() (moment dtkv.Moment, isPast bool) {
+	if r.AtIndex != nil {
+		return dtkv.AtIndex(*r.AtIndex), true
+	}
+	if r.AtMs != nil {
+		return dtkv.AtTime(time.UnixMilli(*r.AtMs)), true
+	}
+	return moment, false
+}
+
+func (r request) get(ctx context.Context, store *dtkv.Store) (dtkv.Node, error) {
+	if moment, isPast := r.moment(); isPast {
+		return store.GetAt(ctx, r.Key, moment)
+	}
+	return store.Get(ctx, r.Key)
+}
+
+func (r request) list(ctx context.Context, store *dtkv.Store) iter.Seq2[dtkv.Node, error] {
+	if moment, isPast := r.moment(); isPast {
+		return store.ListAt(ctx, r.Key, moment, r.listOptions()...)
+	}
+	return store.List(ctx, r.Key, r.listOptions()...)
+}
+
+func (r request) listOptions() []dtkv.ListOption {
+	if r.Recursive {
+		return []dtkv.ListOption{dtkv.PageSize(r.PageSize), dtkv.Recursive}
+	}
+	return []dtkv.ListOption{dtkv.PageSize(r.PageSize)}
+}
+
 func (r request) onKeys(ctx context.Context, store *dtkv.Store) (object, error) {
 	switch r.Op {
 	case "get":
-		found, err := store.Get(ctx, r.Key)
+		found, err := r.get(ctx, store)
 		if errors.Is(err, dtkv.ErrNotFound) {
 			return object{"node": nil}, nil
 		}
@@ -146,17 +215,11 @@ func (r request) onKeys(ctx context.Context, store *dtkv.Store) (object, error) 
 		swapped, err := store.CompareAndSet(ctx, r.Key, raw(r.Expect), raw(r.New))
 		return object{"swapped": swapped}, err
 	case "list":
-		nodes, options := []object{}, []dtkv.ListOption{dtkv.PageSize(r.PageSize)}
-		if r.Recursive {
-			options = append(options, dtkv.Recursive)
-		}
-		for found, err := range store.List(ctx, r.Key, options...) {
-			if err != nil {
-				return nil, err
-			}
-			nodes = append(nodes, node(&found))
-		}
-		return object{"nodes": nodes}, nil
+		nodes, err := collect(r.list(ctx, store), func(n dtkv.Node) object { return node(&n) })
+		return object{"nodes": nodes}, err
+	case "history":
+		changes, err := collect(store.History(ctx, r.Key, r.listOptions()...), change)
+		return object{"changes": changes}, err
 	case "batch_put":
 		items := each(r.Items, func(pair [2]string) dtkv.Item { return dtkv.Item{Key: pair[0], Value: []byte(pair[1])} })
 		return codes(store.BatchPut(ctx, items, dtkv.CreateParents))
@@ -179,7 +242,7 @@ func (r request) coordinate(ctx context.Context, store *dtkv.Store) (object, err
 		if err != nil {
 			return nil, err
 		}
-		return r.made(handle{close: registration.Close, lost: registration.Lost()})
+		return r.made(handle{close: registration.Close, lost: registration.Lost(), set: registration.Set})
 	case "lock":
 		if r.WaitMs == nil {
 			return r.granted(store.Lock(ctx, r.Key, ms(r.TTLMs)))
@@ -198,15 +261,35 @@ func (r request) coordinate(ctx context.Context, store *dtkv.Store) (object, err
 	case "observe":
 		return push(r, store.Observe, leader)
 	case "watch":
-		return push(r, store.Watch, event)
+		cursor := dtkv.Cursor(r.Cursor)
+		if r.FromIndex != nil {
+			cursor = dtkv.CursorAt(*r.FromIndex)
+		}
+		watch := func(ctx context.Context, key string) iter.Seq2[dtkv.Event, error] {
+			return store.WatchFrom(ctx, key, cursor)
+		}
+		return push(r, watch, event)
 	case "cache":
 		cache, err := store.Cache(ctx, r.Key)
 		if err != nil {
 			return nil, err
 		}
+		if r.Report {
+			go r.report(ctx, cache)
+		}
 		return r.made(handle{close: cache.Close, cache: cache})
 	}
 	return nil, fmt.Errorf("unknown op %q", r.Op)
+}
+
+func (r request) report(ctx context.Context, cache *dtkv.Cache) {
+	for range cache.Changes(ctx) {
+		snapshot, distinct := cache.Snapshot(), map[string]bool{}
+		for _, value := range snapshot {
+			distinct[string(value)] = true
+		}
+		r.send("event", object{"count": len(snapshot), "distinct": len(distinct)})
+	}
 }
 
 var errGaveUp = errors.New("wait_ms has passed")
@@ -218,7 +301,7 @@ func (r request) granted(lock *dtkv.Lock, err error) (object, error) {
 	if err != nil {
 		return nil, err
 	}
-	handles.Store(r.ID, handle{close: lock.Close, guard: lock.Guard(), lost: lock.Context().Done()})
+	handles.Store(r.ID, handle{close: lock.Close, guard: lock.Guard(), lost: lock.Context().Done(), set: lock.Proclaim})
 	return object{"token": lock.Token()}, nil
 }
 

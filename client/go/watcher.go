@@ -1,0 +1,207 @@
+package dtkv
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
+)
+
+const (
+	pageBytes = 1 << 20
+	// More than a node counts for each entry of a page, besides its key and value.
+	entryBytesMax = 512
+)
+
+var errReloading = errors.New("the state has to be read again")
+
+// watcher follows a key through failures. Without a position, it begins with a listing.
+type watcher struct {
+	store    *Store
+	key      string
+	position position
+	missing  atomic.Value // []uint32
+
+	// Only caches set these.
+	needsGoal   bool
+	interrupted func(error)
+}
+
+// update is a listing, or else one response of a stream, which may have no events.
+type update struct {
+	listing *listing
+	events  []Event
+	shard   uint32
+	from    position // Before the events.
+}
+
+// listing is the state of a key. It is no snapshot: its later pages may include changes that the first one lacks.
+type listing struct {
+	nodes []Node
+	index uint64     // Of the first page.
+	goal  []progress // With all events up to here, it is a snapshot.
+}
+
+func (s *Store) watcher(key string) *watcher {
+	return &watcher{store: s.WithConsistency(Linearizable), key: key, interrupted: func(error) {}}
+}
+
+// run returns nil when deliver returns false, and otherwise a refusal or the end of the context.
+func (w *watcher) run(ctx context.Context, deliver func(update) bool) error {
+	o, client := op{"watch", w.key}, w.store.client
+	ctx, cancel := until(ctx, client.life)
+	defer cancel()
+	wanted, failures, misses := true, 0, 0
+	for {
+		var err error
+		if w.position.isNone() {
+			var state *listing
+			if state, err = w.list(ctx); err == nil && !deliver(update{listing: state}) {
+				return nil
+			}
+		}
+		if err == nil {
+			err = w.follow(ctx, o, func(u update, end *pb.WatchEnd) bool {
+				if end != nil {
+					wanted = len(u.events) == 0 || deliver(u)
+					w.position = position{}
+					return false
+				}
+				failures, misses = 0, 0
+				wanted = deliver(u)
+				return wanted
+			})
+		}
+		// A listing has asked other nodes for the group, but a stream has not.
+		if !w.position.isNone() && errors.Is(err, errGroupNotFound) && misses < client.links.missesMax() {
+			misses++
+		} else if !wanted || err != nil && !isTransient(err) && !errors.Is(err, errInternal) {
+			return err
+		}
+		if err == nil {
+			err = o.wrap(errReloading)
+		}
+		w.interrupted(err)
+		pause := backoff(failures)
+		if e, ok := errors.AsType[*Error](err); ok {
+			pause += e.retryAfter
+		}
+		if !sleep(ctx, pause) {
+			return o.wrap(whyDone(ctx))
+		}
+		if failures++; failures%50 == 5 {
+			client.config.Logger.Warn("dtkv: a watch is interrupted, still trying", "key", w.key, "error", err)
+		}
+	}
+}
+
+// list returns the state, and moves to the moment of its first page.
+func (w *watcher) list(ctx context.Context) (*listing, error) {
+	first, err := w.store.ListPage(ctx, w.key, Recursive)
+	state, last := &listing{nodes: first.Nodes, index: first.index}, first
+	if errors.Is(err, ErrNotDir) {
+		var node Node
+		if node, err = w.store.Get(ctx, w.key); err == nil && !node.Dir {
+			state.nodes, last.index = []Node{node}, max(first.index, node.UpdateIndex)
+		}
+	}
+	for err == nil && len(last.Next) > 0 {
+		last, err = w.store.ListPage(ctx, w.key, Recursive, last.Next)
+		state.nodes = append(state.nodes, last.Nodes...)
+	}
+	if err = exceptGone(err); err != nil {
+		return nil, err
+	}
+	if w.needsGoal && first.position().isAbove() && !isSingleScan(first) {
+		// Only first pages have a cursor.
+		if last, err = w.store.ListPage(ctx, w.key, KeysOnly, PageSize(1)); exceptGone(err) != nil {
+			return nil, err
+		}
+	}
+	state.goal, w.position = last.position().shards(), first.position()
+	return state, nil
+}
+
+// exceptGone accepts that the key is missing or no directory. If that is new, the events will show it.
+func exceptGone(err error) error { return except(except(err, ErrNotFound), ErrNotDir) }
+
+// isSingleScan reports whether a page is a whole listing for which each shard was read once. A node reads a shard
+// again if that has more than its share of the page.
+func isSingleScan(page Page) bool {
+	bytes := 0
+	for _, node := range page.Nodes {
+		bytes += len(node.Key) + len(node.Value) + entryBytesMax
+	}
+	shards := len(page.position().shards())
+	return len(page.Next) == 0 && (shards == 1 || bytes*shards <= pageBytes)
+}
+
+// position returns where the changes after a page begin.
+func (p Page) position() position {
+	if len(p.watchCursor) > 0 {
+		return position{keyspace: p.watchCursor}
+	}
+	return position{events: &pb.WatchCursor{Index: p.index + 1}}
+}
+
+// ahead returns the indexes of the nodes that may be newer than the first page.
+func (l *listing) ahead() map[string]uint64 {
+	indexes := map[string]uint64{}
+	for _, node := range l.nodes {
+		index := node.UpdateIndex
+		if node.Dir {
+			index = node.CreateIndex
+		}
+		if index > l.index {
+			indexes[node.Key] = index
+		}
+	}
+	return indexes
+}
+
+// follow reads one stream, and advances the position.
+func (w *watcher) follow(ctx context.Context, o op, handle func(update, *pb.WatchEnd) bool) error {
+	r, keys := w.store.route, [][]byte{[]byte(w.key)}
+	if w.position.isAbove() {
+		r.allowsMissing = true
+		request := &pb.WatchKeyspaceRequest{Keys: keys, Cursor: w.position.keyspace}
+		return stream(ctx, r, o, pb.Kv_WatchKeyspace_FullMethodName, request, func(response *pb.WatchKeyspaceResponse) bool {
+			u := update{events: eventsOf(response.Events), shard: response.Shard, from: w.position}
+			w.position = position{keyspace: response.Cursor}
+			w.noteMissing(response.MissingShards)
+			return handle(u, response.End)
+		})
+	}
+	request := &pb.WatchEventsRequest{GroupId: r.group, Keys: keys, Cursor: w.position.events}
+	return stream(ctx, r, o, pb.Kv_WatchEvents_FullMethodName, request, func(response *pb.WatchEventsResponse) bool {
+		u := update{events: eventsOf(response.Events), from: w.position}
+		w.position = position{events: response.Cursor}
+		w.noteMissing(nil)
+		return handle(u, response.End)
+	})
+}
+
+func (w *watcher) noteMissing(shards []uint32) {
+	if before, _ := w.missing.Swap(shards).([]uint32); len(shards) > 0 && !slices.Equal(before, shards) {
+		w.store.client.config.Logger.Warn("dtkv: a watch goes on without some shards", "key", w.key, "shards", shards)
+	}
+}
+
+func eventsOf(received []*pb.WatchedEvent) []Event {
+	events := make([]Event, len(received))
+	for i, e := range received {
+		events[i] = Event{
+			Kind: EventKind(strings.TrimPrefix(e.Kind.String(), "EVENT_")), Key: string(e.Key), Value: e.Value,
+			Dir: e.Dir, Lock: e.Lock, Index: e.Index, PrevIndex: e.PrevIndex, Time: time.UnixMilli(int64(e.TimeMs)),
+			More: e.More,
+		}
+		if events[i].Kind == EventPut && e.Value == nil {
+			events[i].Value = []byte{}
+		}
+	}
+	return events
+}
