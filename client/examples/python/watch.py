@@ -1,7 +1,7 @@
-"""watch.py DIRECTORY: prints everything below a directory, then every change."""
+"""Prints everything below a directory, then every change."""
 
+import argparse
 import asyncio
-import sys
 
 import dtkv
 
@@ -17,4 +17,8 @@ async def main(directory: str) -> None:
                 print(change.kind, change.key, (change.value or b"").decode(errors="replace"), flush=True)
 
 
-asyncio.run(main(sys.argv[1] if len(sys.argv) == 2 else sys.exit(__doc__)))
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("directory")
+    arguments = parser.parse_args()
+    asyncio.run(main(arguments.directory))

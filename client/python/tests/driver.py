@@ -7,6 +7,8 @@ import sys
 import threading
 import traceback
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
 import dtkv
@@ -16,6 +18,7 @@ Json = dict[str, Any]
 
 objects: dict[int, Any] = {}
 clients: dict[int, dtkv.Client | dtkv.aio.Client] = {}
+calls: dict[int, list[object]] = {}
 output = threading.Lock()
 loop = asyncio.new_event_loop()
 
@@ -41,6 +44,8 @@ def node(found: dtkv.Node | None) -> Json | None:
 def failure(error: Exception) -> Json:
     if isinstance(error, dtkv.Error):
         return {"name": error.name, "unknown": isinstance(error, dtkv.OutcomeUnknown), "message": str(error)}
+    if isinstance(error, ValueError):
+        return {"name": "INVALID_ARGUMENT", "unknown": False, "message": str(error)}
     return {"name": "DRIVER", "unknown": False, "message": traceback.format_exc()}
 
 
@@ -58,8 +63,39 @@ def operation(given: Json) -> txn.Operation:
 
 def event(change: dtkv.Event | dtkv.Resync) -> Json:
     if isinstance(change, dtkv.Resync):
-        return {"kind": "RESYNC", "nodes": [*map(node, change.nodes)]}
-    return fields(change, "kind", "key", "value", "index", "prev_index")
+        return {"kind": "RESYNC", "nodes": [*map(node, change.nodes)], "cursor": change.cursor}
+    return fields(change, "kind", "key", "value", "index", "prev_index", "cursor")
+
+
+def past(change: dtkv.Change) -> Json:
+    states = {"before": change.before.value, "after": change.after.value}
+    return {
+        **fields(change, "key", "index", "time_ms", "reason"),
+        "identity": change.author.identity,
+        **states,
+    }
+
+
+def summary(values: dict[str, bytes]) -> Json:
+    return {"count": len(values), "distinct": len(set(values.values()))}
+
+
+def in_memory(directory: str) -> dtkv.Credentials:
+    parts = {"ca": "ca.crt", "certificate": "tls.crt", "key": "tls.key", "token": "token"}
+    paths = {part: Path(directory, name) for part, name in parts.items()}
+    return dtkv.Credentials(**{part: path.read_bytes() for part, path in paths.items() if path.exists()})
+
+
+def counter(seen: list[object]) -> object:
+    # The other clients show that the library works without grpcio.
+    from grpc.aio import UnaryUnaryClientInterceptor
+
+    class Counter(UnaryUnaryClientInterceptor):
+        async def intercept_unary_unary(self, continuation: Any, details: Any, request: Any) -> Any:
+            seen.append(details.method)
+            return await continuation(details, request)
+
+    return Counter()
 
 
 def push(id: int, events: Iterator[Json]) -> None:
@@ -73,10 +109,27 @@ def push(id: int, events: Iterator[Json]) -> None:
 def run(request: Json) -> Json:
     id, on, key = request["id"], request.get("on", -1), request.get("key", "")
     ttl = request.get("ttl_ms", 0) / 1000
-    names = ("allow_empty", "expect_index", "recursive", "page_size", "credentials", "gzip")
+    names = (
+        "allow_empty",
+        "expect_index",
+        "recursive",
+        "page_size",
+        "credentials",
+        "gzip",
+        "cursor",
+        "from_index",
+    )
     options = {name: request[name] for name in names if name in request}
+    if "at_index" in request:
+        options["at"] = request["at_index"]
+    if "at_ms" in request:
+        options["at"] = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=request["at_ms"])
     match request["op"]:
         case "connect":
+            if request.get("in_memory"):
+                options["credentials"] = in_memory(request["credentials"])
+            if request.get("count_calls"):
+                options["interceptors"] = [counter(calls.setdefault(id, []))]
             kind = dtkv.aio.Client if request.get("async") else dtkv.Client
             client = clients[id] = kind(request["addresses"], timeout=request["timeout_ms"] / 1000, **options)
             name = request.get("keyspace")
@@ -88,11 +141,13 @@ def run(request: Json) -> Json:
     store: dtkv.Store = objects[on]
     if "guard" in request:
         store = store.guarded(objects[request["guard"]].guard)
+    if "reason" in request:
+        store = store.with_reason(request["reason"])
     match request["op"]:
         case "close":
             done(clients.get(on, objects[on]).close())
         case "get":
-            return {"node": node(done(store.get(key)))}
+            return {"node": node(done(store.get(key, **options)))}
         case "put":
             return fields(
                 done(store.put(key, request["value"], create_parents=True, **options)), "index", "created"
@@ -138,12 +193,22 @@ def run(request: Json) -> Json:
             leaders = ({"value": leader and leader.value} for leader in objects[id])
             threading.Thread(target=push, args=(id, leaders)).start()
         case "watch":
-            objects[id] = store.watch(key)
+            objects[id] = store.watch(key, **options)
             threading.Thread(target=push, args=(id, map(event, objects[id]))).start()
         case "cache":
             objects[id] = store.cache(key)
+            if request.get("report"):
+                threading.Thread(target=push, args=(id, map(summary, objects[id].snapshots()))).start()
         case "cached":
-            return {"values": objects[on].snapshot()}
+            return {"behind": not objects[on].connected, "values": objects[on].snapshot()}
+        case "set" if isinstance(objects[on], dtkv.Leadership):
+            objects[on].proclaim(request["value"])
+        case "set":
+            objects[on].set(request["value"])
+        case "history":
+            return {"changes": [*map(past, store.history(key, **options))]}
+        case "calls":
+            return {"count": len(calls[on])}
         case other:
             raise ValueError(f"no such operation: {other}")
     return {}

@@ -2,9 +2,11 @@
 
 import asyncio
 import gc
+import socket
+import threading
 import time
 import unittest
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import Any
 from unittest import mock
 
@@ -12,8 +14,9 @@ import grpc
 from google.rpc.status_pb2 import Status
 
 import dtkv
+from dtkv import _threads
 from dtkv.v1 import kv_pb2 as pb
-from dtkv.v1.admin_pb2 import WhoAmIResponse
+from dtkv.v1.admin_pb2 import Keyspace, WhoAmIResponse
 
 UNKNOWN = pb.Failure(reason=pb.Failure.TIMEOUT, outcome_unknown=True)
 FORBIDDEN = pb.Failure(reason=pb.Failure.FORBIDDEN)
@@ -22,28 +25,42 @@ SILENCE = None
 
 
 class ScheduleTest(unittest.IsolatedAsyncioTestCase):
+    options: tuple[tuple[str, int], ...] = ()
+
     async def asyncSetUp(self) -> None:
         asyncio.get_running_loop().set_debug(False)
         # On a slow machine, an unplanned retry would take the next answer.
         self.enterContext(mock.patch("dtkv._target.ATTEMPT_SECONDS", 60))
+        self.enterContext(mock.patch("dtkv._connection.STAGGER_SECONDS", 60))
         self.answers: list[Any] = []
         self.requests: list[Any] = []
         self.connections = 0
         self.headers: list[tuple[str, str]] = []
         self.is_silent = asyncio.Event()
         unary, stream = grpc.unary_unary_rpc_method_handler, grpc.unary_stream_rpc_method_handler
-        names = ("Put", "Remove", "BatchPut", "List", "TryLock", "UpdateLease", "UpdateTtl", "DropOwner")
+        names = (
+            "Put",
+            "Get",
+            "Remove",
+            "BatchPut",
+            "List",
+            "TryLock",
+            "UpdateLease",
+            "UpdateTtl",
+            "DropOwner",
+        )
         calls: Any = {name: unary(self.answer, getattr(pb, f"{name}Request").FromString) for name in names}
         calls["WatchEvents"] = stream(self.watch, pb.WatchEventsRequest.FromString)
-        services = {"dtkv.v1.Kv": calls, "dtkv.v1.Admin": {"WhoAmI": unary(self.who_am_i)}}
-        server = grpc.aio.server(
+        admin: Any = {"WhoAmI": unary(self.who_am_i), "GetKeyspace": unary(self.keyspace)}
+        services = {"dtkv.v1.Kv": calls, "dtkv.v1.Admin": admin}
+        self.server = server = grpc.aio.server(
             handlers=[grpc.method_handlers_generic_handler(*s) for s in services.items()]
         )
         port = server.add_insecure_port("127.0.0.1:0")
         await server.start()
         self.addAsyncCleanup(server.stop, None)
         self.address = f"127.0.0.1:{port}"
-        client = dtkv.aio.Client(self.address, credentials="", timeout=180)
+        client = dtkv.aio.Client(self.address, credentials="", timeout=180, channel_options=self.options)
         self.store = (await self.enterAsyncContext(client)).group(1)
         self.client = client
 
@@ -52,11 +69,16 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         await context.send_initial_metadata([("dtkv-cluster-id", "ours")])
         return WhoAmIResponse(owner_prefix=b"prefixed").SerializeToString()
 
+    async def keyspace(self, *_: Any) -> bytes:
+        return Keyspace(partition_depth=2).SerializeToString()
+
     async def answer(self, request: Any, context: Any) -> Any:
         self.requests.append(request)
         self.metadata = dict(context.invocation_metadata())
         self.seconds_left = context.time_remaining()
         answer = self.answers.pop(0) if self.answers else FORBIDDEN
+        if callable(answer):
+            answer = await answer()
         if answer is SILENCE:
             self.is_silent.set()
             await asyncio.Event().wait()
@@ -182,16 +204,127 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
             named.append(self.metadata["dtkv-cluster-id"])
         self.assertEqual(named, ["ours", "b", "c", "c", "c"])
 
-    async def test_a_cache_refuses_reads_after_a_fork(self) -> None:
-        def read() -> None:
-            with dtkv.Client(self.address, credentials="", timeout=180) as client:
-                cache = client.group(1).cache("a")
-                self.assertIsNone(cache.get("a.b"))
-                with mock.patch("os.getpid", return_value=-1):
-                    self.assertRaisesRegex(RuntimeError, "forked", cache.get, "a.b")
+    async def test_a_deadline_leaves_a_new_connection_open(self) -> None:
+        self.answers = [pb.WriteResponse(), SILENCE, pb.WriteResponse()]
+        await self.store.put("a", "1")
+        with mock.patch("dtkv._connection.SILENCE_SECONDS", 60), self.assertRaises(dtkv.OutcomeUnknown):
+            await self.store.with_timeout(0.3).put("a", "1")
+        self.assertEqual(self.connections, 1)
+        self.answers = [pb.WriteResponse()]
+        await self.store.put("a", "1")
+        self.assertEqual(self.connections, 1)
 
-        self.answers = [pb.ListResponse(), SILENCE]
-        await asyncio.to_thread(read)
+    async def test_a_name_leads_past_addresses_that_hang_or_refuse(self) -> None:
+        port = int(self.address.rpartition(":")[2])
+        # It never accepts, but the system completes the handshake of TCP.
+        self.enterContext(socket.create_server(("127.0.0.2", port)))
+        self.enterContext(mock.patch("dtkv._connection.STAGGER_SECONDS", 0.05))
+        self.enterContext(mock.patch("dtkv._connection.DIAL_SECONDS", 600))
+        self.enterContext(mock.patch("dtkv._dial._ips", return_value={"127.0.0.1", "127.0.0.2", "127.0.0.3"}))
+        for first in range(3):
+            self.answers = [pb.WriteResponse()]
+            with mock.patch("random.randrange", return_value=first):
+                client = dtkv.aio.Client(f"shop_nodes:{port}", credentials="", channel_options=self.options)
+            async with client:
+                await client.group(1).put("a", "1")
+
+    async def test_a_missing_group_is_looked_for_on_other_nodes_but_not_by_every_call(self) -> None:
+        self.enterContext(mock.patch("dtkv._connection.SEARCH_PAUSE_SECONDS", 60))
+        self.answers = [pb.Failure(reason="GROUP_NOT_FOUND"), pb.WriteResponse()]
+        await self.store.put("a", "1")
+        self.answers = [pb.Failure(reason="GROUP_NOT_FOUND")] * 8
+        for _ in range(4):
+            with self.assertRaisesRegex(dtkv.DidNotHappen, "GROUP_NOT_FOUND"):
+                await self.store.put("a", "1")
+        self.assertEqual((self.answers, self.connections), ([], 7))
+
+    async def test_parts_for_old_nodes_share_a_limit_of_bytes(self) -> None:
+        in_flight = [0]
+
+        async def slowly() -> pb.BatchWriteResponse:
+            in_flight.append(in_flight[-1] + 1)
+            await asyncio.sleep(0.1)
+            in_flight.append(in_flight[-1] - 1)
+            return pb.BatchWriteResponse(codes=[pb.SUCCESS])
+
+        self.answers = [pb.Failure(reason="CROSS_PARTITION"), *[slowly] * 8]
+        items = [("above", b"1"), *((f"a.{number}", bytes(1_000_000)) for number in range(8))]
+        codes = await self.client.keyspace("parts").batch_put(items)
+        self.assertEqual(codes, ["ABOVE_PARTITION", *["SUCCESS"] * 8])
+        self.assertLessEqual(max(in_flight), 4)
+
+    async def test_a_stopping_node_answers_the_calls_under_way(self) -> None:
+        async def after_the_announcement() -> pb.WriteResponse:
+            self.stopping = asyncio.create_task(self.server.stop(60))
+            await asyncio.sleep(0.2)
+            return pb.WriteResponse(index=7)
+
+        self.answers = [after_the_announcement]
+        self.assertEqual((await self.store.put("a", "1")).index, 7)
+
+    async def test_responses_may_exceed_the_window_of_a_stream(self) -> None:
+        value = bytes(range(256)) * 30_000
+        self.answers = [pb.GetResponse(node=pb.Node(value=value))]
+        node = await self.store.get("a")
+        self.assertTrue(node and node.value == value)
+
+    async def test_a_cache_outlives_a_refusal_and_says_so(self) -> None:
+        self.enterContext(mock.patch("dtkv._watches.REFUSED_PAUSE_SECONDS", 0))
+        seen = []
+
+        async def look() -> pb.Failure:
+            seen.append((cache.connected, cache.problem and cache.problem.name, cache["a.b"]))
+            return FORBIDDEN
+
+        old, new = (pb.ListResponse(nodes=[pb.Node(key=b"a.b", value=it)]) for it in (b"old", b"new"))
+        self.answers = [old, FORBIDDEN, look, new, SILENCE]
+        with self.assertLogs("dtkv", "WARNING") as logs:
+            async with self.store.cache("a") as cache:
+                await self.is_silent.wait()
+                self.assertEqual((cache.connected, cache.problem, cache["a.b"]), (True, None, b"new"))
+        self.assertEqual((seen, len(logs.output)), ([(False, "FORBIDDEN", b"old")], 1))
+
+    async def test_a_value_that_is_refused_is_not_registered_later(self) -> None:
+        self.answers = [
+            pb.WriteResponse(),
+            pb.WriteResponse(code=pb.NOT_OWNER),
+            FORBIDDEN,
+            pb.OwnedResponse(),
+        ]
+        async with self.store.register("a", "first", ttl=600) as registration:
+            for value, name in (("second", "NOT_OWNER"), ("third", "FORBIDDEN"), ("", "INVALID_VALUE")):
+                with self.assertRaisesRegex(dtkv.DidNotHappen, name):
+                    await registration.set(value)
+            self.assertEqual(registration._request.value, b"second")
+        with self.assertRaisesRegex(dtkv.DidNotHappen, "CLOSED"):
+            await registration.set("late")
+
+    async def test_an_interrupt_that_comes_with_the_result_loses_no_lock_and_no_event(self) -> None:
+        def interrupted(call: Callable[[], object]) -> None:
+            wait = _threads._ThreadWaiter.wait
+
+            def wait_and_raise(waiter: _threads._ThreadWaiter) -> None:
+                wait(waiter)
+                raise KeyboardInterrupt
+
+            with mock.patch.object(_threads._ThreadWaiter, "wait", wait_and_raise):
+                self.assertRaises(KeyboardInterrupt, call)
+
+        async def release() -> pb.OwnedResponse:
+            is_released.set()
+            return pb.OwnedResponse()
+
+        def work() -> None:
+            with dtkv.Client(self.address, credentials="", timeout=180) as client:
+                interrupted(lambda: client.group(1).lock("a", ttl=600))
+                self.assertTrue(is_released.wait(60))
+                watch = client.group(1).watch("a")
+                interrupted(watch.next)
+                self.assertIsInstance(watch.next(timeout=0), dtkv.Resync)
+
+        is_released = threading.Event()
+        self.answers = [pb.LockResponse(fencing_token=3), release, pb.ListResponse(), SILENCE]
+        await asyncio.to_thread(work)
 
     async def test_impatient_callers_leave_a_silent_connection(self) -> None:
         self.answers = [SILENCE, SILENCE, pb.WriteResponse()]
@@ -208,8 +341,8 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(self.connections, 2)
 
     async def test_the_next_call_leaves_a_broken_node(self) -> None:
-        self.answers = [FORBIDDEN, pb.Failure(reason="INTERNAL"), pb.Failure(reason="GROUP_NOT_FOUND")]
-        for connections in (1, 1, 2, 3):
+        self.answers = [FORBIDDEN, pb.Failure(reason="INTERNAL")]
+        for connections in (1, 1, 2):
             with self.assertRaises(dtkv.DidNotHappen):
                 await self.store.put("a", "1")
             self.assertEqual(self.connections, connections)
@@ -270,3 +403,9 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
             with self.assertRaisesRegex(dtkv.DidNotHappen, "FORBIDDEN"):
                 await watch.next(timeout=60)
         self.assertEqual([self.requests[at].cursor.index for at in (1, 2, 4)], [5, 8, 21])
+
+
+class GrpcioScheduleTest(ScheduleTest):
+    """The same through grpcio."""
+
+    options = (("grpc.enable_retries", 0),)

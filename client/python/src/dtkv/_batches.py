@@ -1,7 +1,8 @@
 """Splits batches into parts that one request can carry."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from google.protobuf.message import Message
@@ -16,8 +17,32 @@ ITEMS_MAX = 1024
 BYTES_MAX = 4 << 20
 CREATED_BYTES_MAX, CREATED_NODE_BYTES = 20 << 20, 256
 PARTS_AT_ONCE = 16
+# More would share a slow link until all parts time out.
+BYTES_AT_ONCE = 4 << 20
+
+ABOVE = "ABOVE_PARTITION"
 
 Items = Sequence[tuple[bytes, bytes]]
+
+
+class Budget:
+    """Limits the bytes in flight. One part may always go."""
+
+    def __init__(self) -> None:
+        self._used = 0
+        self._freed = asyncio.Event()
+
+    @asynccontextmanager
+    async def take(self, size: int) -> AsyncIterator[None]:
+        while self._used and self._used + size > BYTES_AT_ONCE:
+            self._freed.clear()
+            await self._freed.wait()
+        self._used += size
+        try:
+            yield
+        finally:
+            self._used -= size
+            self._freed.set()
 
 
 def without_values(keys: Iterable[str]) -> Items:
@@ -58,33 +83,38 @@ async def read(target: Target, items: Items) -> list[Node | None]:
 async def write(target: Target, method: str, items: Items, request: Callable[[Items], Message]) -> list[str]:
     """Sends the items of each partition in order, and begins no part once one has failed."""
     depth = await _depth(target) if len(items) > 1 else 0
-    partitions = _by_partition(items, depth)
+    not_sent = DidNotHappen("NOT_SENT", "another part has failed")
+    results: list[str | Error] = [ABOVE if key.count(b".") + 1 < depth else not_sent for key, _ in items]
+    within = [at for at, result in enumerate(results) if result is not_sent]
+    partitions = _by_partition(items, within, depth)
     if target.guard and len(partitions) > 1:
         raise DidNotHappen("CROSS_PARTITION", "a guarded batch must stay within the partition of its lock")
-    not_sent = DidNotHappen("NOT_SENT", "another part has failed")
-    results: list[str | Error] = [not_sent] * len(items)
     errors: list[Error] = []
+    budget = Budget()
+
+    async def send(part: Items) -> Sequence[str | Error]:
+        try:
+            response = await target.write(method, request(part), pb.BatchWriteResponse)
+            check(response.code, "apply the batch")
+            return [code_name(code) for code in response.codes]
+        except Error as error:
+            # For a single item, the depth was not looked up.
+            if error.name == ABOVE and len(items) == 1:
+                return [ABOVE]
+            errors.append(error)
+            return [error] * len(part)
 
     async def work(queue: Iterator[list[int]]) -> None:
-        for part in (part for positions in queue for part in split(items, positions)):
-            if errors:
-                return
-            outcomes: Sequence[str | Error]
-            try:
-                response = await target.write(
-                    method, request([items[at] for at in part]), pb.BatchWriteResponse
-                )
-                check(response.code, "apply the batch")
-                outcomes = [code_name(code) for code in response.codes]
-            except Error as error:
-                errors.append(error)
-                outcomes = [error] * len(part)
-            for at, outcome in zip(part, outcomes, strict=True):
-                results[at] = outcome
+        for positions in (part for partition in queue for part in split(items, partition)):
+            part = [items[at] for at in positions]
+            async with budget.take(sum(len(key) + len(value) for key, value in part)):
+                if errors:
+                    return
+                for at, outcome in zip(positions, await send(part), strict=True):
+                    results[at] = outcome
 
-    # A key above the partitions needs a part of its own, which may be refused as a whole.
-    if len(partitions) > 1 and all(key.count(b".") + 1 >= depth for key, _ in items):
-        await work(iter([list(range(len(items)))]))
+    if len(partitions) > 1:
+        await work(iter([within]))
         # Nodes up to 0.24.0 take one partition at a time.
         if errors and isinstance(errors[0], DidNotHappen) and errors[0].name == "CROSS_PARTITION":
             errors.clear()
@@ -94,7 +124,7 @@ async def write(target: Target, method: str, items: Items, request: Callable[[It
     codes = [result for result in results if isinstance(result, str)]
     if not errors:
         return codes
-    if all(isinstance(result, DidNotHappen) for result in results):
+    if all(isinstance(results[at], DidNotHappen) for at in within):
         raise errors[0]
     detail = f"{errors[0].detail}; {len(codes)} of {len(items)} items have an answer"
     partial = PartialBatch(errors[0].name, detail, errors[0].transient)
@@ -110,8 +140,9 @@ async def _depth(target: Target) -> int:
     return (await replace(target, keyspace="").call("Admin/GetKeyspace", request, Keyspace)).partition_depth
 
 
-def _by_partition(items: Items, depth: int) -> list[list[int]]:
+def _by_partition(items: Items, positions: Iterable[int], depth: int) -> list[list[int]]:
     partitions: dict[tuple[bytes, ...], list[int]] = {}
-    for at, (key, _) in enumerate(items):
+    for at in positions:
+        key, _ = items[at]
         partitions.setdefault(tuple(key.split(b".", depth)[:depth]), []).append(at)
     return list(partitions.values())

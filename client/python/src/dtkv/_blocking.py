@@ -1,73 +1,57 @@
 """The blocking client. It runs the one for asyncio on a thread, and takes its signatures and docstrings."""
 
-import asyncio
-import os
-import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import wraps
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from dtkv import _holds, _resource, _watches, aio
+from dtkv._credentials import GivenCredentials
+from dtkv._errors import Error
+from dtkv._history import Moment
+from dtkv._runner import PerProcess, run, run_soon
 from dtkv._store import Consistency
 from dtkv._values import Event, Guard, Leader, Node, Resync
 
+if TYPE_CHECKING:
+    from grpc.aio import ClientInterceptor
+
 P = ParamSpec("P")
 T = TypeVar("T")
-U = TypeVar("U")
 Closable = TypeVar("Closable", bound=_resource.Resource | aio.Client)
+Opened = TypeVar("Opened", bound="_Closing[Any]")
 Held = TypeVar("Held", bound=_holds.Hold)
 
 
-class _Runner:
-    """One thread for all clients of the process, which the first call starts."""
-
-    def __init__(self) -> None:
-        self._mutex = threading.Lock()
-        self._loop: asyncio.AbstractEventLoop | None = None
-        self._pid = 0
-
-    def check_process(self) -> None:
-        if self._pid not in (0, os.getpid()):
-            raise RuntimeError(
-                "dtkv was used before this process was forked; "
-                "make the first call after the fork, or use the start method 'spawn'"
-            )
-
-    def __call__(self, start: Callable[[], Awaitable[T]]) -> T:
-        self.check_process()
-        with self._mutex:
-            if not self._loop:
-                self._loop, self._pid = asyncio.new_event_loop(), os.getpid()
-                threading.Thread(target=self._loop.run_forever, name="dtkv", daemon=True).start()
-
-        async def run() -> T:
-            return await start()
-
-        future = asyncio.run_coroutine_threadsafe(run(), self._loop)
-        try:
-            return future.result()
-        finally:
-            # After KeyboardInterrupt, a waiter must leave the queue of its lock.
-            future.cancel()
-
-
-_run = _Runner()
-
-
 def _blocking(method: Callable[Concatenate[Any, P], Awaitable[T]]) -> Callable[Concatenate[Any, P], T]:
-    return _opening(method, lambda result: result)
+    @wraps(method)
+    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        given: Any = [_collected(argument) for argument in args]
+        named: Any = {name: _collected(argument) for name, argument in kwargs.items()}
+        inner = self._inner
+        return run(lambda: method(inner, *given, **named))
+
+    return call
 
 
 def _opening(
-    method: Callable[Concatenate[Any, P], Awaitable[T]], wrap: Callable[[T], U]
-) -> Callable[Concatenate[Any, P], U]:
+    method: Callable[Concatenate[Any, P], Awaitable[T]], wrap: Callable[[T], Opened]
+) -> Callable[Concatenate[Any, P], Opened]:
     @wraps(method)
-    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> U:
-        given: Any = [_collected(argument) for argument in args]
-        named: Any = {name: _collected(argument) for name, argument in kwargs.items()}
-        return wrap(_run(lambda: method(self._inner, *given, **named)))
+    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Opened:
+        inner = self._inner
+        return _open(lambda: method(inner, *args, **kwargs), wrap)
 
     return call
+
+
+def _open(start: Callable[[], Awaitable[T]], wrap: Callable[[T], Opened]) -> Opened:
+    """Closes what an interrupted caller does not receive."""
+
+    # On the library's thread, because no signal handler runs there.
+    async def opened() -> Opened:
+        return wrap(await start())
+
+    return run(opened, undo=lambda result: result._inner._begin_closing())
 
 
 def _collected(argument: object) -> object:
@@ -87,27 +71,43 @@ def _iterating(
     return call
 
 
-def _iterate(items: AsyncIterator[T]) -> Iterator[T]:
+def _iterate(items: AsyncIterator[T], undo: Callable[[T], object] | None = None) -> Iterator[T]:
     try:
         while True:
-            yield _run(items.__anext__)
+            yield run(items.__anext__, undo)
     except StopAsyncIteration:
         return
 
 
 class _Closing(Generic[Closable]):
     def __init__(self, inner: Closable) -> None:
-        self._inner = inner
+        self._opened = inner
+
+    @property
+    def _inner(self) -> Closable:
+        return self._opened
 
     def close(self) -> None:
         """Stops it, and releases what it has in the store. If that fails, it expires with its TTL."""
-        _run(self._inner.close)
+        try:
+            run(self._inner.close)
+        except BaseException:
+            self._close_in_background()
+            raise
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.close()
+        # An interrupt can also arrive at the start of `close`.
+        try:
+            self.close()
+        except BaseException:
+            self._close_in_background()
+            raise
+
+    def _close_in_background(self) -> None:
+        run_soon(self._inner._begin_closing)
 
 
 class _Hold(_Closing[Held]):
@@ -128,6 +128,7 @@ class Registration(_Hold[aio.Registration]):
     """A temporary value that renews itself. After a loss, it registers again as soon as the key is free."""
 
     wait_held = _blocking(aio.Registration.wait_held)
+    set = _blocking(aio.Registration.set)
 
 
 class Lock(_Hold[aio.Lock]):
@@ -141,21 +142,29 @@ class Lock(_Hold[aio.Lock]):
         """For `Store.guarded`."""
 
     def __enter__(self) -> Self:
-        _run(self._inner.__aenter__)
+        try:
+            self._inner._enter()
+        except _holds.EnteredTwice:
+            raise
+        except BaseException:
+            self._close_in_background()
+            raise
         return self
 
 
 class Leadership(Lock):
     """The lock of an election, together with the leader's value."""
 
+    proclaim = _blocking(aio.Leadership.proclaim)
+
 
 class _Feed(_Closing[_watches.Feed[T]]):
     def __iter__(self) -> Iterator[T]:
-        return _iterate(self._inner)
+        return _iterate(self._inner, undo=self._inner._put_back)
 
     def next(self, timeout: float | None = None) -> T:
-        """Raises `TimeoutError` after `timeout` seconds, which loses no item."""
-        return _run(lambda: self._inner.next(timeout))
+        """Raises `TimeoutError` after `timeout` seconds. Neither that nor an interrupt loses an item."""
+        return run(lambda: self._inner.next(timeout), undo=self._inner._put_back)
 
 
 class Watch(_Feed[Event | Resync]):
@@ -172,14 +181,21 @@ class Observer(_Feed[Leader | None]):
 
 
 class Cache(_Closing[aio.Cache], _watches.LiveMapping):
-    """All values at or below a key, by their full keys. If its watch has failed for good, reads raise why."""
+    """All values at or below a key, by their full keys. While it is behind, reads return the last state."""
 
-    snapshots = _iterating(aio.Cache.snapshots)
+    def __init__(self, inner: aio.Cache, store: "Store") -> None:
+        super().__init__(inner)
+        self._store, self._is_loaded = store, PerProcess(True, lambda _: False)
 
     @property
     def connected(self) -> bool:
-        """False while it reconnects or lacks a shard, and so may be behind."""
+        """False while it may be behind; `problem` says why."""
         return self._live.connected
+
+    @property
+    def problem(self) -> Error | None:
+        """Why it may be behind, or None."""
+        return self._live.problem
 
     @property
     def missing_shards(self) -> tuple[int, ...]:
@@ -187,7 +203,17 @@ class Cache(_Closing[aio.Cache], _watches.LiveMapping):
         return self._live.missing_shards
 
     def snapshot(self) -> dict[str, bytes]:
+        """A copy that does not change, and has each write wholly or not at all."""
         return self._live.snapshot()
+
+    def snapshots(self) -> Iterator[dict[str, bytes]]:
+        """A snapshot now and after changes, until the cache is closed. A slow reader gets the latest."""
+        return _iterate(self._live.snapshots())
+
+    def close(self) -> None:
+        """Stops following the store."""
+        self._is_loaded.value = True
+        super().close()
 
     def __getitem__(self, key: str) -> bytes:
         return self._live[key]
@@ -197,16 +223,26 @@ class Cache(_Closing[aio.Cache], _watches.LiveMapping):
 
     @property
     def _live(self) -> aio.Cache:
-        # After a fork, no thread keeps the copy current.
-        _run.check_process()
+        if not self._is_loaded.value:
+            run(self._load_in_child)
+            self._is_loaded.value = True
         return self._inner
+
+    async def _load_in_child(self) -> None:
+        if self._opened._is_inherited:
+            self._opened = self._opened._for_child(self._store._inner._scope, self._store._inner._target)
+        await self._opened._wait_loaded()
 
 
 class Store:
     """A keyspace or group. Times are in seconds. The outcome of an interrupted write is unknown."""
 
-    def __init__(self, inner: aio.Store) -> None:
-        self._inner = inner
+    def __init__(self, make: Callable[[], aio.Store]) -> None:
+        self._stores = PerProcess(make(), lambda _: make())
+
+    @property
+    def _inner(self) -> aio.Store:
+        return self._stores.value
 
     get = _blocking(aio.Store.get)
     put = _blocking(aio.Store.put)
@@ -225,52 +261,84 @@ class Store:
     elect = _opening(aio.Store.elect, Leadership)
     observe = _opening(aio.Store.observe, Observer)
     watch = _opening(aio.Store.watch, Watch)
-    cache = _opening(aio.Store.cache, Cache)
+    history = _iterating(aio.Store.history)
+
+    def cache(self, key: str = "") -> Cache:
+        """Loads the values at or below a key, and keeps them current."""
+        inner = self._inner
+        return _open(lambda: inner.cache(key), lambda opened: Cache(opened, self))
 
     def list(
-        self, key: str = "", *, recursive: bool = False, keys_only: bool = False, page_size: int = 0
+        self,
+        key: str = "",
+        *,
+        recursive: bool = False,
+        keys_only: bool = False,
+        page_size: int = 0,
+        at: Moment | None = None,
     ) -> Iterator[Node]:
         """The nodes in a directory, sorted. It reads one page at a time."""
-        for page in self.pages(key, recursive=recursive, keys_only=keys_only, page_size=page_size):
+        for page in self.pages(key, recursive=recursive, keys_only=keys_only, page_size=page_size, at=at):
             yield from page.nodes
 
     def with_timeout(self, seconds: float) -> "Store":
         """The same store with another limit for each request and its retries."""
-        return Store(self._inner.with_timeout(seconds))
+        return Store(lambda: self._inner.with_timeout(seconds))
 
     def with_consistency(self, consistency: Consistency) -> "Store":
         """The same store with other reads."""
-        return Store(self._inner.with_consistency(consistency))
+        return Store(lambda: self._inner.with_consistency(consistency))
+
+    def with_reason(self, reason: str) -> "Store":
+        """The same store, whose writes have this reason in the history and the audit."""
+        return Store(lambda: self._inner.with_reason(reason))
 
     def guarded(self, guard: Guard) -> "Store":
         """The same store, whose writes raise `Fenced` once this grant of a lock has ended."""
-        return Store(self._inner.guarded(guard))
+        return Store(lambda: self._inner.guarded(guard))
 
 
 class Client(_Closing[aio.Client]):
-    """A connection to one cluster, for any number of threads. `dtkv.aio.Client` describes the arguments."""
+    """A connection to one cluster, for any number of threads. `dtkv.aio.Client` describes the arguments.
+
+    A forked child can use the client and its stores and caches; it gets a connection of its own.
+    """
 
     def __init__(
         self,
         addresses: str | Iterable[str] | None = None,
         *,
-        credentials: str | os.PathLike[str] | None = None,
+        credentials: GivenCredentials = None,
         timeout: float = 10,
         label: str = "",
         gzip: bool = False,
+        interceptors: Iterable["ClientInterceptor"] = (),
+        channel_options: Mapping[str, str | int] | Iterable[tuple[str, str | int]] = (),
     ) -> None:
-        super().__init__(
-            aio.Client(addresses, credentials=credentials, timeout=timeout, label=label, gzip=gzip)
+        inner = aio.Client(
+            addresses,
+            credentials=credentials,
+            timeout=timeout,
+            label=label,
+            gzip=gzip,
+            interceptors=interceptors,
+            channel_options=channel_options,
         )
+        super().__init__(inner)
+        self._clients = PerProcess(inner, aio.Client._for_child)
+
+    @property
+    def _inner(self) -> aio.Client:
+        return self._clients.value
 
     def keyspace(self, name: str) -> Store:
         """The keyspace with this name."""
-        return Store(self._inner.keyspace(name))
+        return Store(lambda: self._inner.keyspace(name))
 
     def group(self, id: int) -> Store:
         """The numbered group with this id."""
-        return Store(self._inner.group(id))
+        return Store(lambda: self._inner.group(id))
 
     def store(self) -> Store:
         """The keyspace `DTKV_KEYSPACE`, or else the group `DTKV_GROUP`, by default 1."""
-        return Store(self._inner.store())
+        return Store(lambda: self._inner.store())

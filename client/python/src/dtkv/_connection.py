@@ -1,141 +1,280 @@
 """Single attempts on one node at a time. After a failure, the next attempt gets a new connection."""
 
 import asyncio
-import itertools
-import random
+import math
+import os
 import socket
 import time
-import traceback
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import TypeVar
 from urllib.parse import quote
 
-import grpc
 from google.protobuf.message import Message
 
-from dtkv._credentials import Credentials
-from dtkv._errors import FailedAttempt, closed
+from dtkv._addresses import Address
+from dtkv._channel import Channel, Endpoint, Headers, Metadata, Response, RpcError
+from dtkv._credentials import CredentialSource, Tls
+from dtkv._dial import Dialer
+from dtkv._errors import FailedAttempt, closed, inherited
+from dtkv._values import encode
 from dtkv.v1.admin_pb2 import WhoAmIRequest, WhoAmIResponse
 
-Response = TypeVar("Response", bound=Message)
-Metadata = tuple[tuple[str, str], ...]
-
 CLUSTER_ID, RESTORED_FROM = "dtkv-cluster-id", "dtkv-restored-from"
+LABEL_CHARACTERS_MAX = 80
+# Impatient callers leave a connection only once it has been silent for so long.
 SILENCE_SECONDS = 3.0
-OPTIONS = (
-    # Otherwise a new channel would reuse the connection of the old one, and a Service the same node.
-    ("grpc.use_local_subchannel_pool", 1),
-    ("grpc.service_config", '{"loadBalancingConfig": [{"pick_first": {"shuffleAddressList": true}}]}'),
-    # A proxy would see the tokens that are sent to loopback in plaintext.
-    ("grpc.enable_http_proxy", 0),
-    # The largest response has 16 MiB, plus its envelope.
-    ("grpc.max_receive_message_length", 20 << 20),
-)
+# A new connection gets this time, whatever its callers have.
+DIAL_SECONDS = 8.0
+# Meanwhile, the next address is tried too: after this time for each connection that is being opened.
+STAGGER_SECONDS = 0.25
+WATCHES_PER_LINK_MAX = 256
+# A missing group is looked for on every address, and this often more: one address may lead to many nodes.
+EXTRA_SEARCHES = 3
+SEARCH_PAUSE_SECONDS = 3.0
 
 
 @dataclass(eq=False)
 class Link:
-    """A channel, which stays open until it has been replaced and its last call has ended."""
+    """A channel that has answered. It stays open while it is the current one, or has calls."""
 
-    address: str
-    channel: grpc.aio.Channel
+    address: Address
+    endpoint: Endpoint
+    tls: Tls | None
+    """The credentials when it was opened."""
+    channel: Channel
     users: int = 0
-    has_answered: bool = False
+    watches: int = 0
+    has_failed: bool = False
     unanswered_since: float | None = None
+
+    @property
+    def is_silent(self) -> bool:
+        since = self.unanswered_since
+        return since is not None and time.monotonic() - since >= SILENCE_SECONDS
+
+    @property
+    def has_room_for_watch(self) -> bool:
+        return self.watches < min(max(self.channel.calls_max // 2, 1), WATCHES_PER_LINK_MAX)
 
 
 class Connection:
-    def __init__(self, addresses: Sequence[str], credentials: Credentials, label: str, gzip: bool) -> None:
-        self._addresses = itertools.cycle(random.sample(addresses, len(addresses)))
-        self._credentials = credentials
-        self._tls = credentials.tls
-        self._compression = grpc.Compression.Gzip if gzip else None
-        self._metadata = {"dtkv-host": quote(socket.gethostname()), "dtkv-owner-name": quote(label)}
+    def __init__(self, dialer: Dialer, credentials: CredentialSource, label: str) -> None:
+        self._dialer, self._credentials = dialer, credentials
+        self._metadata = {
+            "dtkv-host": quote(encode(socket.gethostname())),
+            "dtkv-owner-name": quote(encode(label[:LABEL_CHARACTERS_MAX])),
+        }
         self._current: Link | None = None
         self._links: set[Link] = set()
+        self._dials: dict[asyncio.Task[None], float] = {}
+        """With the times at which they began."""
+        self._last_dialed: Address | None = None
+        self._adding_link = asyncio.Lock()
+        self._searches_from = -math.inf
+        self._pid = 0
+        self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
         self._drained = asyncio.Event()
         self.owner_prefix = b""
 
+    @property
+    def is_inherited(self) -> bool:
+        return self._pid not in (0, os.getpid())
+
+    @property
+    def searches_max(self) -> int:
+        return self._dialer.count + EXTRA_SEARCHES
+
+    def for_child(self) -> "Connection":
+        """A new connection to the same cluster."""
+        connection = Connection(self._dialer, self._credentials, "")
+        connection._metadata, connection._is_closed = self._metadata.copy(), self._is_closed
+        return connection
+
     def metadata(self) -> Metadata:
-        if token := self._credentials.files.get("token"):
-            return (*self._metadata.items(), ("authorization", f"Bearer {token.decode()}"))
+        if token := self._credentials.token:
+            return (*self._metadata.items(), ("authorization", f"Bearer {token}"))
         return tuple(self._metadata.items())
 
+    def keeps_searching(self, misses: int) -> bool:
+        """Whether a call tries another node, after so many have lacked its group."""
+        if misses > self.searches_max:
+            # A wrong id must not cause a storm of connections.
+            self._searches_from = time.monotonic() + SEARCH_PAUSE_SECONDS
+        return time.monotonic() >= self._searches_from
+
     @asynccontextmanager
-    async def attempt(self, timeout: float) -> AsyncIterator[Link]:
-        """Lends a link that has just worked, and turns gRPC errors into `FailedAttempt`."""
-        link = self._choose()
+    async def attempt(
+        self, timeout: float, is_last: bool = False, is_watch: bool = False
+    ) -> AsyncIterator[Link]:
+        """Lends a link, and turns `RpcError` into `FailedAttempt`. A last attempt ends at the deadline."""
+        link = await self._choose(timeout, is_watch)
         link.users += 1
-        was_sent = False
+        link.watches += is_watch
         try:
-            # If this harmless call cannot connect, the caller's write is known not to have happened.
-            if not link.has_answered or link.channel.get_state() != grpc.ChannelConnectivity.READY:
-                caller = await self.call(link, "Admin/WhoAmI", WhoAmIRequest(), WhoAmIResponse, (), timeout)
-                self.owner_prefix, link.has_answered = caller.owner_prefix, True
-            was_sent = True
             yield link
-        except grpc.aio.AioRpcError as error:
-            # Its frames refer to the call, which keeps the socket open for as long as the error is kept.
-            traceback.clear_frames(error.__traceback__)
-            failure = FailedAttempt(error, link.address, was_sent)
-            if link is self._current and failure.blames_node:
-                self._current = None
+        except RpcError as error:
+            failure = FailedAttempt(error, link.endpoint, was_sent=True)
+            if failure.timed_out and is_last:
+                link.has_failed |= link.is_silent
+            elif failure.name == "GROUP_NOT_FOUND" and not is_watch:
+                link.has_failed |= time.monotonic() >= self._searches_from
+            else:
+                link.has_failed |= failure.blames_node
+            if error.details and not failure.timed_out:
+                link.unanswered_since = None
             raise failure from None
+        except asyncio.CancelledError:
+            # Callers that always give up before an attempt fails must not stay on a dead connection.
+            link.has_failed |= link.is_silent and not is_watch
+            raise
         finally:
             link.users -= 1
+            link.watches -= is_watch
             await self._close_unused()
 
     async def call(
         self, link: Link, method: str, request: Message, kind: type[Response], more: Metadata, timeout: float
     ) -> Response:
-        send = link.channel.unary_unary(
-            f"/dtkv.v1.{method}", type(request).SerializeToString, kind.FromString
-        )
-        call = send(request, timeout=timeout, metadata=self.metadata() + more)
         link.unanswered_since = link.unanswered_since or time.monotonic()
-        try:
-            response: Response = await call
-        except asyncio.CancelledError:
-            # Callers that always give up before an attempt fails must not stay on a dead connection.
-            since = link.unanswered_since
-            if link is self._current and since and time.monotonic() - since >= SILENCE_SECONDS:
-                self._current = None
-            raise
+        path, metadata = f"/dtkv.v1.{method}", self.metadata() + more
+        response, headers = await link.channel.call(path, request, kind, metadata, timeout)
         link.unanswered_since = None
-        self.follow_cluster(await call.initial_metadata())
+        self.follow_cluster(headers)
         return response
 
-    def follow_cluster(self, headers: grpc.aio.Metadata) -> None:
+    def follow_cluster(self, headers: Headers) -> None:
         """Stays with the first cluster that answers, and moves on only to one that was restored from it."""
         own, theirs = self._metadata.get(CLUSTER_ID), headers.get(CLUSTER_ID)
         if theirs and own in (None, headers.get(RESTORED_FROM)):
-            self._metadata[CLUSTER_ID] = str(theirs)
+            self._metadata[CLUSTER_ID] = theirs
 
     async def close(self) -> None:
         """Waits for the attempts under way, so that their callers learn the outcome."""
         self._is_closed, self._current = True, None
+        for dial in self._dials:
+            dial.cancel()
+        if self._dials:
+            await asyncio.wait(self._dials)
         await self._close_unused()
         await self._drained.wait()
 
-    def _choose(self) -> Link:
+    async def _choose(self, timeout: float, is_watch: bool) -> Link:
+        """Nothing has been sent if this fails."""
+        self._check_usable()
+        self._credentials.refresh()
+        if self._current and self._is_good(self._current) and not is_watch:
+            return self._current
+        try:
+            async with asyncio.timeout(timeout):
+                link = await self._wait_for_current()
+                return await self._with_room_for_watch(link) if is_watch else link
+        except TimeoutError:
+            error = RpcError("DEADLINE_EXCEEDED", f"no connection within {timeout:.3g} s")
+            raise FailedAttempt(error, self._last_dialed, was_sent=False) from None
+
+    def _check_usable(self) -> None:
         if self._is_closed:
             raise closed("client")
-        self._credentials.refresh(at_once=not self._current)
-        if not self._current or self._tls != self._credentials.tls:
-            address, self._tls = next(self._addresses), self._credentials.tls
-            if any(self._tls):
-                tls = grpc.ssl_channel_credentials(*self._tls)
-                channel = grpc.aio.secure_channel(f"dns:///{address}", tls, OPTIONS, self._compression)
-            else:
-                channel = grpc.aio.insecure_channel(f"dns:///{address}", OPTIONS, self._compression)
-            self._current = Link(address, channel)
-            self._links.add(self._current)
+        if not self._loop:
+            self._pid, self._loop = os.getpid(), asyncio.get_running_loop()
+        if self.is_inherited:
+            raise inherited("client")
+        if self._loop is not asyncio.get_running_loop():
+            raise RuntimeError(
+                "the client belongs to the event loop of its first call; make one for each loop"
+            )
+
+    def _is_good(self, link: Link) -> bool:
+        return not link.has_failed and link.channel.is_open and link.tls == self._credentials.tls
+
+    async def _wait_for_current(self) -> Link:
+        failure = None
+        while not (self._current and self._is_good(self._current)):
+            self._check_usable()
+            if failure:
+                # Other callers raise the same one.
+                raise failure.with_traceback(None)
+            stagger = STAGGER_SECONDS * len(self._dials)
+            if not self._dials or time.monotonic() >= max(self._dials.values()) + stagger:
+                self._begin_dial()
+            done, _ = await asyncio.wait(
+                self._dials, timeout=STAGGER_SECONDS, return_when=asyncio.FIRST_COMPLETED
+            )
+            for dial in done:
+                if not dial.cancelled():
+                    failure = dial.exception() or self._lost_at_once()
         return self._current
 
+    def _lost_at_once(self) -> FailedAttempt:
+        error = RpcError("UNAVAILABLE", "a new connection has failed at once")
+        return FailedAttempt(error, self._last_dialed, was_sent=False)
+
+    def _begin_dial(self) -> None:
+        def forget(dial: asyncio.Task[None]) -> None:
+            del self._dials[dial]
+            # All its callers may have left.
+            if not dial.cancelled():
+                dial.exception()
+
+        self._last_dialed = self._dialer.next_address()
+        dial = asyncio.create_task(self._dial(self._last_dialed))
+        dial.add_done_callback(forget)
+        self._dials[dial] = time.monotonic()
+
+    async def _dial(self, address: Address) -> None:
+        """The first one that succeeds provides the current link."""
+        self._credentials.refresh(at_once=True)
+        try:
+            async with asyncio.timeout(DIAL_SECONDS):
+                self._current = await self._open_any(address)
+        except TimeoutError:
+            error = RpcError("DEADLINE_EXCEEDED", f"no connection within {DIAL_SECONDS:g} s")
+            raise FailedAttempt(error, address, was_sent=False) from None
+        for other in self._dials.keys() - {asyncio.current_task()}:
+            other.cancel()
+
+    async def _open_any(self, address: Address) -> Link:
+        try:
+            *endpoints, last = await self._dialer.resolve(address)
+        except RpcError as error:
+            raise FailedAttempt(error, address, was_sent=False) from None
+        for endpoint in endpoints:
+            with suppress(FailedAttempt):
+                return await self._open(address, endpoint)
+        return await self._open(address, last)
+
+    async def _open(self, address: Address, endpoint: Endpoint) -> Link:
+        tls, channel = self._credentials.tls, None
+        try:
+            channel = await self._dialer.open(endpoint, None if address.scheme == "http" else tls)
+            # If this harmless call fails, the caller's write is known not to have happened.
+            link = Link(address, endpoint, tls, channel)
+            caller = await self.call(link, "Admin/WhoAmI", WhoAmIRequest(), WhoAmIResponse, (), DIAL_SECONDS)
+        except BaseException as error:
+            if channel:
+                await channel.close()
+            if isinstance(error, RpcError):
+                raise FailedAttempt(error, endpoint, was_sent=False) from None
+            raise
+        self.owner_prefix = caller.owner_prefix
+        self._links.add(link)
+        return link
+
+    async def _with_room_for_watch(self, current: Link) -> Link:
+        """Watches must leave streams for calls, so further ones get further links to the same node."""
+        if current.has_room_for_watch:
+            return current
+        async with self._adding_link:
+            for link in self._links:
+                if link.endpoint == current.endpoint and self._is_good(link) and link.has_room_for_watch:
+                    return link
+            return await self._open(current.address, current.endpoint)
+
     async def _close_unused(self) -> None:
+        if self._current and self._current.has_failed:
+            self._current = None
         unused = {link for link in self._links if not link.users and link is not self._current}
         self._links -= unused
         for link in unused:

@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
-import grpc
 from google.protobuf.message import DecodeError
 from google.rpc.status_pb2 import Status
 
+from dtkv._channel import RpcError
 from dtkv.v1 import kv_pb2 as pb
 
 
@@ -44,6 +44,10 @@ class Taken(Refused):
     """Another owner has the lock or the temporary node."""
 
 
+class NoHistory(DidNotHappen):
+    """The keyspace keeps no history, or that lacks this moment or value."""
+
+
 class OutcomeUnknown(Error):
     """The write may have been applied, or may still be."""
 
@@ -60,6 +64,7 @@ class PartialBatch(OutcomeUnknown):
 
 _TYPES = {"CAS_MISMATCH": Conflict, "FENCED": Fenced, "LOCK_BY_OTHER": Taken, "NOT_OWNER": Taken}
 _ADVICE = {
+    "ABOVE_PARTITION": "the key has fewer names than a partition of this keyspace",
     "CAS_MISMATCH": "the node is not as expected; read it again",
     "DIR_EXISTS": "the key is a directory",
     "FENCED": "the lock is no longer held; acquire it again before writing",
@@ -112,18 +117,22 @@ def closed(what: str) -> DidNotHappen:
     return DidNotHappen("CLOSED", f"the {what} is closed")
 
 
+def inherited(what: str) -> RuntimeError:
+    return RuntimeError(f"the {what} belongs to the process that forked this one; open another one here")
+
+
 class FailedAttempt(Exception):
     """What one gRPC error means for the next attempt."""
 
-    def __init__(self, error: grpc.aio.AioRpcError, address: str, was_sent: bool) -> None:
-        status = error.code()
-        self.name = status.name
-        self.detail = f"{address}: {error.details()}"
-        self.transient = status not in (grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.UNIMPLEMENTED)
-        self.unknown = was_sent and status != grpc.StatusCode.UNIMPLEMENTED
-        self.timed_out = status == grpc.StatusCode.DEADLINE_EXCEEDED
+    def __init__(self, error: RpcError, address: object, was_sent: bool) -> None:
+        was_sent &= error.was_sent
+        self.name = error.status
+        self.detail = f"{address}: {error.message}"
+        self.transient = error.status not in ("RESOURCE_EXHAUSTED", "UNIMPLEMENTED")
+        self.unknown = was_sent and error.status != "UNIMPLEMENTED"
+        self.timed_out = error.status == "DEADLINE_EXCEEDED"
         self.retry_after = 0.0
-        if failure := _failure(error):
+        if failure := _failure(error.details):
             if failure.reason in pb.Failure.Reason.values():
                 self.name = pb.Failure.Reason.Name(failure.reason)
             self.detail = failure.message
@@ -137,15 +146,12 @@ class FailedAttempt(Exception):
         return self.name in ("INTERNAL", "GROUP_NOT_FOUND") or (self.transient and self.name != "OVERLOADED")
 
     def as_error(self, unknown: bool = False) -> Error:
-        return (OutcomeUnknown if unknown else DidNotHappen)(self.name, self.detail, self.transient)
+        definite = NoHistory if self.name == "NO_HISTORY" else DidNotHappen
+        return (OutcomeUnknown if unknown else definite)(self.name, self.detail, self.transient)
 
 
-def _failure(error: grpc.aio.AioRpcError) -> pb.Failure | None:
-    """Returns None if the error comes from the gRPC library or a proxy."""
-    metadata = error.trailing_metadata()
-    details = metadata.get("grpc-status-details-bin") if metadata else None
-    if not isinstance(details, bytes):
-        return None
+def _failure(details: bytes) -> pb.Failure | None:
+    """Returns None if the error comes from the connection or a proxy."""
     failure = pb.Failure()
     try:
         return failure if any(d.Unpack(failure) for d in Status.FromString(details).details) else None

@@ -1,6 +1,7 @@
 """What a client holds for as long as it renews it: registrations, locks and leaderships."""
 
 import asyncio
+import itertools
 import logging
 import math
 import time
@@ -21,10 +22,15 @@ TTL_SECONDS_MIN = 0.5
 RETRY_SECONDS = 0.5
 SPARE_SESSIONS_MAX = 1024
 KEYS_OF_SESSION_MAX = 64
+VALUE_BYTES_MAX = 1 << 20
 # The rest of the TTL allows for clocks that run at different rates, and gives the holder time to stop.
 TRUSTED_SHARE = 0.9
 
 log = logging.getLogger("dtkv")
+
+
+class EnteredTwice(RuntimeError):
+    """Another `with` block has this grant."""
 
 
 class Hold(Resource):
@@ -40,16 +46,18 @@ class Hold(Resource):
         # A group has room for 65,536 sessions an hour, so owners that have nothing left are used again.
         spare = target.spare_sessions.pop() if target.spare_sessions else None
         session = spare if spare and self._fits(spare) else Session()
-        self._target = replace(target, session=session, guard=None)
+        self._target = replace(target, session=session, guard=None, reason="")
         self._wait = math.inf if wait is None else wait
         self._renewed = -math.inf
+        # A new value must not overtake another write of it, or the release.
+        self._writing = asyncio.Lock()
         self.losses = 0
         """How often it has been lost."""
 
     @property
     def held(self) -> bool:
         """Turns False before the TTL can have run out, even if the event loop is blocked."""
-        return not self._has_ended and self._time_left() > 0
+        return not self._has_ended and not self._is_inherited and self._time_left() > 0
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Waits until it is lost or closed. Returns False if it is still held after `timeout` seconds."""
@@ -149,7 +157,8 @@ class Hold(Resource):
         if not self._target.session.id:
             return
         try:
-            await self._drop()
+            async with self._writing:
+                await self._drop()
         except Error as error:
             self._may_remain = True
             level = logging.WARNING if self._is_ready else logging.DEBUG
@@ -175,12 +184,37 @@ class Registration(Hold):
         await self._until(lambda: self.held, timeout)
         return self.held
 
+    async def set(self, value: str | bytes) -> None:
+        """Replaces the value. Unless the store has refused this one, it is also registered after a loss."""
+        request = pb.PutRequest()
+        request.CopyFrom(self._request)
+        request.value = encode(value)
+        # During an outage the store cannot refuse it, and the registration would never return.
+        if len(request.value) > VALUE_BYTES_MAX:
+            check(pb.VALUE_TOO_LONG, f"set {self._key!r}")
+        if not request.value and not request.allow_empty:
+            check(pb.INVALID_VALUE, f"set {self._key!r}")
+        self._check_running()
+        async with self._writing:
+            self._check_running()
+            previous, self._request = self._request, request
+            try:
+                await self._put()
+            except DidNotHappen as error:
+                if not error.transient and not isinstance(error, Taken):
+                    self._request = previous
+                raise
+
     def _fits(self, spare: Session) -> bool:
         # After a restore, an earlier value of the same owner at this key would pass for this one.
         is_new = self._key not in spare.registered and len(spare.registered) < KEYS_OF_SESSION_MAX
         return is_new and super()._fits(spare)
 
     async def _take(self) -> None:
+        async with self._writing:
+            await self._put()
+
+    async def _put(self) -> None:
         target = replace(self._target, guard=self._guard)
         response = await target.write("Put", self._request, pb.WriteResponse)
         self._is_guard_lost = response.code == pb.FENCED
@@ -207,15 +241,23 @@ class Lock(Hold):
 
     token = 0
     """The fencing token, which is higher for every grant."""
-    _was_entered = False
     _queued_index = 0
 
+    def __init__(self, scope: Scope, target: Target, key: str, ttl: float, wait: float | None) -> None:
+        super().__init__(scope, target, key, ttl, wait)
+        self._entries = itertools.count()
+
     async def __aenter__(self) -> Self:
-        # Shared like an `asyncio.Lock`, one grant would let all its users in at once.
-        if self._was_entered:
-            raise RuntimeError("a grant is for one `with` block; call lock() or elect() for each block")
-        self._was_entered = True
+        self._enter()
         return await super().__aenter__()
+
+    def _enter(self) -> None:
+        """Any thread may call this."""
+        # Shared like an `asyncio.Lock`, one grant would let all its users in at once.
+        if next(self._entries):
+            raise EnteredTwice("a grant is for one `with` block; call lock() or elect() for each block")
+        if self._is_inherited or (self._has_ended and not self._error):
+            self._check_running()
 
     @property
     def guard(self) -> Guard:
@@ -272,10 +314,23 @@ class Leadership(Lock):
     def __init__(
         self, scope: Scope, target: Target, key: str, value: bytes, ttl: float, wait: float | None
     ) -> None:
-        if not value:
-            raise ValueError("a candidate needs a value that is not empty, such as its address")
+        _check_candidate(value)
         super().__init__(scope, target, f"{key}.lock", ttl, wait)
         self._election, self._value = key, value
+
+    async def proclaim(self, value: str | bytes) -> None:
+        """Replaces the leader's value without a new election. Raises `Fenced` if the leadership is lost."""
+        _check_candidate(encode(value))
+        self._check_leading()
+        async with self._writing:
+            self._check_leading()
+            await self._announce(encode(value))
+
+    def _check_leading(self) -> None:
+        if not self._error:
+            self._check_running()
+        if not self.held:
+            raise Fenced("FENCED", f"the leadership of {self._election!r} is lost; call elect() again")
 
     async def _take(self) -> None:
         await super()._take()
@@ -285,7 +340,10 @@ class Leadership(Lock):
             removed = await self._target.write("Remove", txn.remove(self._announced).remove, pb.WriteResponse)
             check(removed.code, f"remove {self._announced!r}", pb.NOT_FOUND)
         self._announced = node
-        request = txn.put(node, self._value, ttl=self._ttl).put
+        await self._announce(self._value)
+
+    async def _announce(self, value: bytes) -> None:
+        request = txn.put(self._announced, value, ttl=self._ttl).put
         response = await replace(self._target, guard=self.guard).write("Put", request, pb.WriteResponse)
         check(response.code, f"lead {self._election!r}", pb.SUCCESS_OVERWRITE)
 
@@ -293,3 +351,8 @@ class Leadership(Lock):
         deadline = time.monotonic() + timeout
         has_lock = await super()._extend(timeout)
         return has_lock and await self._extend_node(self._announced, deadline - time.monotonic())
+
+
+def _check_candidate(value: bytes) -> None:
+    if not value:
+        raise ValueError("a candidate needs a value that is not empty, such as its address")

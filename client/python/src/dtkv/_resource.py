@@ -2,11 +2,12 @@
 
 import asyncio
 import contextlib
+import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator
 from typing import Any, Self
 
-from dtkv._errors import closed
+from dtkv._errors import closed, inherited
 
 
 class Scope:
@@ -30,6 +31,7 @@ class Resource(ABC):
         self._changed = asyncio.Event()
         self._is_ready = self._has_ended = False
         self._error: Exception | None = None
+        self._pid = 0
 
     def __await__(self) -> Generator[Any, None, Self]:
         return self._start().__await__()
@@ -41,6 +43,7 @@ class Resource(ABC):
         if self._scope.is_closed:
             raise closed("client")
         if not self._task and not self._has_ended:
+            self._pid = os.getpid()
             self._task = asyncio.create_task(self._main())
             self._scope.running[self._task] = self
             self._task.add_done_callback(self._scope.running.pop)
@@ -58,12 +61,22 @@ class Resource(ABC):
 
     async def close(self) -> None:
         """Stops it, and releases what it has in the store. If that fails, it expires with its TTL."""
+        self._begin_closing()
+        if self._task and not self._is_inherited:
+            await asyncio.wait([self._task])
+
+    def _begin_closing(self) -> None:
+        if self._is_inherited:
+            return
         if self._task and not self._has_ended:
             self._task.cancel()
         self._has_ended = True
         self._notify()
-        if self._task:
-            await asyncio.wait([self._task])
+
+    @property
+    def _is_inherited(self) -> bool:
+        """It runs in the process that has forked this one, and only that may end it."""
+        return self._pid not in (0, os.getpid())
 
     @abstractmethod
     async def _run(self) -> None:
@@ -94,7 +107,7 @@ class Resource(ABC):
 
     async def _until(self, condition: Callable[[], object], timeout: float | None = None) -> bool:
         """Waits until the condition holds or the resource has ended. Returns False after the timeout."""
-        if not self._task:
+        if not self._task or self._is_inherited:
             self._check_running()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout):
@@ -107,5 +120,7 @@ class Resource(ABC):
         name = type(self).__name__.lower()
         if self._has_ended:
             raise (self._error or closed(name)).with_traceback(None)
+        if self._is_inherited:
+            raise inherited(name)
         if not self._task:
             raise RuntimeError(f"start the {name} with `await` or `async with`")

@@ -5,9 +5,10 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from dataclasses import replace
 from typing import Literal, get_args
 
-from dtkv import _batches
+from dtkv import _batches, _cursors
 from dtkv import txn as ops
 from dtkv._errors import check, code_name
+from dtkv._history import Change, Moment, to_change, to_moment
 from dtkv._holds import Leadership, Lock, Registration
 from dtkv._resource import Scope
 from dtkv._target import Target, checked_timeout
@@ -16,6 +17,8 @@ from dtkv._watches import Cache, Observer, Watch, leader_among
 from dtkv.v1 import kv_pb2 as pb
 
 Consistency = Literal["linearizable", "lease", "stale"]
+
+REASON_BYTES_MAX = 512
 
 
 class Store:
@@ -36,15 +39,25 @@ class Store:
             self._scope, replace(self._target, consistency=pb.Consistency.Value(consistency.upper()))
         )
 
+    def with_reason(self, reason: str) -> "Store":
+        """The same store, whose writes have this reason in the history and the audit."""
+        if (size := len(encode(reason))) > REASON_BYTES_MAX:
+            raise ValueError(f"a reason has at most {REASON_BYTES_MAX} bytes, not {size}")
+        return Store(self._scope, replace(self._target, reason=reason))
+
     def guarded(self, guard: Guard) -> "Store":
         """The same store, whose writes raise `Fenced` once this grant of a lock has ended."""
         if not isinstance(guard, Guard):
             raise TypeError(f"expected a Guard, such as lock.guard, not {type(guard).__name__}")
         return Store(self._scope, replace(self._target, guard=guard))
 
-    async def get(self, key: str) -> Node | None:
-        """Returns None if the key does not exist."""
-        response = await self._target.read("Get", ops.get(key).get, pb.GetResponse)
+    async def get(self, key: str, *, at: Moment | None = None) -> Node | None:
+        """Returns None if the key does not exist. With `at`, it reads the key's history."""
+        if at is None:
+            response = await self._target.read("Get", ops.get(key).get, pb.GetResponse)
+        else:
+            request = pb.GetAtRequest(key=encode(key), moment=to_moment(at))
+            response = await self._target.read("GetAt", request, pb.GetResponse)
         check(response.code, f"get {key!r}", pb.NOT_FOUND)
         return found_node(response)
 
@@ -112,24 +125,51 @@ class Store:
         keys_only: bool = False,
         page_size: int = 0,
         continuation: bytes = b"",
+        at: Moment | None = None,
     ) -> AsyncIterator[Page]:
         """A directory in pages of at most 1 MiB, each read at its own index. A missing directory is empty."""
-        request = pb.ListRequest(key=encode(key), recursive=recursive, keys_only=keys_only, limit=page_size)
+        method = "List" if at is None else "ListAt"
+        request = pb.ListRequest() if at is None else pb.ListAtRequest(moment=to_moment(at))
+        request.key, request.limit = encode(key), page_size
+        request.recursive, request.keys_only = recursive, keys_only
         while True:
             request.continuation = continuation
-            response = await self._target.read("List", request, pb.ListResponse)
+            response = await self._target.read(method, request, pb.ListResponse)
             check(response.code, f"list {key!r}", pb.NOT_FOUND)
             yield Page([to_node(node) for node in response.nodes], response.index, response.continuation)
             if not (continuation := response.continuation):
                 return
 
     async def list(
-        self, key: str = "", *, recursive: bool = False, keys_only: bool = False, page_size: int = 0
+        self,
+        key: str = "",
+        *,
+        recursive: bool = False,
+        keys_only: bool = False,
+        page_size: int = 0,
+        at: Moment | None = None,
     ) -> AsyncIterator[Node]:
         """The nodes in a directory, sorted. It reads one page at a time."""
-        async for page in self.pages(key, recursive=recursive, keys_only=keys_only, page_size=page_size):
+        async for page in self.pages(
+            key, recursive=recursive, keys_only=keys_only, page_size=page_size, at=at
+        ):
             for node in page.nodes:
                 yield node
+
+    async def history(
+        self, key: str = "", *, recursive: bool = False, keys_only: bool = False, page_size: int = 0
+    ) -> AsyncIterator[Change]:
+        """The changes of a key, the newest first. It reads one page at a time."""
+        request = pb.ListChangesRequest(
+            key=encode(key), recursive=recursive, keys_only=keys_only, limit=page_size
+        )
+        while True:
+            response = await self._target.read("ListChanges", request, pb.ListChangesResponse)
+            for change in response.changes:
+                yield to_change(change, keys_only)
+            if not response.continuation:
+                return
+            request.continuation = response.continuation
 
     async def batch_get(self, keys: Iterable[str]) -> builtins.list[Node | None]:
         """A node or None for each key, in order."""
@@ -214,12 +254,21 @@ class Store:
         with_state: bool = True,
         keys_only: bool = False,
         from_index: int | None = None,
+        cursor: str | None = None,
     ) -> Watch:
         """Follows a key and all below it: first a `Resync` with the state, then an `Event` for each change.
 
-        Within one partition, it can begin with the changes at `from_index` instead.
+        It can instead continue after the `cursor` of an earlier event of the same key, or, within one
+        partition, begin with the changes at `from_index`.
         """
-        return Watch(self._scope, self._target, key, with_state, keys_only, from_index)
+        if cursor is not None and from_index is not None:
+            raise ValueError("a watch begins at a cursor or at an index; pass only one of them")
+        start: _cursors.Cursor | None = None
+        if cursor is not None:
+            start = _cursors.parse(cursor, bool(self._target.keyspace))
+        elif from_index is not None:
+            start = pb.WatchCursor(index=from_index)
+        return Watch(self._scope, self._target, key, with_state, keys_only, start)
 
     def cache(self, key: str = "") -> Cache:
         """Loads the values at or below a key, and keeps them current."""

@@ -5,14 +5,15 @@ import logging
 import random
 import time
 from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-import grpc
 from google.protobuf.message import Message
 
-from dtkv._connection import Connection, Metadata, Response
+from dtkv._channel import Metadata, Response, RpcError
+from dtkv._connection import Connection
 from dtkv._errors import DidNotHappen, FailedAttempt, OutcomeUnknown
 from dtkv._session import Session
 from dtkv._values import Guard, encode
@@ -31,6 +32,8 @@ ATTEMPT_SECONDS_MIN, ATTEMPT_SECONDS, ATTEMPT_SECONDS_MAX = 0.5, 3.0, 48.0
 REQUEST_BYTES_PER_SECOND = 80_000
 # A group forgets an idle client after an hour, and would then apply a retry again.
 TIMEOUT_SECONDS_MAX = 1800
+# Escaped, a longer key would not fit into the metadata.
+PARTITION_BYTES_MAX = 2048
 
 log = logging.getLogger("dtkv")
 
@@ -60,6 +63,7 @@ class Target:
     consistency: int = pb.LINEARIZABLE
     guard: Guard | None = None
     partition: str = ""
+    reason: str = ""
     session: Session = field(default_factory=Session)
     spare_sessions: list[Session] = field(default_factory=list)
 
@@ -116,19 +120,22 @@ class Target:
         # A later definite failure says nothing about an earlier attempt, so this is never reset.
         unknown = False
         last: FailedAttempt | None = None
-        backoff = pauses()
+        backoff, misses = pauses(), 0
+        metadata = self._metadata(is_write=prepare_write is not None)
         while (left := deadline - time.monotonic()) > 0:
             try:
-                async with self.connection.attempt(min(connect_limit, left)) as link:
+                async with self.connection.attempt(min(connect_limit, left), is_last=left <= limit) as link:
                     if prepare_write:
                         prepare_write(unknown)
                     timeout = min(limit, deadline - time.monotonic())
-                    return await self.connection.call(link, method, request, kind, self._metadata(), timeout)
+                    return await self.connection.call(link, method, request, kind, metadata, timeout)
             except DidNotHappen as error:
                 raise (OutcomeUnknown(error.name, error.detail) if unknown else error) from None
             except FailedAttempt as failure:
                 unknown |= failure.unknown and prepare_write is not None
-                if not failure.transient:
+                misses += failure.name == "GROUP_NOT_FOUND"
+                may_find = failure.name == "GROUP_NOT_FOUND" and self.connection.keeps_searching(misses)
+                if not failure.transient and not may_find:
                     raise failure.as_error(unknown) from None
                 log.debug("retrying %s after %s: %s", method, failure.name, failure.detail)
                 # An attempt that the deadline has cut short would hide the cause.
@@ -144,33 +151,27 @@ class Target:
         self, method: str, request: Message, kind: type[Streamed]
     ) -> AsyncGenerator[Streamed, None]:
         """Opens a watch once. It ends with `FailedAttempt`, also if the node falls silent."""
-        async with self.connection.attempt(ATTEMPT_SECONDS) as link:
-            path = f"/dtkv.v1.Kv/{method}"
-            send: Any = link.channel.unary_stream(path, type(request).SerializeToString, kind.FromString)
+        async with self.connection.attempt(ATTEMPT_SECONDS, is_watch=True) as link:
             metadata = (*self.connection.metadata(), *self._metadata(), ("dtkv-missing-shards", "allow"))
-            call = send(request, metadata=metadata)
             silence = 2 * ATTEMPT_SECONDS
-            try:
+            responses = link.channel.stream(f"/dtkv.v1.Kv/{method}", request, kind, metadata)
+            async with aclosing(responses):
                 while True:
-                    async with asyncio.timeout(silence):
-                        response = await call.read()
-                    if not isinstance(response, kind):
-                        raise _broken("the watch has ended early")
-                    self.connection.follow_cluster(await call.initial_metadata())
+                    try:
+                        async with asyncio.timeout(silence):
+                            response, headers = await anext(responses)
+                    except StopAsyncIteration:
+                        raise RpcError("UNAVAILABLE", "the watch has ended early") from None
+                    except TimeoutError:
+                        raise RpcError("UNAVAILABLE", f"the watch was silent for {silence:g} s") from None
+                    self.connection.follow_cluster(headers)
                     silence = max(2 * response.progress_interval_ms / 1000, ATTEMPT_SECONDS)
                     yield response
-            except TimeoutError:
-                raise _broken(f"the watch was silent for {silence:g} s") from None
-            finally:
-                call.cancel()
-                # A traceback must not keep the socket open.
-                del call
 
-    def _metadata(self) -> Metadata:
-        if self.keyspace and self.partition:
-            return (("dtkv-keyspace", self.keyspace), ("dtkv-partition", quote(encode(self.partition))))
-        return (("dtkv-keyspace", self.keyspace),) if self.keyspace else ()
-
-
-def _broken(detail: str) -> grpc.aio.AioRpcError:
-    return grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata(), detail)
+    def _metadata(self, is_write: bool = False) -> Metadata:
+        metadata = {"dtkv-keyspace": self.keyspace}
+        if self.keyspace and len(encode(self.partition)) <= PARTITION_BYTES_MAX:
+            metadata["dtkv-partition"] = quote(encode(self.partition))
+        if is_write:
+            metadata["dtkv-reason"] = quote(encode(self.reason))
+        return tuple((name, value) for name, value in metadata.items() if value)

@@ -1,7 +1,7 @@
 """What calls return, and how it is converted from and to messages."""
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from dtkv.v1 import kv_pb2 as pb
 
@@ -87,6 +87,10 @@ class Event:
     index: int
     prev_index: int
     time_ms: int
+    more: bool = field(default=False, compare=False, repr=False)
+    """Further events of the same write follow."""
+    cursor: str = field(default="", compare=False, repr=False)
+    """For `Store.watch`, to continue after this event."""
 
     @property
     def text(self) -> str:
@@ -99,6 +103,8 @@ class Resync:
     """The current state of a watched key. It replaces all that the watch has delivered before."""
 
     nodes: list[Node]
+    cursor: str = field(default="", compare=False, repr=False)
+    """For `Store.watch`, to continue after this state."""
 
 
 def encode(text: str | bytes) -> bytes:
@@ -140,8 +146,18 @@ def found_node(result: pb.GetResponse | pb.BatchGetItem | pb.TxnOpResult) -> Nod
     return to_node(result.node) if result.HasField("node") else None
 
 
-def to_event(event: pb.WatchedEvent, keys_only: bool) -> Event:
+def to_event(event: pb.WatchedEvent, keys_only: bool, cursor: str = "") -> Event:
     kind = pb.EventKind.Name(event.kind).removeprefix("EVENT_")
     value = event.value if event.kind == pb.EVENT_PUT and not keys_only else None
-    key = decode(event.key)
-    return Event(kind, key, value, event.dir, event.lock, event.index, event.prev_index, event.time_ms)
+    return Event(
+        kind=kind,
+        key=decode(event.key),
+        value=value,
+        dir=event.dir,
+        lock=event.lock,
+        index=event.index,
+        prev_index=event.prev_index,
+        time_ms=event.time_ms,
+        more=event.more,
+        cursor=cursor,
+    )

@@ -3,7 +3,6 @@
 import asyncio
 import logging
 import re
-import threading
 import time
 from abc import abstractmethod
 from collections import deque
@@ -11,19 +10,23 @@ from collections.abc import AsyncGenerator, AsyncIterator, ItemsView, Iterator, 
 from contextlib import aclosing
 from dataclasses import replace
 from functools import cached_property
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
-from dtkv._errors import Error, FailedAttempt, check
+from dtkv import _cursors
+from dtkv._copy import Copy
+from dtkv._cursors import Cursor
+from dtkv._errors import DidNotHappen, Error, FailedAttempt
+from dtkv._listing import Listing, read_goal, read_listing
 from dtkv._resource import Resource, Scope
 from dtkv._target import Target, pauses
-from dtkv._values import Event, Leader, Resync, encode, to_event, to_node
+from dtkv._values import Event, Leader, Resync, encode, to_event
 from dtkv.v1 import kv_pb2 as pb
 
-# Within a partition a position in its log, and above the partitions an opaque one. None is "from now on".
-Cursor = pb.WatchCursor | bytes | None
-
-# A watch whose group is not found tries this many other connections before it takes the group for deleted.
-MISSES_MAX = 5
+# A watch whose group is not found tries at least this many other connections before it gives up.
+MISSES_MIN = 5
+REFUSED_PAUSE_SECONDS = 1.0
+# A quiet shard reports its progress only every 5 s.
+PROGRESS_SECONDS_MAX = 10
 
 log = logging.getLogger("dtkv")
 
@@ -38,63 +41,75 @@ class Follower(Resource):
         key: str,
         with_state: bool = True,
         keys_only: bool = False,
-        from_index: int | None = None,
+        start: Cursor | None = None,
     ) -> None:
         super().__init__(scope)
         # With stale reads, a later page could be older than the index at which the watch begins.
         self._target = replace(target, consistency=pb.LINEARIZABLE)
         self._key, self._keys_only = key, keys_only
-        self._needs_state = with_state and from_index is None
-        self._cursor: Cursor = b"" if target.keyspace else None
-        if from_index is not None:
-            self._cursor = pb.WatchCursor(index=from_index)
+        self._needs_state = with_state and start is None
+        # Empty and None mean "from now on".
+        self._cursor = b"" if start is None and target.keyspace else start
         self._backoff, self._misses = pauses(), 0
-        self.connected = False
-        """False while it reconnects or lacks a shard, and so may be behind."""
+        self._problem: Error | None = _loading()
         self.missing_shards: tuple[int, ...] = ()
         """The shards whose changes are held up, while those of the others arrive."""
 
+    @property
+    def problem(self) -> Error | None:
+        """Why it may be behind, or None."""
+        try:
+            self._check_running()
+        except Error as error:
+            return error
+        return self._problem
+
+    @property
+    def connected(self) -> bool:
+        """False while it may be behind; `problem` says why."""
+        return not (self._problem or self._has_ended or self._is_inherited)
+
     @abstractmethod
-    async def _deliver(self, changes: Sequence[Event | Resync]) -> None: ...
+    async def _on_listing(self, listing: Listing) -> None: ...
+
+    @abstractmethod
+    async def _on_events(self, shard: int, events: Sequence[Event], cursor: Cursor) -> None: ...
+
+    async def _on_refusal(self, error: Error) -> None:
+        """Returns if the watch goes on."""
+        raise error from None
 
     async def _run(self) -> None:
         deadline = time.monotonic() + self._target.timeout
         while True:
             try:
                 if self._needs_state:
-                    await self._resync()
+                    listing = await read_listing(self._target, self._key, self._keys_only)
+                    self._cursor, self.missing_shards = listing.cursor, ()
+                    await self._on_listing(listing)
+                    self._needs_state = False
                 await self._follow()
+                self._needs_state = True
+                raise _loading()
             except (FailedAttempt, Error) as failure:
-                may_pass = failure.transient or failure.name == "INTERNAL"
-                if failure.name == "GROUP_NOT_FOUND" and self._is_ready:
-                    self._misses += 1
-                    may_pass = self._misses <= MISSES_MAX
-                if not may_pass or (not self._is_ready and time.monotonic() >= deadline):
-                    raise (failure if isinstance(failure, Error) else failure.as_error()) from None
-                if self.connected:
-                    log.info("resuming the watch of %r after %s: %s", self._key, failure.name, failure.detail)
-            finally:
-                self.connected = False
+                error = failure if isinstance(failure, Error) else failure.as_error()
+                may_pass = self._may_pass(failure)
+            if not self._is_ready and (not may_pass or time.monotonic() >= deadline):
+                raise error
+            if self.connected and may_pass:
+                log.info("resuming the watch of %r after %s: %s", self._key, error.name, error.detail)
+            self._problem = error
+            self._notify()
+            if not may_pass:
+                await self._on_refusal(error)
             await asyncio.sleep(next(self._backoff))
 
-    async def _resync(self) -> None:
-        request = pb.ListRequest(key=encode(self._key), recursive=True, keys_only=self._keys_only)
-        first = page = await self._target.read("List", request, pb.ListResponse)
-        nodes = []
-        while True:
-            check(page.code, f"watch {self._key!r}", pb.NOT_FOUND, pb.PARENT_NOT_DIR)
-            nodes += [to_node(node) for node in page.nodes]
-            if not page.continuation:
-                break
-            request.continuation = page.continuation
-            page = await self._target.read("List", request, pb.ListResponse)
-        if first.code == pb.PARENT_NOT_DIR:
-            single = await self._target.read("Get", pb.GetRequest(key=request.key), pb.GetResponse)
-            if single.node.HasField("value"):
-                nodes = [replace(to_node(single.node), value=None if self._keys_only else single.node.value)]
-        self._cursor = first.watch_cursor or pb.WatchCursor(index=first.index + 1)
-        self._needs_state, self.connected, self.missing_shards = False, True, ()
-        await self._deliver([Resync(nodes)])
+    def _may_pass(self, failure: FailedAttempt | Error) -> bool:
+        # Unlike a listing, a stream has not tried other nodes yet.
+        if failure.name == "GROUP_NOT_FOUND" and (self._is_ready or isinstance(failure, FailedAttempt)):
+            self._misses += 1
+            return self._misses <= max(MISSES_MIN, self._target.connection.searches_max)
+        return failure.transient or failure.name == "INTERNAL"
 
     async def _follow(self) -> None:
         """Returns if the watch cannot continue from its cursor."""
@@ -113,12 +128,17 @@ class Follower(Resource):
             responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse)
         async with aclosing(responses):
             async for response in responses:
+                shard = 0
                 if isinstance(response, pb.WatchKeyspaceResponse):
+                    shard = response.shard
                     self._note_missing(tuple(response.missing_shards))
-                self._cursor, self.connected = response.cursor, not self.missing_shards
-                await self._deliver([to_event(event, self._keys_only) for event in response.events])
+                cursors = _cursors.after_each(response.events, self._cursor, response.cursor)
+                pairs = zip(response.events, cursors, strict=True)
+                events = [to_event(event, self._keys_only, cursor) for event, cursor in pairs]
+                self._cursor = response.cursor
+                if events or not response.HasField("end"):
+                    await self._on_events(shard, events, response.cursor)
                 if response.HasField("end"):
-                    self._needs_state = True
                     return
                 self._backoff, self._misses = pauses(), 0
 
@@ -126,6 +146,17 @@ class Follower(Resource):
         if shards and shards != self.missing_shards:
             log.warning("the watch of %r goes on without the shards %s", self._key, list(shards))
         self.missing_shards = shards
+
+    def _publish(self) -> None:
+        self._problem = None
+        if self.missing_shards:
+            detail = f"the shards {list(self.missing_shards)} do not answer"
+            self._problem = DidNotHappen("GROUP_NOT_READY", detail, True)
+        super()._publish()
+
+
+def _loading() -> Error:
+    return DidNotHappen("LOADING", "the keys are being read, and their watch has not caught up yet", True)
 
 
 Item = TypeVar("Item")
@@ -152,9 +183,20 @@ class Feed(Follower, AsyncIterator[Item]):
             raise StopAsyncIteration
         return await self.next()
 
+    def _put_back(self, item: Item) -> None:
+        """For an item that an interrupted caller has not received."""
+        self._items.appendleft(item)
+        self._notify()
+
 
 class Watch(Feed[Event | Resync]):
     """Every change at or below a key."""
+
+    async def _on_listing(self, listing: Listing) -> None:
+        await self._deliver([Resync(listing.nodes, _cursors.to_text(listing.cursor))])
+
+    async def _on_events(self, shard: int, events: Sequence[Event], cursor: Cursor) -> None:
+        await self._deliver(events)
 
     async def _deliver(self, changes: Sequence[Event | Resync]) -> None:
         self._items.extend(changes)
@@ -163,26 +205,26 @@ class Watch(Feed[Event | Resync]):
         await self._until(lambda: not self._items)
 
 
-class Copy:
-    """The values that a watch has delivered, without the entries of locks."""
+class Mirror(Follower):
+    """Keeps a copy of the values, and publishes whenever that is current."""
 
-    def __init__(self) -> None:
-        self.values: dict[str, bytes] = {}
-        self.version = 0
-        self._listed_at: dict[str, int] = {}
+    def __init__(self, scope: Scope, target: Target, key: str) -> None:
+        super().__init__(scope, target, key)
+        self._copy = Copy()
+        self._catch_up_by = 0.0
 
-    def apply(self, change: Event | Resync) -> None:
-        if isinstance(change, Resync):
-            self.values = {n.key: n.value for n in change.nodes if n.value is not None and not n.lock}
-            self._listed_at = {node.key: node.update_index for node in change.nodes}
-        # Later pages of a listing are newer than the first events, which must not take a value back.
-        elif change.lock or change.dir or change.index < self._listed_at.get(change.key, 0):
-            return
-        elif change.value is None:
-            self.values.pop(change.key, None)
-        else:
-            self.values[change.key] = change.value
-        self.version += 1
+    async def _on_listing(self, listing: Listing) -> None:
+        self._copy.stage(listing.nodes, await read_goal(self._target, self._key, listing))
+        self._catch_up_by = time.monotonic() + self._target.timeout + PROGRESS_SECONDS_MAX
+        await self._on_events(0, (), listing.cursor)
+
+    async def _on_events(self, shard: int, events: Sequence[Event], cursor: Cursor) -> None:
+        self._copy.apply(shard, events, cursor)
+        if not self._copy.is_staging:
+            return self._publish()
+        self._problem = _loading()
+        if not self._is_ready and time.monotonic() >= self._catch_up_by:
+            raise self._problem
 
 
 class LiveMapping(Mapping[str, bytes]):
@@ -190,7 +232,7 @@ class LiveMapping(Mapping[str, bytes]):
 
     @abstractmethod
     def snapshot(self) -> dict[str, bytes]:
-        """A copy that does not change."""
+        """A copy that does not change, and has each write wholly or not at all."""
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.snapshot())
@@ -202,28 +244,24 @@ class LiveMapping(Mapping[str, bytes]):
         return self.snapshot().values()
 
 
-class Cache(Follower, LiveMapping):
-    """All values at or below a key, by their full keys. If its watch has failed for good, reads raise why."""
+class Cache(Mirror, LiveMapping):
+    """All values at or below a key, by their full keys. While it is behind, reads return the last state."""
 
-    def __init__(self, scope: Scope, target: Target, key: str) -> None:
-        super().__init__(scope, target, key)
-        self._copy = Copy()
-        # Other threads must not see half of a response.
-        self._mutex = threading.Lock()
+    _last_refusal = ""
 
     def __getitem__(self, key: str) -> bytes:
         self._check_running()
-        with self._mutex:
+        with self._copy.mutex:
             return self._copy.values[key]
 
     def __len__(self) -> int:
         self._check_running()
-        with self._mutex:
+        with self._copy.mutex:
             return len(self._copy.values)
 
     def snapshot(self) -> dict[str, bytes]:
         self._check_running()
-        with self._mutex:
+        with self._copy.mutex:
             return self._copy.values.copy()
 
     async def snapshots(self) -> AsyncIterator[dict[str, bytes]]:
@@ -237,30 +275,49 @@ class Cache(Follower, LiveMapping):
             seen = self._copy.version
             yield self.snapshot()
 
-    async def _deliver(self, changes: Sequence[Event | Resync]) -> None:
-        with self._mutex:
-            for change in changes:
-                self._copy.apply(change)
-        self._publish()
+    async def _on_refusal(self, error: Error) -> None:
+        if error.name != self._last_refusal:
+            log.warning(
+                "the cache of %r is behind, and keeps trying: %s: %s", self._key, error.name, error.detail
+            )
+        self._last_refusal, self._needs_state = error.name, True
+        await asyncio.sleep(REFUSED_PAUSE_SECONDS)
+
+    async def _on_events(self, shard: int, events: Sequence[Event], cursor: Cursor) -> None:
+        await super()._on_events(shard, events, cursor)
+        # Only a stream shows that all is well again.
+        if not self._needs_state:
+            self._last_refusal = ""
+
+    def _for_child(self, scope: Scope, target: Target) -> Self:
+        """A cache for a forked process. It has these values until it has loaded its own."""
+        cache = type(self)(scope, target, self._key)
+        cache._copy.values, cache._copy.version = self._copy.values, 1
+        cache._is_ready, cache._has_ended = True, self._has_ended
+        return cache
+
+    async def _wait_loaded(self) -> None:
+        """Waits until it is current, or has failed once."""
+        await self._start()
+        await self._until(lambda: not self._problem or self._problem.name != "LOADING", self._target.timeout)
 
 
-class Observer(Feed[Leader | None]):
+class Observer(Mirror, Feed[Leader | None]):
     """The leader of an election or None, now and whenever it changes. A slow reader gets the latest."""
 
-    def __init__(self, scope: Scope, target: Target, key: str) -> None:
-        super().__init__(scope, target, key)
-        self._copy = Copy()
-        self._leader: Leader | None = None
+    _leader: Leader | None = None
 
-    async def _deliver(self, changes: Sequence[Event | Resync]) -> None:
-        for change in changes:
-            self._copy.apply(change)
+    def _publish(self) -> None:
         leader = leader_among(self._key, self._copy.values)
         if leader != self._leader or not self._is_ready:
             self._leader = leader
             self._items.clear()
             self._items.append(leader)
-            self._publish()
+        super()._publish()
+
+    def _put_back(self, item: Leader | None) -> None:
+        if not self._items:
+            super()._put_back(item)
 
 
 def leader_among(election: str, values: Mapping[str, bytes]) -> Leader | None:

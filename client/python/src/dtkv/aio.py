@@ -1,18 +1,24 @@
 """The client for asyncio. It belongs to one event loop, which also runs its renewals."""
 
 import asyncio
+import copy
 import os
 import re
-from collections.abc import Iterable
-from typing import Self
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Self
 
+from dtkv import _addresses
 from dtkv._connection import Connection
-from dtkv._credentials import Credentials
+from dtkv._credentials import CredentialSource, GivenCredentials
+from dtkv._dial import Dialer
 from dtkv._holds import Leadership, Lock, Registration
 from dtkv._resource import Scope
 from dtkv._store import Store
 from dtkv._target import Target, checked_timeout
 from dtkv._watches import Cache, Observer, Watch
+
+if TYPE_CHECKING:
+    from grpc.aio import ClientInterceptor
 
 __all__ = ["Cache", "Client", "Leadership", "Lock", "Observer", "Registration", "Store", "Watch"]
 
@@ -24,34 +30,32 @@ class Client:
         addresses: `HOST:PORT` of nodes or of a Service, as a list or with commas. The default is
             `DTKV_ENDPOINTS`, or else `127.0.0.1:9332`.
         credentials: A directory with `ca.crt`, and `token` or `tls.crt` and `tls.key`; "" for none. The
-            default is `DTKV_CREDENTIALS`, or else `/var/run/secrets/dtkv` if it exists.
+            default is `DTKV_CREDENTIALS`, or else `/var/run/secrets/dtkv` if it exists. Or a
+            `dtkv.Credentials`, or a function that returns the current ones without blocking.
         timeout: The limit of each request with its retries, in seconds.
         label: A name that readers see on the client's temporary nodes and locks.
         gzip: Compresses requests.
+        interceptors: Those of `grpc.aio`, which see each attempt of a call.
+        channel_options: Those of grpcio. With them or with interceptors, the client connects through
+            grpcio, which is not safe with `fork` and gevent.
     """
 
     def __init__(
         self,
         addresses: str | Iterable[str] | None = None,
         *,
-        credentials: str | os.PathLike[str] | None = None,
+        credentials: GivenCredentials = None,
         timeout: float = 10,
         label: str = "",
         gzip: bool = False,
+        interceptors: Iterable["ClientInterceptor"] = (),
+        channel_options: Mapping[str, str | int] | Iterable[tuple[str, str | int]] = (),
     ) -> None:
-        if addresses is None:
-            # DTKV_ADDRESS is the earlier name. It comes first, as in Go and Java.
-            addresses = os.environ.get("DTKV_ADDRESS") or os.environ.get("DTKV_ENDPOINTS") or "127.0.0.1:9332"
-        nodes = [a.strip() for a in (addresses.split(",") if isinstance(addresses, str) else addresses)]
-        for node in nodes or [""]:
-            found = re.fullmatch(r"(?:[\w.-]+|\[[\w:.]+\]):([0-9]{1,5})", node)
-            if not found or not 0 < int(found[1]) < 1 << 16:
-                raise ValueError(f"an address is HOST:PORT, like 127.0.0.1:9332, not {node!r}")
+        nodes = _addresses.parse(addresses)
         self._timeout = checked_timeout(timeout)
-        self._connection = Connection(nodes, Credentials(credentials, nodes), label, gzip)
-        self._scope = Scope()
-        self._stores: dict[tuple[str, int], Store] = {}
-        self._closing: asyncio.Task[None] | None = None
+        source = CredentialSource(credentials, nodes)
+        dialer = Dialer(nodes, gzip, tuple(interceptors), dict(channel_options))
+        self._begin(Connection(dialer, source, label))
 
     def keyspace(self, name: str) -> Store:
         """The keyspace with this name."""
@@ -76,14 +80,31 @@ class Client:
 
     async def close(self) -> None:
         """Releases the client's locks and registrations, ends its watches, and disconnects."""
-        self._closing = self._closing or asyncio.create_task(self._close())
-        await asyncio.shield(self._closing)
+        if not self._connection.is_inherited:
+            await asyncio.shield(self._begin_closing())
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    def _begin(self, connection: Connection) -> None:
+        self._connection = connection
+        self._scope = Scope()
+        self._stores: dict[tuple[str, int], Store] = {}
+        self._closing: asyncio.Task[None] | None = None
+
+    def _for_child(self) -> Self:
+        """A client with the same settings that shares no connection and no session with this one."""
+        client = copy.copy(self)
+        client._begin(self._connection.for_child())
+        client._scope.is_closed = self._scope.is_closed
+        return client
+
+    def _begin_closing(self) -> asyncio.Task[None]:
+        self._closing = self._closing or asyncio.create_task(self._close())
+        return self._closing
 
     async def _close(self) -> None:
         await self._scope.close()

@@ -320,7 +320,7 @@ class GroupStatusRequest(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., confirm: bool = ...) -> None: ...
 
 class GroupStatus(_message.Message):
-    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "answers_bytes", "pinned_ms", "commit_wait_ms", "first_index", "largest_partition", "busiest_partition")
+    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "answers_bytes", "pinned_ms", "commit_wait_ms", "first_index", "largest_partition", "busiest_partition", "history")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -364,6 +364,7 @@ class GroupStatus(_message.Message):
     FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
     LARGEST_PARTITION_FIELD_NUMBER: _ClassVar[int]
     BUSIEST_PARTITION_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
     group_id: int
     node_id: int
     role: Role
@@ -407,7 +408,8 @@ class GroupStatus(_message.Message):
     first_index: int
     largest_partition: bytes
     busiest_partition: bytes
-    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ..., largest_partition: _Optional[bytes] = ..., busiest_partition: _Optional[bytes] = ...) -> None: ...
+    history: HistoryStatus
+    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ..., largest_partition: _Optional[bytes] = ..., busiest_partition: _Optional[bytes] = ..., history: _Optional[_Union[HistoryStatus, _Mapping]] = ...) -> None: ...
 
 class PeerProgress(_message.Message):
     __slots__ = ("node_id", "match_index", "last_contact_ms", "snapshot_in_flight")
@@ -810,7 +812,7 @@ class BackupChunk(_message.Message):
     def __init__(self, header: _Optional[_Union[BackupHeader, _Mapping]] = ..., records: _Optional[bytes] = ..., end: _Optional[_Union[RecordsSum, _Mapping]] = ...) -> None: ...
 
 class BackupHeader(_message.Message):
-    __slots__ = ("cluster_id", "generation", "term", "index", "version", "data_format", "memory_bytes", "shard")
+    __slots__ = ("cluster_id", "generation", "term", "index", "version", "data_format", "memory_bytes", "shard", "complete_at_ms")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -819,6 +821,7 @@ class BackupHeader(_message.Message):
     DATA_FORMAT_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
+    COMPLETE_AT_MS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     generation: int
     term: int
@@ -827,7 +830,8 @@ class BackupHeader(_message.Message):
     data_format: int
     memory_bytes: int
     shard: Shard
-    def __init__(self, cluster_id: _Optional[str] = ..., generation: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., version: _Optional[str] = ..., data_format: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., shard: _Optional[_Union[Shard, _Mapping]] = ...) -> None: ...
+    complete_at_ms: int
+    def __init__(self, cluster_id: _Optional[str] = ..., generation: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., version: _Optional[str] = ..., data_format: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., complete_at_ms: _Optional[int] = ...) -> None: ...
 
 class RecordsSum(_message.Message):
     __slots__ = ("records", "bytes", "digest")
@@ -970,7 +974,7 @@ class RecordRestoreRequest(_message.Message):
     def __init__(self, at_ms: _Optional[int] = ..., restored_from: _Optional[str] = ...) -> None: ...
 
 class Keyspace(_message.Message):
-    __slots__ = ("name", "number", "kind", "partition_depth", "shards", "quota_bytes", "state", "first_members", "backup", "first_index", "max_shards", "growth")
+    __slots__ = ("name", "number", "kind", "partition_depth", "shards", "quota_bytes", "state", "first_members", "backup", "first_index", "max_shards", "growth", "history")
     class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         TREE: _ClassVar[Keyspace.Kind]
@@ -995,6 +999,7 @@ class Keyspace(_message.Message):
     FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
     MAX_SHARDS_FIELD_NUMBER: _ClassVar[int]
     GROWTH_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
     name: str
     number: int
     kind: Keyspace.Kind
@@ -1007,7 +1012,30 @@ class Keyspace(_message.Message):
     first_index: int
     max_shards: int
     growth: Growth
-    def __init__(self, name: _Optional[str] = ..., number: _Optional[int] = ..., kind: _Optional[_Union[Keyspace.Kind, str]] = ..., partition_depth: _Optional[int] = ..., shards: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., state: _Optional[_Union[Keyspace.State, str]] = ..., first_members: _Optional[_Iterable[_Union[FirstMembers, _Mapping]]] = ..., backup: _Optional[str] = ..., first_index: _Optional[int] = ..., max_shards: _Optional[int] = ..., growth: _Optional[_Union[Growth, _Mapping]] = ...) -> None: ...
+    history: HistoryLimits
+    def __init__(self, name: _Optional[str] = ..., number: _Optional[int] = ..., kind: _Optional[_Union[Keyspace.Kind, str]] = ..., partition_depth: _Optional[int] = ..., shards: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., state: _Optional[_Union[Keyspace.State, str]] = ..., first_members: _Optional[_Iterable[_Union[FirstMembers, _Mapping]]] = ..., backup: _Optional[str] = ..., first_index: _Optional[int] = ..., max_shards: _Optional[int] = ..., growth: _Optional[_Union[Growth, _Mapping]] = ..., history: _Optional[_Union[HistoryLimits, _Mapping]] = ...) -> None: ...
+
+class HistoryLimits(_message.Message):
+    __slots__ = ("age_ms", "size_bytes")
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    age_ms: int
+    size_bytes: int
+    def __init__(self, age_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ...) -> None: ...
+
+class HistoryStatus(_message.Message):
+    __slots__ = ("limits", "used_bytes", "horizon_index", "horizon_ms", "is_cut_short")
+    LIMITS_FIELD_NUMBER: _ClassVar[int]
+    USED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    HORIZON_INDEX_FIELD_NUMBER: _ClassVar[int]
+    HORIZON_MS_FIELD_NUMBER: _ClassVar[int]
+    IS_CUT_SHORT_FIELD_NUMBER: _ClassVar[int]
+    limits: HistoryLimits
+    used_bytes: int
+    horizon_index: int
+    horizon_ms: int
+    is_cut_short: bool
+    def __init__(self, limits: _Optional[_Union[HistoryLimits, _Mapping]] = ..., used_bytes: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_cut_short: bool = ...) -> None: ...
 
 class Growth(_message.Message):
     __slots__ = ("split", "note", "failure", "ended_at_ms", "partition")

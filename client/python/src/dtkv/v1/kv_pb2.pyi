@@ -584,8 +584,221 @@ class TxnOpResult(_message.Message):
     node: Node
     def __init__(self, code: _Optional[_Union[Code, str]] = ..., node: _Optional[_Union[Node, _Mapping]] = ...) -> None: ...
 
+class Moment(_message.Message):
+    __slots__ = ("index", "time_ms")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    time_ms: int
+    def __init__(self, index: _Optional[int] = ..., time_ms: _Optional[int] = ...) -> None: ...
+
+class KeyState(_message.Message):
+    __slots__ = ("kind", "value", "gap", "index", "child_count")
+    class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        ABSENT: _ClassVar[KeyState.Kind]
+        VALUE: _ClassVar[KeyState.Kind]
+        DIRECTORY: _ClassVar[KeyState.Kind]
+        UNKNOWN: _ClassVar[KeyState.Kind]
+        TEMPORARY: _ClassVar[KeyState.Kind]
+    ABSENT: KeyState.Kind
+    VALUE: KeyState.Kind
+    DIRECTORY: KeyState.Kind
+    UNKNOWN: KeyState.Kind
+    TEMPORARY: KeyState.Kind
+    class Gap(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        NONE: _ClassVar[KeyState.Gap]
+        FORGOTTEN: _ClassVar[KeyState.Gap]
+        TOO_LARGE: _ClassVar[KeyState.Gap]
+    NONE: KeyState.Gap
+    FORGOTTEN: KeyState.Gap
+    TOO_LARGE: KeyState.Gap
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    GAP_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    CHILD_COUNT_FIELD_NUMBER: _ClassVar[int]
+    kind: KeyState.Kind
+    value: bytes
+    gap: KeyState.Gap
+    index: int
+    child_count: int
+    def __init__(self, kind: _Optional[_Union[KeyState.Kind, str]] = ..., value: _Optional[bytes] = ..., gap: _Optional[_Union[KeyState.Gap, str]] = ..., index: _Optional[int] = ..., child_count: _Optional[int] = ...) -> None: ...
+
+class Edit(_message.Message):
+    __slots__ = ("key", "before", "after")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    before: KeyState
+    after: KeyState
+    def __init__(self, key: _Optional[bytes] = ..., before: _Optional[_Union[KeyState, _Mapping]] = ..., after: _Optional[_Union[KeyState, _Mapping]] = ...) -> None: ...
+
+class ApplyRequest(_message.Message):
+    __slots__ = ("group_id", "edits", "session", "guard")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    EDITS_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    GUARD_FIELD_NUMBER: _ClassVar[int]
+    group_id: int
+    edits: _containers.RepeatedCompositeFieldContainer[Edit]
+    session: Session
+    guard: Guard
+    def __init__(self, group_id: _Optional[int] = ..., edits: _Optional[_Iterable[_Union[Edit, _Mapping]]] = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ...) -> None: ...
+
+class ApplyResponse(_message.Message):
+    __slots__ = ("code", "index", "key", "lowest_sequence")
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    LOWEST_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    code: Code
+    index: int
+    key: bytes
+    lowest_sequence: int
+    def __init__(self, code: _Optional[_Union[Code, str]] = ..., index: _Optional[int] = ..., key: _Optional[bytes] = ..., lowest_sequence: _Optional[int] = ...) -> None: ...
+
+class ListChangesRequest(_message.Message):
+    __slots__ = ("group_id", "key", "consistency", "limit", "continuation", "keys_only", "recursive", "removals_only", "check_removal")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    CONTINUATION_FIELD_NUMBER: _ClassVar[int]
+    KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    RECURSIVE_FIELD_NUMBER: _ClassVar[int]
+    REMOVALS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    CHECK_REMOVAL_FIELD_NUMBER: _ClassVar[int]
+    group_id: int
+    key: bytes
+    consistency: Consistency
+    limit: int
+    continuation: bytes
+    keys_only: bool
+    recursive: bool
+    removals_only: bool
+    check_removal: bool
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ..., recursive: bool = ..., removals_only: bool = ..., check_removal: bool = ...) -> None: ...
+
+class ListChangesResponse(_message.Message):
+    __slots__ = ("index", "changes", "continuation", "lag_ms", "horizon_index", "horizon_ms", "is_removal_too_large")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    CHANGES_FIELD_NUMBER: _ClassVar[int]
+    CONTINUATION_FIELD_NUMBER: _ClassVar[int]
+    LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    HORIZON_INDEX_FIELD_NUMBER: _ClassVar[int]
+    HORIZON_MS_FIELD_NUMBER: _ClassVar[int]
+    IS_REMOVAL_TOO_LARGE_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    changes: _containers.RepeatedCompositeFieldContainer[KeyChange]
+    continuation: bytes
+    lag_ms: int
+    horizon_index: int
+    horizon_ms: int
+    is_removal_too_large: bool
+    def __init__(self, index: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[KeyChange, _Mapping]]] = ..., continuation: _Optional[bytes] = ..., lag_ms: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_removal_too_large: bool = ...) -> None: ...
+
+class KeyChange(_message.Message):
+    __slots__ = ("key", "index", "time_ms", "author", "reason", "before", "after")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    index: int
+    time_ms: int
+    author: OwnerLabel
+    reason: str
+    before: KeyState
+    after: KeyState
+    def __init__(self, key: _Optional[bytes] = ..., index: _Optional[int] = ..., time_ms: _Optional[int] = ..., author: _Optional[_Union[OwnerLabel, _Mapping]] = ..., reason: _Optional[str] = ..., before: _Optional[_Union[KeyState, _Mapping]] = ..., after: _Optional[_Union[KeyState, _Mapping]] = ...) -> None: ...
+
+class GetAtRequest(_message.Message):
+    __slots__ = ("group_id", "key", "consistency", "moment")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    MOMENT_FIELD_NUMBER: _ClassVar[int]
+    group_id: int
+    key: bytes
+    consistency: Consistency
+    moment: Moment
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., moment: _Optional[_Union[Moment, _Mapping]] = ...) -> None: ...
+
+class ListAtRequest(_message.Message):
+    __slots__ = ("group_id", "key", "consistency", "limit", "continuation", "keys_only", "recursive", "moment")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    CONTINUATION_FIELD_NUMBER: _ClassVar[int]
+    KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    RECURSIVE_FIELD_NUMBER: _ClassVar[int]
+    MOMENT_FIELD_NUMBER: _ClassVar[int]
+    group_id: int
+    key: bytes
+    consistency: Consistency
+    limit: int
+    continuation: bytes
+    keys_only: bool
+    recursive: bool
+    moment: Moment
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ..., recursive: bool = ..., moment: _Optional[_Union[Moment, _Mapping]] = ...) -> None: ...
+
+class DiffRequest(_message.Message):
+    __slots__ = ("group_id", "key", "consistency", "limit", "continuation", "keys_only", "to")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    CONTINUATION_FIELD_NUMBER: _ClassVar[int]
+    KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    FROM_FIELD_NUMBER: _ClassVar[int]
+    TO_FIELD_NUMBER: _ClassVar[int]
+    group_id: int
+    key: bytes
+    consistency: Consistency
+    limit: int
+    continuation: bytes
+    keys_only: bool
+    to: Moment
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ..., to: _Optional[_Union[Moment, _Mapping]] = ..., **kwargs) -> None: ...
+
+class DiffResponse(_message.Message):
+    __slots__ = ("index", "edits", "continuation", "lag_ms")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    EDITS_FIELD_NUMBER: _ClassVar[int]
+    CONTINUATION_FIELD_NUMBER: _ClassVar[int]
+    LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    edits: _containers.RepeatedCompositeFieldContainer[Edit]
+    continuation: bytes
+    lag_ms: int
+    def __init__(self, index: _Optional[int] = ..., edits: _Optional[_Iterable[_Union[Edit, _Mapping]]] = ..., continuation: _Optional[bytes] = ..., lag_ms: _Optional[int] = ...) -> None: ...
+
+class ForgetHistoryRequest(_message.Message):
+    __slots__ = ("group_id", "key", "recursive")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    RECURSIVE_FIELD_NUMBER: _ClassVar[int]
+    group_id: int
+    key: bytes
+    recursive: bool
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., recursive: bool = ...) -> None: ...
+
+class ForgetHistoryResponse(_message.Message):
+    __slots__ = ("count",)
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    def __init__(self, count: _Optional[int] = ...) -> None: ...
+
 class Frame(_message.Message):
-    __slots__ = ("id", "group_id", "count", "ops", "consistency", "read", "timeout_ms", "generation", "shard_stamp")
+    __slots__ = ("id", "group_id", "count", "ops", "consistency", "read", "timeout_ms", "generation", "shard_stamp", "reason")
     ID_FIELD_NUMBER: _ClassVar[int]
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
@@ -595,6 +808,7 @@ class Frame(_message.Message):
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     SHARD_STAMP_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
     id: int
     group_id: int
     count: int
@@ -604,7 +818,8 @@ class Frame(_message.Message):
     timeout_ms: int
     generation: int
     shard_stamp: int
-    def __init__(self, id: _Optional[int] = ..., group_id: _Optional[int] = ..., count: _Optional[int] = ..., ops: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., read: bool = ..., timeout_ms: _Optional[int] = ..., generation: _Optional[int] = ..., shard_stamp: _Optional[int] = ...) -> None: ...
+    reason: str
+    def __init__(self, id: _Optional[int] = ..., group_id: _Optional[int] = ..., count: _Optional[int] = ..., ops: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., read: bool = ..., timeout_ms: _Optional[int] = ..., generation: _Optional[int] = ..., shard_stamp: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class FrameReply(_message.Message):
     __slots__ = ("id", "index", "results", "failure", "lag_ms", "generation", "lowest_sequence")
@@ -647,6 +862,7 @@ class Failure(_message.Message):
         QUOTA_EXCEEDED: _ClassVar[Failure.Reason]
         CROSS_PARTITION: _ClassVar[Failure.Reason]
         ABOVE_PARTITION: _ClassVar[Failure.Reason]
+        NO_HISTORY: _ClassVar[Failure.Reason]
     UNSPECIFIED: Failure.Reason
     NOT_LEADER: Failure.Reason
     GROUP_NOT_FOUND: Failure.Reason
@@ -666,6 +882,7 @@ class Failure(_message.Message):
     QUOTA_EXCEEDED: Failure.Reason
     CROSS_PARTITION: Failure.Reason
     ABOVE_PARTITION: Failure.Reason
+    NO_HISTORY: Failure.Reason
     REASON_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
@@ -869,7 +1086,7 @@ class WatchEventsResponse(_message.Message):
     def __init__(self, events: _Optional[_Iterable[_Union[WatchedEvent, _Mapping]]] = ..., cursor: _Optional[_Union[WatchCursor, _Mapping]] = ..., progress_interval_ms: _Optional[int] = ..., end: _Optional[_Union[WatchEnd, _Mapping]] = ...) -> None: ...
 
 class WatchedEvent(_message.Message):
-    __slots__ = ("kind", "key", "value", "dir", "index", "prev_index", "time_ms", "lock")
+    __slots__ = ("kind", "key", "value", "dir", "index", "prev_index", "time_ms", "lock", "more")
     KIND_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -878,6 +1095,7 @@ class WatchedEvent(_message.Message):
     PREV_INDEX_FIELD_NUMBER: _ClassVar[int]
     TIME_MS_FIELD_NUMBER: _ClassVar[int]
     LOCK_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
     kind: EventKind
     key: bytes
     value: bytes
@@ -886,7 +1104,8 @@ class WatchedEvent(_message.Message):
     prev_index: int
     time_ms: int
     lock: bool
-    def __init__(self, kind: _Optional[_Union[EventKind, str]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., dir: bool = ..., index: _Optional[int] = ..., prev_index: _Optional[int] = ..., time_ms: _Optional[int] = ..., lock: bool = ...) -> None: ...
+    more: bool
+    def __init__(self, kind: _Optional[_Union[EventKind, str]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., dir: bool = ..., index: _Optional[int] = ..., prev_index: _Optional[int] = ..., time_ms: _Optional[int] = ..., lock: bool = ..., more: bool = ...) -> None: ...
 
 class WatchEnd(_message.Message):
     __slots__ = ("code", "oldest_index", "latest_index")

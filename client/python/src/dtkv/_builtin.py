@@ -1,0 +1,127 @@
+"""gRPC on the sockets of asyncio. Unlike grpcio, it has no threads, so `fork` and gevent do it no harm."""
+
+import asyncio
+import base64
+import gzip
+import math
+import ssl
+import struct
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from typing import Self
+from urllib.parse import unquote
+
+from google.protobuf.message import DecodeError, Message
+from google.rpc.code_pb2 import Code
+
+from dtkv._channel import RESPONSE_BYTES_MAX, Endpoint, Headers, Metadata, Response, RpcError
+from dtkv._http2 import Http2, Stream
+
+# Whether a message is compressed, and its size.
+PREFIX = struct.Struct("!?I")
+
+
+class BuiltinChannel:
+    """A `Channel`."""
+
+    def __init__(self, http: Http2, headers: Metadata, compresses: bool) -> None:
+        self._http, self._headers, self._compresses = http, headers, compresses
+
+    @classmethod
+    async def open(cls, endpoint: Endpoint, tls: ssl.SSLContext | None, compresses: bool) -> Self:
+        http = Http2()
+        name = endpoint.host.rstrip(".") if tls else None
+        try:
+            await asyncio.get_running_loop().create_connection(
+                lambda: http, endpoint.ip, endpoint.port, ssl=tls, server_hostname=name
+            )
+            await http.wait_for_settings()
+        except OSError as error:
+            raise RpcError("UNAVAILABLE", f"cannot connect: {str(error) or type(error).__name__}") from None
+        except BaseException:
+            http.close()
+            raise
+        headers = (
+            (":method", "POST"),
+            (":scheme", "https" if tls else "http"),
+            (":authority", endpoint.address.encode("idna").decode()),
+            ("content-type", "application/grpc"),
+            ("te", "trailers"),
+            ("user-agent", "dtkv-python"),
+            ("grpc-encoding", "gzip" if compresses else "identity"),
+        )
+        return cls(http, headers, compresses)
+
+    @property
+    def is_open(self) -> bool:
+        return self._http.is_open
+
+    @property
+    def calls_max(self) -> int:
+        return self._http.streams_max
+
+    async def call(
+        self, path: str, request: Message, kind: type[Response], metadata: Metadata, timeout: float
+    ) -> tuple[Response, Headers]:
+        metadata += (("grpc-timeout", f"{max(math.ceil(timeout * 1000), 1)}m"),)
+        answer = None
+        try:
+            async with asyncio.timeout(timeout), aclosing(self.stream(path, request, kind, metadata)) as all:
+                async for answer in all:  # noqa: B007
+                    pass
+        except TimeoutError:
+            raise RpcError("DEADLINE_EXCEEDED", f"no answer within {timeout:.3g} s") from None
+        if not answer:
+            raise RpcError("INTERNAL", "the call has ended without a response")
+        return answer
+
+    async def stream(
+        self, path: str, request: Message, kind: type[Response], metadata: Metadata
+    ) -> AsyncGenerator[tuple[Response, Headers], None]:
+        body = request.SerializeToString()
+        if self._compresses:
+            body = gzip.compress(body, compresslevel=6)
+        headers = ((":path", path), *self._headers, *metadata)
+        stream = await self._http.request(headers, PREFIX.pack(self._compresses, len(body)) + body)
+        try:
+            while prefix := await self._http.read(stream, PREFIX.size):
+                if stream.headers.get(":status") != "200":
+                    break
+                yield await self._message(stream, prefix, kind), stream.headers
+            _check_status(stream.headers)
+        finally:
+            self._http.finish(stream)
+
+    async def close(self) -> None:
+        self._http.close()
+
+    async def _message(self, stream: Stream, prefix: bytes, kind: type[Response]) -> Response:
+        is_compressed, size = PREFIX.unpack(prefix)
+        if size > RESPONSE_BYTES_MAX:
+            raise RpcError("RESOURCE_EXHAUSTED", f"a response has {size} bytes; the limit is 20 MiB")
+        data = await self._http.read(stream, size)
+        if data is None:
+            _check_status(stream.headers)
+        if data is None or is_compressed:
+            raise RpcError("INTERNAL", "a response is incomplete, or compressed without our consent")
+        try:
+            return kind.FromString(data)
+        except DecodeError as error:
+            raise RpcError("INTERNAL", f"a response is damaged: {error}") from None
+
+
+def _check_status(headers: Headers) -> None:
+    status = headers.get("grpc-status")
+    if status == "0":
+        return
+    if status is None:
+        # From a proxy, or from another kind of server.
+        http_status = headers.get(":status")
+        name = "UNIMPLEMENTED" if http_status == "404" else "UNAVAILABLE"
+        raise RpcError(name, f"the answer is not gRPC, and has the HTTP status {http_status}")
+    names = {str(number): name for name, number in Code.items()}
+    try:
+        details = base64.b64decode(headers.get("grpc-status-details-bin", "") + "==")
+    except ValueError:
+        details = b""
+    raise RpcError(names.get(status, "UNKNOWN"), unquote(headers.get("grpc-message", "")), details)
