@@ -34,8 +34,8 @@ if TYPE_CHECKING:
 LOCAL, REMOTE = Address("127.0.0.1", 1), Address("node.invalid", 1)
 
 
-def put(key: str, value: str, more: bool = False) -> dtkv.Event:
-    event = pb.WatchedEvent(kind=pb.EVENT_PUT, key=key.encode(), value=value.encode(), more=more)
+def put(key: str, value: str, more: bool = False, index: int = 7) -> dtkv.Event:
+    event = pb.WatchedEvent(kind=pb.EVENT_PUT, key=key.encode(), value=value.encode(), more=more, index=index)
     return to_event(event, keys_only=False)
 
 
@@ -115,13 +115,13 @@ class LocalTest(unittest.IsolatedAsyncioTestCase):
         copy.apply(0, [put("b", "1")], pb.WatchCursor(index=7))
         copy.apply(0, [put("a", "2", more=True)], pb.WatchCursor(index=7, skip=1))
         self.assertEqual(copy.values, {"old": b"1"})
-        copy.apply(0, [put("b", "2")], pb.WatchCursor(index=7, skip=2))
+        copy.apply(0, [put("b", "2"), put("a", "3", more=True, index=8)], pb.WatchCursor(index=8, skip=1))
         self.assertEqual(copy.values, {"a": b"2", "b": b"2"})
 
     def test_a_goal_holds_across_a_split(self) -> None:
         goal = across((0, 1, 9), (1, 2, 20), (3, 2, 30))
-        self.assertFalse(_cursors.has_reached(across((0, 1, 9), (1, 1, 29)), goal))
-        self.assertTrue(_cursors.has_reached(across((0, 1, 9), (1, 1, 30)), goal))
+        self.assertFalse(_cursors.has_reached(across((0, 1, 9), (1, 1, 29)), goal, {}))
+        self.assertTrue(_cursors.has_reached(across((0, 1, 9), (1, 1, 30)), goal, {}))
 
     def test_each_event_has_a_cursor(self) -> None:
         events = [pb.WatchedEvent(index=index) for index in (5, 6, 6, 6)]

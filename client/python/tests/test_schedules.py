@@ -15,6 +15,7 @@ from google.rpc.status_pb2 import Status
 
 import dtkv
 from dtkv import _threads
+from dtkv._http2 import Http2
 from dtkv.v1 import kv_pb2 as pb
 from dtkv.v1.admin_pb2 import Keyspace, WhoAmIResponse
 
@@ -387,6 +388,17 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
                 await asyncio.sleep(0.05)
                 gc.collect()
         self.assertEqual((type(kept[0]), cache.connected), (dtkv.DidNotHappen, False))
+
+    async def test_a_client_that_is_dropped_closes_its_connection(self) -> None:
+        client = dtkv.aio.Client(self.address, credentials="", timeout=180)
+        self.answers = [pb.WriteResponse()]
+        await client.group(1).put("a", "1")
+        (http,) = (it for it in gc.get_objects() if type(it) is Http2 and it.is_open)
+        del client
+        async with asyncio.timeout(60):
+            while http.is_open:
+                gc.collect()
+                await asyncio.sleep(0.01)
 
     async def test_a_watch_resumes_lists_again_and_reports_its_end(self) -> None:
         event = pb.WatchedEvent(kind=pb.EVENT_PUT, key=b"a.b")

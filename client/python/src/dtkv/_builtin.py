@@ -7,7 +7,7 @@ import math
 import ssl
 import struct
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import Self
 from urllib.parse import unquote
 
@@ -26,6 +26,13 @@ class BuiltinChannel:
 
     def __init__(self, http: Http2, headers: Metadata, compresses: bool) -> None:
         self._http, self._headers, self._compresses = http, headers, compresses
+        self._loop = asyncio.get_running_loop()
+
+    def __del__(self) -> None:
+        # The loop would keep the socket of a client that was dropped without `close`.
+        if self._http.is_open:
+            with suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(self._http.close)
 
     @classmethod
     async def open(cls, endpoint: Endpoint, tls: ssl.SSLContext | None, compresses: bool) -> Self:

@@ -37,7 +37,8 @@ class Copy:
             return
         values, goal = self._staged
         _change(values, complete)
-        if not self._held and has_reached(cursor, goal):
+        # Under steady large writes, nearly every response ends within one, so later ones must not count.
+        if has_reached(cursor, goal, {shard: held[0].index for shard, held in self._held.items()}):
             self.values, self._staged = values, None
             self.version += 1
 

@@ -1,7 +1,7 @@
 """Positions of watches. As text, they are the same in the libraries for Go and Java."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from google.protobuf.empty_pb2 import Empty
@@ -56,11 +56,12 @@ def positions(cursor: Cursor) -> list[Position]:
     return [_position(field.data) for field in _fields(cursor) if field.field_number == 1]
 
 
-def has_reached(cursor: Cursor, goal: Cursor) -> bool:
-    """Shards may have split between the two, so it compares all that have keys in common."""
+def has_reached(cursor: Cursor, goal: Cursor, incomplete: Mapping[int, int]) -> bool:
+    """`incomplete` has the index of each shard's write that has arrived only in part."""
     targets = positions(goal)
+    # Shards may have split between the two, so it compares all that have keys in common.
     return all(
-        own.next_index >= target.next_index
+        incomplete.get(own.shard, own.next_index) >= target.next_index
         for own in positions(cursor)
         for target in targets
         if (own.shard ^ target.shard) % (1 << min(own.level, target.level)) == 0

@@ -53,6 +53,9 @@ class _Process:
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
         _threads.refuse_eventlet()
+        # Without the mutex, so that a signal handler can make calls too.
+        if self._loop:
+            return self._loop
         with self._mutex:
             if not self._loop:
                 selector = _Selector()
