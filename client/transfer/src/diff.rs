@@ -128,6 +128,11 @@ impl Diff {
         all.map(|(key, is_recursive)| Lookup { key: key.to_vec(), is_recursive }).collect()
     }
 
+    /// Whether [`Plan::atomic`] needs this node. Ask before [`Diff::see`] gets it.
+    pub fn needs(&self, node: &Node) -> bool {
+        !self.expiring.covers(&node.key) && (self.options.prune || !self.at_or_below(&node.key).is_empty())
+    }
+
     /// Compares the next node, in the order of a recursive listing.
     ///
     /// # Errors

@@ -49,7 +49,8 @@ impl Spooled {
 }
 
 impl Difference {
-    fn between(old: &[u8], new: &[u8]) -> Difference {
+    /// Compares two values that differ.
+    pub fn between(old: &[u8], new: &[u8]) -> Difference {
         let offset = old.iter().zip(new).take_while(|(a, b)| a == b).count();
         let ends = old[offset..].iter().rev().zip(new[offset..].iter().rev());
         let equal_end = ends.take_while(|(a, b)| a == b).count();

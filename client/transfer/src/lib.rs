@@ -3,6 +3,7 @@
 //! To import, [`read()`] a file into a [`Document`], show the nodes of the store to a [`Diff`], and apply its [`Plan`].
 //! To export, pass a listing to an [`Exporter`].
 
+mod atomic;
 mod diff;
 mod difference;
 mod document;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod atomic;
 mod diff;
 mod documents;
 mod export;
