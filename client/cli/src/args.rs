@@ -5,9 +5,11 @@ mod backup;
 mod bench;
 mod credentials;
 mod flood;
+mod history;
 mod integrity;
 mod keys;
 mod keyspace;
+mod moment;
 mod owners;
 mod programs;
 mod rebalance;
@@ -22,9 +24,11 @@ pub use backup::{BackupArgs, BackupCommand, CreateArgs, KeepArgs, ReviveArgs, St
 pub use bench::{Api, BenchArgs, BenchCommand, GroupChoice, Operation};
 pub use credentials::{CertCommand, Leaf, TokenArgs};
 pub use flood::{Flood, FloodArgs};
+pub use history::{CopyArgs, DiffArgs, HistoryArgs, HistoryCommand, RollbackArgs, StepArgs};
 pub use integrity::{RepairArgs, SetAsideCommand};
 pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 pub use keyspace::KeyspaceCommand;
+pub use moment::When;
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, Partition, TtlArgs, TxnArgs};
 pub use programs::{OnChange, Pace, RenderArgs, RunArgs};
 pub use rebalance::{PlanArgs, RebalanceArgs};
@@ -126,6 +130,9 @@ pub struct Global {
     /// Owner of temporary nodes: a name, or an id of 32 hex digits; random unless given
     #[arg(long, global = true, env = "DTKV_OWNER", hide_env_values = true, value_name = "NAME")]
     pub owner: Option<Owner>,
+    /// Why you change keys; the history and the audit show it
+    #[arg(long, global = true, env = "DTKV_REASON", hide_env_values = true, value_name = "TEXT")]
+    pub reason: Option<String>,
     /// Configuration file
     #[arg(long, global = true, env = "DTKV_CONFIG", hide_env_values = true, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -146,6 +153,7 @@ Examples:
   dtkv put -p app.db.url postgres://db/app
   dtkv put config.site @site.json
   echo -n secret | dtkv put token -
+  dtkv put app.db.url postgres://db-2/app --reason 'move to the new primary'
   dtkv put node.a up --ttl 30s --owner web-1
   dtkv put user.alice hello --if-index 4711")]
     Put(PutArgs),
@@ -159,6 +167,7 @@ keys are shown as a table; those of one partition or group are read at one point
 Examples:
   dtkv get user.alice
   dtkv get user.alice --meta
+  dtkv get user.alice --at 2h
   dtkv get blob --raw > blob.bin
   dtkv get user.alice user.bob -o json
   dtkv get user.alice --consistency stale")]
@@ -172,6 +181,7 @@ Examples:
   dtkv ls
   dtkv ls user -l
   dtkv ls user -r --keys-only
+  dtkv ls user --at 'yesterday 16:59'
   dtkv ls user --limit 100 --continue 757365722e62")]
     Ls(LsArgs),
     /// Remove values and directories
@@ -179,6 +189,8 @@ Examples:
 A directory must be empty, unless -r removes everything below it. A missing key is exit code 1, or
 0 with -f. Above the partitions of a keyspace, -r removes partition by partition, not in one step.
 It skips the partitions that the store refuses, so it can fail after it has removed others.
+
+If the keyspace keeps a history that cannot hold a directory, -r warns, and asks at a terminal.
 
 Examples:
   dtkv rm user.alice
@@ -206,6 +218,18 @@ Examples:
   dtkv cas leader --expect node-1 --set node-2
   dtkv cas leader --index 4711 --delete")]
     Cas(CasArgs),
+    /// Copy a value or a directory, in one step
+    #[command(after_help = history::CP_HELP)]
+    Cp(CopyArgs),
+    /// Move or rename a value or a directory, in one step
+    #[command(after_help = history::MV_HELP)]
+    Mv(CopyArgs),
+    /// Show who has changed a key, when and why
+    History(HistoryArgs),
+    /// Show how keys differ between two moments
+    Diff(DiffArgs),
+    /// Return keys to an earlier moment, in one step
+    Rollback(RollbackArgs),
     /// Watch a key and print what changes, until interrupted
     #[command(after_help = "\
 Prints the current state of KEY, and the new state after each change. A directory changes whenever
@@ -303,6 +327,7 @@ Environment of the command:
   DTKV_KEYSPACE       the keyspace of the lock, if it is in one
   DTKV_GROUP          otherwise its group, in place of an inherited DTKV_KEYSPACE
   DTKV_CREDENTIALS    the directory of credentials, if one was named
+  DTKV_REASON         the text of --reason, if there is one
 
 Exit codes: that of the command, 128 + N if signal N ended it, and
   123  the lock was lost and the command was stopped
@@ -422,7 +447,7 @@ Examples:
     #[command(after_help = "\
 The same commands work without dtkv in front, with words quoted as in dtkv batch. `use carts`
 selects a keyspace and `use 7` a group (`use -K 7` is the keyspace of that name). `help` lists the
-commands, `exit` or Ctrl-D ends the shell. The history is in ~/.local/state/dtkv/history.
+commands, `exit` or Ctrl-D ends the shell. Typed lines are kept in ~/.local/state/dtkv/history.
 
 Examples:
   dtkv -K config shell

@@ -78,6 +78,7 @@ impl Context {
             .unwrap_or_else(|| client.group(self.settings.group))
             .with_consistency(self.settings.freshness.into())
             .with_timeout(self.settings.timeout)
+            .with_reason(&self.settings.reason)
     }
 
     /// The selected group, for writes with this guard if there is one.

@@ -1,6 +1,8 @@
 //! Prints answers: each report renders itself as text for people, or as JSON.
 
+pub mod edits;
 pub mod keys;
+pub mod progress;
 
 pub use dtkv_cli::report::{Layout, Report, render, write};
 pub use dtkv_client::text::{age, count, count_of, nodes, pairs, size, table};
@@ -73,6 +75,14 @@ fn visible(text: &str) -> String {
 
 fn is_shown_as_it_is(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes).is_ok_and(|text| visible(text) == text)
+}
+
+/// One word for a shell. An ordinary one gets no quotes, so that it also works between the user's own.
+pub fn shell_word(text: &str) -> String {
+    if text.chars().all(|c| c.is_alphanumeric() || "/._-+@:".contains(c)) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 pub fn hex(bytes: &[u8]) -> String {

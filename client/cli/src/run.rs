@@ -3,8 +3,8 @@
 use crate::args::{BenchArgs, BenchCommand, Cli, Command};
 use crate::commands::credentials::{cert, token, whoami};
 use crate::commands::{
-    self, admin, backup, batch, bench, console, export, import, keys, lock, overview, owners, render, shell,
-    txn, watch,
+    self, admin, backup, batch, bench, console, copy, export, history, import, keys, lock, overview, owners,
+    render, shell, txn, watch,
 };
 use crate::context::Context;
 use crate::settings::{File, Settings, home};
@@ -109,6 +109,11 @@ pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
         Command::Rm(args) => Box::pin(keys::rm(context, args)),
         Command::Mkdir(args) => Box::pin(keys::mkdir(context, args)),
         Command::Cas(args) => Box::pin(keys::cas(context, args)),
+        Command::Cp(args) => Box::pin(copy::run(context, args, false)),
+        Command::Mv(args) => Box::pin(copy::run(context, args, true)),
+        Command::History(args) => Box::pin(history::run(context, args)),
+        Command::Diff(args) => Box::pin(history::diff::run(context, args)),
+        Command::Rollback(args) => Box::pin(history::rollback::run(context, args)),
         Command::Watch(args) => Box::pin(watch::run(context, args)),
         Command::Batch(args) => Box::pin(batch::run(context, args)),
         Command::Import(args) => Box::pin(import::run(context, args)),

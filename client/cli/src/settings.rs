@@ -111,6 +111,8 @@ pub struct Settings {
     pub layout: Layout,
     /// Client id; None = random.
     pub owner: Option<crate::args::Owner>,
+    /// Why keys are written; empty = not given.
+    pub reason: String,
 }
 
 impl Settings {
@@ -127,6 +129,7 @@ impl Settings {
             freshness: file.consistency.unwrap_or_default(),
             layout: file.output.unwrap_or_default(),
             owner: None,
+            reason: String::new(),
         };
         defaults.with(global)
     }
@@ -152,10 +155,11 @@ impl Settings {
             freshness: global.consistency.unwrap_or(self.freshness),
             layout: global.output.unwrap_or(self.layout),
             owner: global.owner.clone().or_else(|| self.owner.clone()),
+            reason: global.reason.clone().unwrap_or_else(|| self.reason.clone()),
         }
     }
 
-    /// Flags that give another process the same settings, except owner and credentials.
+    /// Flags that give another process the same settings, except owner, reason and credentials.
     pub fn flags(&self) -> Vec<String> {
         let mut flags = vec![
             format!("--endpoints={}", self.endpoints.join(",")),

@@ -1,5 +1,6 @@
 //! Arguments of the commands for keys.
 
+use super::moment::{When, parse_moment};
 use super::owners::Guarded;
 use super::values::{self, Rooted, parse_duration};
 use clap::Args;
@@ -42,6 +43,10 @@ pub struct GetArgs {
     /// Also show kind, indexes and times
     #[arg(short, long)]
     pub meta: bool,
+    /// Read the history at this moment: an age (2h), a time (16:59, 2026-03-01T09:00Z) or an index
+    #[arg(long, value_parser = parse_moment, allow_hyphen_values = true)]
+    #[arg(value_name = "MOMENT", conflicts_with = "meta")]
+    pub at: Option<When>,
 }
 
 #[derive(Args, Debug)]
@@ -64,6 +69,10 @@ pub struct LsArgs {
     /// Continue a listing that --limit ended
     #[arg(long = "continue", value_name = "TOKEN", value_parser = values::parse_hex)]
     pub continuation: Option<bytes::Bytes>,
+    /// Read the history at this moment: an age (2h), a time (16:59, 2026-03-01T09:00Z) or an index
+    #[arg(long, value_parser = parse_moment, allow_hyphen_values = true)]
+    #[arg(value_name = "MOMENT", conflicts_with = "long")]
+    pub at: Option<When>,
 }
 
 #[derive(Args, Debug)]
@@ -77,6 +86,9 @@ pub struct RmArgs {
     /// Ignore missing keys
     #[arg(short, long)]
     pub force: bool,
+    /// Do not ask if the history cannot hold what -r removes
+    #[arg(short, long)]
+    pub yes: bool,
     /// Only if the last change of the node was at this index
     #[arg(long, value_name = "UPDATE_INDEX")]
     pub if_index: Option<u64>,

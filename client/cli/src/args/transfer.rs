@@ -1,6 +1,7 @@
 //! Arguments of `import` and `export`.
 
-use super::values::Rooted;
+use super::moment::{When, parse_moment};
+use super::values::{Rooted, parse_named_key};
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use dtkv_transfer::Format;
@@ -10,18 +11,15 @@ fn one_of(formats: &[Format]) -> impl TypedValueParser<Value = Format> + use<> {
         .try_map(|name| name.parse::<Format>())
 }
 
-/// An unset variable in a script must not make `--prune` clear the root.
-fn directory(text: &str) -> Result<Rooted, String> {
-    let key = text.parse::<Rooted>().ok().filter(|_| !text.is_empty());
-    key.ok_or_else(|| "the key is empty; write . for the root".to_owned())
-}
-
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Checks the whole file, compares it with the store, and writes only what differs. An import is not
-atomic; after an interruption, run it again. Values keep the text that was written, and can be
+Checks the whole file, compares it with the store, and writes only what differs. It goes in
+batches; after an interruption, run it again. Values keep the text that was written, and can be
 empty. Dots and blanks in names are escaped (node%2Eexample), and a key that also has children
 keeps its value in the child %value.
+
+--atomic shows the changes, asks, and writes them in one step, or not at all if one of the keys has
+changed meanwhile. One step covers one partition, 10,000 written keys and 4 MiB.
 
 The documents of a YAML or properties file are merged as Spring Boot does it, for the profiles of
 --profile, or else those that the file activates.
@@ -33,6 +31,7 @@ Examples:
   dtkv import application.yaml --under app --dry-run
   dtkv import application.yaml --under app --separator . --profile prod,eu
   dtkv import app.jsonl --under app --prune --yes
+  dtkv import app.yaml --under app --prune --atomic --yes --reason 'release 42'
   dtkv import defaults.env --under app --if-absent
   dtkv import etcd.json --strip-prefix /
   consul kv export | dtkv import -")]
@@ -40,7 +39,7 @@ pub struct ImportArgs {
     /// File to read; - = standard input
     pub file: String,
     /// Directory that gets the keys; . is the root
-    #[arg(long, default_value = ".", value_parser = directory, value_name = "KEY")]
+    #[arg(long, default_value = ".", value_parser = parse_named_key, value_name = "KEY")]
     pub under: Rooted,
     /// Format of the file; recognized by its name and content unless given
     #[arg(long, value_parser = one_of(&Format::ALL))]
@@ -51,7 +50,10 @@ pub struct ImportArgs {
     /// Remove the permanent keys below --under that the file does not have
     #[arg(long)]
     pub prune: bool,
-    /// Do not ask before --prune removes keys
+    /// Write everything in one step, so that readers never see a part of it
+    #[arg(long)]
+    pub atomic: bool,
+    /// Do not ask before --prune removes keys, or before --atomic writes
     #[arg(short, long)]
     pub yes: bool,
     /// Create missing keys, but overwrite none
@@ -81,12 +83,13 @@ pub struct ImportArgs {
 #[command(after_help = "\
 Writes to standard output, with keys relative to KEY. Only jsonl holds every tree exactly. If
 another format cannot hold a value, a note names its key and the exit code is 1. Temporary nodes
-and locks are left out. Pages are read one after another, so an export is not a snapshot.
+and locks are left out. Pages are read one after another, so only an export with --at is a snapshot.
 
 Examples:
   dtkv export app --format yaml --lists
   dtkv -K config export --format jsonl > config.jsonl
   dtkv export app.db --format env > db.env
+  dtkv export app --at 2026-03-01T09:00Z
   dtkv export --separator /")]
 pub struct ExportArgs {
     /// Directory or value; the root if omitted
@@ -104,4 +107,7 @@ pub struct ExportArgs {
     /// In json and yaml, write a directory with exactly the children 0 to n, or with none, as a list
     #[arg(long, conflicts_with_all = ["separator", "prefix"])]
     pub lists: bool,
+    /// Read the history at this moment: an age (2h), a time (16:59, 2026-03-01T09:00Z) or an index
+    #[arg(long, value_parser = parse_moment, allow_hyphen_values = true, value_name = "MOMENT")]
+    pub at: Option<When>,
 }

@@ -74,6 +74,12 @@ impl FromStr for Rooted {
     }
 }
 
+/// An unset variable in a script must not make a command change or clear the root.
+pub fn parse_named_key(text: &str) -> Result<Rooted, String> {
+    let key = text.parse::<Rooted>().ok().filter(|_| !text.is_empty());
+    key.ok_or_else(|| "the key is empty; write . for the root".to_owned())
+}
+
 /// Writes a duration so that [`parse_duration`] can read it.
 pub fn write_duration(time: Duration) -> String {
     format!("{}s", time.as_secs_f64())

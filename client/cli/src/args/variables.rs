@@ -5,6 +5,7 @@ use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory, Error, FromArgMatches};
+use dtkv_client::history::REASON_BYTES_MAX;
 use std::cmp::Ordering;
 use std::ffi::OsString;
 
@@ -28,6 +29,7 @@ fn parse_from(words: &[OsString]) -> Result<Cli, Error> {
 /// Leaves at most one of keyspace and group: the flag, if the other comes from a variable.
 pub fn read(matches: &ArgMatches) -> Result<Cli, Error> {
     let mut cli = Cli::from_arg_matches(matches)?;
+    check_reason(cli.global.reason.as_deref().unwrap_or_default(), matches)?;
     let (Some(keyspace), Some(group)) = (matches.value_source("keyspace"), matches.value_source("group"))
     else {
         return Ok(cli);
@@ -44,6 +46,17 @@ pub fn read(matches: &ArgMatches) -> Result<Cli, Error> {
         }
     }
     Ok(cli)
+}
+
+/// A parser of values would repeat the whole text in its error.
+fn check_reason(reason: &str, matches: &ArgMatches) -> Result<(), Error> {
+    if reason.len() <= REASON_BYTES_MAX {
+        return Ok(());
+    }
+    let is_typed = matches.value_source("reason") == Some(ValueSource::CommandLine);
+    let (name, bytes) = (if is_typed { "--reason" } else { "DTKV_REASON" }, reason.len());
+    let message = format!("{name} has {bytes} bytes, and the limit is {REASON_BYTES_MAX}; shorten it\n");
+    Err(Error::raw(ErrorKind::ValueValidation, message))
 }
 
 /// Treats empty variables as unset, because compose files and CI systems set such.

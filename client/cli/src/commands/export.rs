@@ -1,6 +1,7 @@
 //! `dtkv export`.
 
-use crate::args::ExportArgs;
+use super::history::name_moment;
+use crate::args::{ExportArgs, When};
 use crate::context::Context;
 use crate::output::{count, show};
 use dtkv_cli::error::CommandError;
@@ -12,9 +13,14 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use std::io::{self, BufWriter};
 
 pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandError> {
-    let ExportArgs { key, format, separator, prefix, lists } = args;
+    let ExportArgs { key, format, separator, prefix, lists, at } = args;
     let group = context.group();
-    let top = group.get(&key.0).await?.ok_or_else(|| Error::refused(Code::NotFound).context(&key.0))?;
+    name_moment(at);
+    let top = match at {
+        Some(at) => group.get_at(&key.0, at.into()).await?,
+        None => group.get(&key.0).await?,
+    };
+    let top = top.ok_or_else(|| Error::refused(Code::NotFound).context(&key.0))?;
     let options =
         ExportOptions { format, under: key.0.into_bytes(), separator, prefix: prefix.unwrap_or_default() };
     let to = BufWriter::new(io::stdout());
@@ -22,7 +28,7 @@ pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandErr
         true => Exporter::with_lists(to, options).map_err(|error| CommandError::usage(error.to_string()))?,
         false => Exporter::new(to, options)?,
     };
-    let mut nodes = tree(&group, top);
+    let mut nodes = tree(&group, top, at);
     let cut = |error| CommandError::from(error).then("The output is incomplete; export again.");
     let mut written = Ok(());
     while written.is_ok()
@@ -44,10 +50,13 @@ pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandErr
     Ok(Exit::Done)
 }
 
-/// A node and everything below it.
-pub fn tree(group: &Group, top: Node) -> impl Stream<Item = Result<Node, Error>> + Unpin {
+/// A node and everything below it, now or at an earlier moment.
+pub fn tree(group: &Group, top: Node, at: Option<When>) -> impl Stream<Item = Result<Node, Error>> + Unpin {
     let options = ListOptions { recursive: true, ..ListOptions::default() };
-    let below = top.dir.then(|| group.list_all(&top.key, options));
+    let below = top.dir.then(|| match at {
+        Some(at) => group.list_all_at(&top.key, at.into(), options).left_stream(),
+        None => group.list_all(&top.key, options).right_stream(),
+    });
     stream::iter([Ok(top)]).chain(stream::iter(below).flatten())
 }
 

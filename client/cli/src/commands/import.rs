@@ -1,26 +1,34 @@
 //! `dtkv import`: reads a file, compares it with the store, and applies the difference.
 
 mod apply;
-mod progress;
+mod atomic;
 mod quota;
 mod report;
 
 use super::admin::confirm::confirm;
 use super::export::{print_notes, tree};
-use crate::args::ImportArgs;
+use super::step::Step;
+use crate::args::{ImportArgs, StepArgs};
 use crate::context::Context;
 use crate::input::source;
-use crate::output::count;
+use crate::output::progress::Progress;
+use crate::output::{count, show};
 use apply::Order;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::v1::{Code, failure::Reason};
-use dtkv_client::{Consistency, Error, Group};
+use dtkv_client::{Consistency, Error, Group, Node};
 use dtkv_transfer::{Diff, DiffOptions, Document, Lookup, Plan, ReadOptions};
 use futures::TryStreamExt;
-use progress::Progress;
 use quota::Quota;
 use report::Report;
+use std::io::BufRead;
+
+struct Comparison {
+    plan: Plan,
+    /// The nodes that `--atomic` needs.
+    seen: Vec<Node>,
+}
 
 pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandError> {
     // The store lets an owner remove its temporary nodes, and a key can become one after the comparison.
@@ -30,14 +38,21 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
         context.group()
     };
     let group = group.with_consistency(Consistency::Linearizable).with_empty_values();
-    let document = read(&args)?;
+    let file = args.atomic.then(|| atomic::read_file(&args)).transpose()?;
+    let document = match &file {
+        Some(file) => read(&args, &file[..])?,
+        None => read(&args, source::open(&args.file)?)?,
+    };
     let format = document.format().name();
     let keyspace = group.keyspace().await?.unwrap_or_default();
-    let plan = compare(&group, document, keyspace.partition_depth, &args).await?;
-    let mut report = Report::new(&plan, format, args.dry_run);
-    report.quota = quota::compare(context, &keyspace, &plan, &args, &mut report.notes).await;
+    let depth = keyspace.partition_depth;
+    let comparison = compare(&group, document, depth, &args).await?;
+    let one_step = args.atomic.then(|| atomic::plan(&comparison, depth)).transpose()?;
+    let plan = &comparison.plan;
+    let mut report = Report::new(plan, format, args.dry_run);
+    report.quota = quota::compare(context, &keyspace, plan, &args, &mut report.notes).await;
     let order = report.quota.as_ref().map_or(Ok(Order::Usual), Quota::order);
-    if context.is_for_people() && (args.dry_run || order.is_ok()) {
+    if context.is_for_people() && (args.dry_run || order.is_ok() && !args.atomic) {
         report.print_changes()?;
     }
     print_notes(&report.notes);
@@ -46,17 +61,26 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
         return order.map(|_| Exit::Done);
     }
     let order = order?;
-    if report.counts.removed > 0 {
-        let under = if args.under.0.is_empty() { "the root" } else { &args.under.0 };
-        let keys = count(report.counts.removed, "key");
-        confirm(args.yes, &format!("--prune will remove {keys} below {under} in {group}."))?;
+    if let Some((plan, file)) = one_step.as_ref().zip(file.as_ref()) {
+        let title = format!("import of {}", show(args.file.as_bytes()));
+        let flags = StepArgs { yes: args.yes, ..StepArgs::default() };
+        let step = Step { context, group: &group, args: &flags, title, plan };
+        report.index = step.run(atomic::plan_again(&group, file, depth, &args)).await?.index;
+    } else {
+        confirm_removals(&group, report.counts.removed, &args)?;
+        report.counts = apply::run(&group, plan, args.if_absent, order).await?;
     }
-    report.counts = apply::run(&group, &plan, args.if_absent, order).await?;
     report.print(context.settings.layout)?;
     Ok(Exit::Done)
 }
 
-fn read(args: &ImportArgs) -> Result<Document, CommandError> {
+fn confirm_removals(group: &Group, removed: usize, args: &ImportArgs) -> Result<(), CommandError> {
+    let under = if args.under.0.is_empty() { "the root" } else { &args.under.0 };
+    let keys = count(removed, "key");
+    confirm(args.yes || removed == 0, &format!("--prune will remove {keys} below {under} in {group}."))
+}
+
+fn read(args: &ImportArgs, from: impl BufRead) -> Result<Document, CommandError> {
     let options = ReadOptions {
         file_name: args.file.clone(),
         format: args.format,
@@ -68,7 +92,6 @@ fn read(args: &ImportArgs) -> Result<Document, CommandError> {
         document: args.document,
         ..ReadOptions::default()
     };
-    let from = source::open(&args.file)?;
     let bytes = std::fs::metadata(&args.file).map_or(0, |file| file.len());
     options
         .check_size(bytes)
@@ -85,7 +108,7 @@ async fn compare(
     document: Document,
     partition_depth: u32,
     args: &ImportArgs,
-) -> Result<Plan, CommandError> {
+) -> Result<Comparison, CommandError> {
     let options = DiffOptions { prune: args.prune, if_absent: args.if_absent, partition_depth };
     let mut diff = Diff::new(document, options).map_err(|error| invalid(args, &error))?;
     if args.dry_run {
@@ -93,14 +116,21 @@ async fn compare(
     }
     let conflict = |error| CommandError { exit: Exit::Refused, ..invalid(args, &error) };
     let mut progress = Progress::new("compared", None);
-    for Lookup { key, is_recursive } in diff.lookups() {
+    let (lookups, mut seen) = (diff.lookups(), Vec::new());
+    let mut see = |node: &Node| {
+        if args.atomic && diff.needs(node) {
+            atomic::keep(&mut seen, node)?;
+        }
+        diff.see(node).map_err(conflict)
+    };
+    for Lookup { key, is_recursive } in lookups {
         match group.get(&key).await {
             Ok(None) => {}
-            Ok(Some(node)) if !is_recursive => diff.see(&node).map_err(conflict)?,
+            Ok(Some(node)) if !is_recursive => see(&node)?,
             Ok(Some(top)) => {
-                let mut nodes = tree(group, top);
+                let mut nodes = tree(group, top, None);
                 while let Some(node) = nodes.try_next().await? {
-                    diff.see(&node).map_err(conflict)?;
+                    see(&node)?;
                     progress.add(1);
                 }
             }
@@ -109,7 +139,7 @@ async fn compare(
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(diff.finish())
+    Ok(Comparison { plan: diff.finish(), seen })
 }
 
 fn is_forbidden(error: &Error) -> bool {

@@ -1,9 +1,10 @@
 //! The commands for keys: put, get, ls, rm, mkdir and cas.
 
-use crate::args::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
+use super::history::{name_moment, removal};
+use crate::args::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs, When};
 use crate::context::Context;
 use crate::input::source;
-use crate::output::keys::{Done, Listing, NodeReport, Read};
+use crate::output::keys::{Done, Listing, NodeReport, NodeView, Read};
 use crate::output::{self, Report};
 use bytes::Bytes;
 use dtkv_cli::error::CommandError;
@@ -41,7 +42,11 @@ pub async fn put(context: &Context, args: PutArgs) -> Result<Exit, CommandError>
 }
 
 pub async fn get(context: &Context, args: GetArgs) -> Result<Exit, CommandError> {
-    let reads = read_all(context, &args).await?;
+    name_moment(args.at.filter(|_| context.is_for_people()));
+    let reads = match args.at {
+        Some(at) => read_past(context, &args, at).await?,
+        None => read_all(context, &args).await?,
+    };
     let missing = reads.iter().any(|read| read.node.is_none());
     let report = NodeReport { reads: &reads, meta: args.meta };
     let is_for_a_pipe = context.is_for_people() && !std::io::stdout().is_terminal();
@@ -54,7 +59,11 @@ pub async fn get(context: &Context, args: GetArgs) -> Result<Exit, CommandError>
     }
     if context.is_for_people() {
         for read in reads.iter().filter(|read| read.node.is_none()) {
-            eprintln!("dtkv: NOT_FOUND: no node has the key {}; check the key, or create it first", read.key);
+            let (verb, advice) = match args.at {
+                Some(_) => ("had", "dtkv history shows when it existed"),
+                None => ("has", "check the key, or create it first"),
+            };
+            eprintln!("dtkv: NOT_FOUND: no node {verb} the key {}; {advice}", read.key);
             hint_at_slashes(&read.key);
         }
     }
@@ -77,6 +86,14 @@ async fn read_all(context: &Context, args: &GetArgs) -> Result<Vec<Read>, Comman
     Ok(reads)
 }
 
+async fn read_past(context: &Context, args: &GetArgs, at: When) -> Result<Vec<Read>, CommandError> {
+    let (group, mut reads) = (context.group(), Vec::new());
+    for key in &args.keys {
+        reads.push(Read::past(&key.0, at, group.get_at(&key.0, at.into()).await?));
+    }
+    Ok(reads)
+}
+
 /// Scripts get no hint, because some take any error output for a failure.
 fn hint_at_slashes(key: &str) {
     if let Some(hint) = slash_hint(key.as_bytes()).filter(|_| std::io::stderr().is_terminal()) {
@@ -86,7 +103,9 @@ fn hint_at_slashes(key: &str) {
 
 pub async fn ls(context: &Context, args: LsArgs) -> Result<Exit, CommandError> {
     let group = context.group();
-    let mut listing = Listing { long: args.long, keys_only: args.keys_only, ..Listing::default() };
+    name_moment(args.at.filter(|_| context.is_for_people()));
+    let mut listing =
+        Listing { at: args.at, long: args.long, keys_only: args.keys_only, ..Listing::default() };
     let mut options = ListOptions {
         limit: 0,
         keys_only: args.keys_only,
@@ -95,10 +114,16 @@ pub async fn ls(context: &Context, args: LsArgs) -> Result<Exit, CommandError> {
     };
     loop {
         options.limit = args.limit.map_or(0, |limit| limit - listing.nodes.len() as u32);
-        let page = group.list(&args.dir.0, options.clone()).await?;
+        let page = match args.at {
+            Some(at) => group.list_at(&args.dir.0, at.into(), options.clone()).await?,
+            None => group.list(&args.dir.0, options.clone()).await?,
+        };
         listing.index = page.index;
         listing.lag_ms = page.lag_ms;
-        listing.nodes.extend(context.views(page.nodes, args.long).await);
+        match args.at {
+            Some(_) => listing.nodes.extend(page.nodes.into_iter().map(NodeView::past)),
+            None => listing.nodes.extend(context.views(page.nodes, args.long).await),
+        }
         options.continuation = page.continuation.clone();
         let is_full = args.limit.is_some_and(|limit| listing.nodes.len() as u32 >= limit);
         if is_full || page.continuation.is_none() {
@@ -108,7 +133,9 @@ pub async fn ls(context: &Context, args: LsArgs) -> Result<Exit, CommandError> {
     }
     context.print(&listing)?;
     if let (true, Some(token)) = (context.is_for_people(), &listing.continuation) {
-        eprintln!("dtkv: there are more nodes; to continue, add --continue {token}");
+        // An age would mean a later moment next time.
+        let at = args.at.map(|at| format!(", with --at {}", at.word())).unwrap_or_default();
+        eprintln!("dtkv: there are more nodes; to continue, add --continue {token}{at}");
     }
     Ok(Exit::Done)
 }
@@ -118,6 +145,9 @@ pub async fn rm(context: &Context, args: RmArgs) -> Result<Exit, CommandError> {
     let options = RemoveOptions { recursive: args.recursive, expect_index: args.if_index };
     // No condition could hold for all partitions.
     let may_span = args.recursive && args.if_index.is_none() && args.guarded.guard.is_none();
+    if args.recursive {
+        removal::warn(&group, &args.keys, args.yes).await?;
+    }
     let mut exit = Exit::Done;
     for key in &args.keys {
         let (removed, partitions) = match group.remove_with(key, options).await {

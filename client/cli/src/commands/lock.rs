@@ -20,6 +20,7 @@ const LOST: Exit = Exit::Program(123);
 const NOT_GRANTED: Exit = Exit::Program(124);
 /// How long remaining processes may take to end after the command, before a message names them.
 const PATIENCE: Duration = Duration::from_secs(1);
+const REASON: &str = "DTKV_REASON";
 
 /// The result if the keeper was killed.
 #[cfg(target_os = "linux")]
@@ -149,6 +150,7 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
     command
         .envs(context.settings.owner.as_ref().map(|owner| ("DTKV_OWNER", owner.to_string())))
         .envs(context.settings.credentials.variable())
+        .envs(reason_variable(&context.settings))
         .args(arguments)
         .env("DTKV_LOCK", &args.key)
         .env("DTKV_FENCING_TOKEN", number.to_string())
@@ -160,6 +162,12 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
         command.env("DTKV_GROUP", context.settings.group.to_string()).env_remove("DTKV_KEYSPACE");
     }
     Family::start(&mut command)
+}
+
+/// An empty variable replaces an inherited one, as `--reason ''` does.
+fn reason_variable(settings: &Settings) -> Option<(&'static str, &str)> {
+    let is_needed = !settings.reason.is_empty() || std::env::var_os(REASON).is_some();
+    is_needed.then_some((REASON, &settings.reason))
 }
 
 /// Renews the lock while it is held. If that fails for too long, the lock expires.
@@ -184,6 +192,6 @@ pub async fn run_apart(settings: &Settings, args: &LockArgs) -> Result<Exit, Com
     let _interrupts = unix::signal(SignalKind::interrupt())?;
     let owner = settings.owner.as_ref().map(|owner| ("DTKV_OWNER", owner.to_string()));
     let mut program = tokio::process::Command::new(std::env::current_exe()?);
-    program.envs(settings.credentials.variable());
+    program.envs(settings.credentials.variable()).envs(reason_variable(settings));
     Ok(process::ended(program.args(settings.flags()).args(args.words()).envs(owner).status().await?))
 }

@@ -121,7 +121,7 @@ fn event_line(event: &Event) -> String {
 }
 
 fn resync_lines(resync: &Resync, is_asked_for: bool) -> String {
-    let why = if is_asked_for { "" } else { "the history no longer has the next events; " };
+    let why = if is_asked_for { "" } else { "the event history no longer has the next events; " };
     let mut lines =
         format!("{:>10}  {why}current state: {}\n", resync.index, count(resync.nodes.len(), "node"));
     for node in &resync.nodes {

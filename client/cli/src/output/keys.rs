@@ -1,5 +1,6 @@
 //! The output of the commands for keys.
 
+use crate::args::When;
 use crate::output::{self, Report, age, json_bytes_option, show, show_short, table, time};
 use bytes::Bytes;
 use dtkv_client::Node;
@@ -56,10 +57,9 @@ pub struct NodeView {
     kind: &'static str,
     #[serde(serialize_with = "json_bytes_option", skip_serializing_if = "Option::is_none")]
     value: Option<Bytes>,
-    create_index: u64,
-    create_time_ms: u64,
-    update_index: u64,
-    update_time_ms: u64,
+    /// The history keeps none.
+    #[serde(flatten)]
+    stamps: Option<Stamps>,
     #[serde(skip_serializing_if = "Option::is_none")]
     child_count: Option<u32>,
     temp: bool,
@@ -71,7 +71,15 @@ pub struct NodeView {
     owner_label: Option<OwnerLabel>,
 }
 
-fn json_label<S: serde::Serializer>(label: &Option<OwnerLabel>, to: S) -> Result<S::Ok, S::Error> {
+#[derive(Clone, Copy, Default, Serialize)]
+struct Stamps {
+    create_index: u64,
+    create_time_ms: u64,
+    update_index: u64,
+    update_time_ms: u64,
+}
+
+pub fn json_label<S: serde::Serializer>(label: &Option<OwnerLabel>, to: S) -> Result<S::Ok, S::Error> {
     let parts = label
         .iter()
         .flat_map(|label| [("name", &label.name), ("identity", &label.identity), ("host", &label.host)]);
@@ -80,14 +88,12 @@ fn json_label<S: serde::Serializer>(label: &Option<OwnerLabel>, to: S) -> Result
 
 impl From<Node> for NodeView {
     fn from(node: Node) -> NodeView {
+        let Node { create_index, create_time_ms, update_index, update_time_ms, .. } = node;
         NodeView {
             key: String::from_utf8(node.key.to_vec()).unwrap_or_else(|_| show(&node.key)),
             kind: kind(&node),
             value: node.value,
-            create_index: node.create_index,
-            create_time_ms: node.create_time_ms,
-            update_index: node.update_index,
-            update_time_ms: node.update_time_ms,
+            stamps: Some(Stamps { create_index, create_time_ms, update_index, update_time_ms }),
             child_count: node.dir.then_some(node.child_count),
             temp: node.temp,
             ttl_remaining_ms: node.ttl_remaining_ms,
@@ -108,8 +114,13 @@ fn kind(node: &Node) -> &'static str {
 impl NodeView {
     /// A directory above the partitions has no indexes, and its children are not counted.
     pub fn in_keyspace(node: Node) -> NodeView {
-        let view = NodeView::from(node);
-        NodeView { child_count: view.child_count.filter(|_| view.update_index > 0), ..view }
+        let (is_counted, view) = (node.update_index > 0, NodeView::from(node));
+        NodeView { child_count: view.child_count.filter(|_| is_counted), ..view }
+    }
+
+    /// A node from the history has only its key, its kind and its value.
+    pub fn past(node: Node) -> NodeView {
+        NodeView { stamps: None, child_count: None, ..NodeView::from(node) }
     }
 
     fn is_value(&self) -> bool {
@@ -156,8 +167,10 @@ impl NodeView {
                 rows.push(("value", show(self.value())));
             }
         }
-        rows.push(("created", format!("{} at index {}", time(self.create_time_ms), self.create_index)));
-        rows.push(("updated", format!("{} at index {}", time(self.update_time_ms), self.update_index)));
+        if let Some(Stamps { create_index, create_time_ms, update_index, update_time_ms }) = self.stamps {
+            rows.push(("created", format!("{} at index {create_index}", time(create_time_ms))));
+            rows.push(("updated", format!("{} at index {update_index}", time(update_time_ms))));
+        }
         if let Some(ttl) = self.ttl_remaining_ms {
             rows.push(("expires in", age(ttl)));
         }
@@ -174,7 +187,10 @@ impl NodeView {
 pub struct Read {
     pub key: String,
     code: &'static str,
-    index: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    at: Option<When>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -185,7 +201,19 @@ impl Read {
     pub fn new(key: &str, index: u64, lag_ms: Option<u64>, node: Option<Node>) -> Read {
         let code = if node.is_some() { Code::Success } else { Code::NotFound };
         let key = if key.is_empty() { "." } else { key }.to_string();
-        Read { key, code: code.as_str_name(), index, lag_ms, node: node.map(Into::into) }
+        Read {
+            key,
+            code: code.as_str_name(),
+            index: Some(index),
+            at: None,
+            lag_ms,
+            node: node.map(Into::into),
+        }
+    }
+
+    pub fn past(key: &str, at: When, node: Option<Node>) -> Read {
+        let read = Read::new(key, 0, None, node.clone());
+        Read { index: None, at: Some(at), node: node.map(NodeView::past), ..read }
     }
 }
 
@@ -249,6 +277,8 @@ fn with_line_end(mut text: String) -> String {
 pub struct Listing {
     pub index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<When>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_ms: Option<u64>,
     pub nodes: Vec<NodeView>,
     #[serde(rename = "continue")]
@@ -284,13 +314,14 @@ fn long_table<'a>(nodes: impl Iterator<Item = &'a NodeView>) -> String {
     let has_labels = nodes.iter().any(|node| node.owner_label.is_some());
     let has_owners = nodes.iter().any(|node| node.owner.is_some());
     let row = |node: &NodeView| {
+        let stamps = node.stamps.unwrap_or_default();
         let mut row = vec![
             node.name(),
             node.kind.to_string(),
-            time(node.create_time_ms),
-            node.create_index.to_string(),
-            time(node.update_time_ms),
-            node.update_index.to_string(),
+            time(stamps.create_time_ms),
+            stamps.create_index.to_string(),
+            time(stamps.update_time_ms),
+            stamps.update_index.to_string(),
         ];
         if has_owners {
             row.push(node.ttl_remaining_ms.map_or_else(|| "-".into(), age));

@@ -2,7 +2,7 @@
 
 use crate::exit::Exit;
 use dtkv_client::Error;
-use dtkv_client::v1::Code;
+use dtkv_client::v1::{Code, failure::Reason};
 use std::fmt;
 
 /// Advice about a missing parent directory: many names have dots that are not meant as separators.
@@ -64,6 +64,8 @@ impl From<Error> for CommandError {
             Some(Code::InvalidValue) => {
                 format!("{error}\nIf a value is meant to be empty, add --allow-empty.")
             }
+            // Trying again would not help.
+            _ if error.reason() == Reason::NoHistory && error.is_definite() => error.message().to_owned(),
             _ => error.to_string(),
         };
         CommandError { exit: Exit::from(&error), message }
@@ -102,7 +104,6 @@ impl fmt::Display for CommandError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dtkv_client::v1::failure::Reason;
 
     #[test]
     fn every_kind_of_error_has_its_exit_code() {

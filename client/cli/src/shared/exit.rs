@@ -40,7 +40,10 @@ impl From<&Error> for Exit {
             ErrorKind::Refused(_) => Exit::Refused,
             ErrorKind::InvalidRequest => Exit::Usage,
             ErrorKind::DidNotHappen
-                if matches!(error.reason(), Reason::Forbidden | Reason::QuotaExceeded) =>
+                if matches!(
+                    error.reason(),
+                    Reason::Forbidden | Reason::QuotaExceeded | Reason::NoHistory
+                ) =>
             {
                 Exit::Refused
             }

@@ -26,6 +26,7 @@ impl Run<'_> {
         };
         let context = self.connect().await?;
         let target = args.to_group.map_or_else(|| context.group(), |id| context.client.group(id));
+        let target = target.with_reason(&self.settings.reason);
         let outcome = match put_back::put_back(&backup, &target, &options, self.progress).await {
             Err(error) if !args.dry_run => {
                 return Err(interrupted(error, "Some keys may have been written", self.progress));

@@ -1,7 +1,7 @@
 //! Applies the plan of an import.
 
 use super::is_forbidden;
-use super::progress::Progress;
+use crate::output::progress::Progress;
 use crate::output::show;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;

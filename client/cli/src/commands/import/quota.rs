@@ -63,7 +63,7 @@ pub async fn compare(
         let fits_later = used_after_bytes <= quota_bytes || (gets_smaller && is_one_request());
         (fits_later && !is_partial).then_some(Order::RoomFirst)
     };
-    if order == Some(Order::RoomFirst) && plan.counts().removed > 0 {
+    if order == Some(Order::RoomFirst) && plan.counts().removed > 0 && !args.atomic {
         notes.push(ROOM_FIRST.to_owned());
     }
     let name = keyspace.name.clone();

@@ -1,6 +1,7 @@
 //! Prints the differences and totals of an import. There can be millions, so they are not collected first.
 
 use super::quota::Quota;
+use crate::output::edits::excerpts;
 use crate::output::{JsonBytes, Layout, show, show_short};
 use dtkv_transfer::{Action, Change, Counts, Difference, Plan};
 use serde::ser::{Error, SerializeSeq};
@@ -21,6 +22,9 @@ pub struct Report<'a> {
     pub notes: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quota>,
+    /// Of an atomic import that has written.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub index: Option<u64>,
     changes: Changes<'a>,
 }
 
@@ -32,7 +36,15 @@ struct Changes<'a> {
 impl<'a> Report<'a> {
     pub fn new(plan: &'a Plan, format: &'static str, dry_run: bool) -> Report<'a> {
         let changes = Changes { plan, has_values: dry_run };
-        Report { format, dry_run, counts: plan.counts(), notes: plan.notes(), quota: None, changes }
+        Report {
+            format,
+            dry_run,
+            counts: plan.counts(),
+            notes: plan.notes(),
+            quota: None,
+            index: None,
+            changes,
+        }
     }
 
     /// Only a dry run shows values, so that the log of a deployment has no secrets.
@@ -73,6 +85,9 @@ impl<'a> Report<'a> {
             {
                 write!(out, ", {count} {word}")?;
             }
+            if let Some(index) = self.index {
+                write!(out, " (index {index})")?;
+            }
             writeln!(out, "{}", if self.dry_run { " (dry run: nothing was changed)" } else { "" })
         })
     }
@@ -98,29 +113,6 @@ fn line(change: &Change, difference: Option<Difference>, has_values: bool) -> St
         (false, true) => format!("{sign} {key} = {}", values.join(" -> ")),
         (false, false) => format!("{sign} {key}"),
     }
-}
-
-/// Line ends and tabs are escaped, because they may be all that differs.
-fn excerpts(difference: &Difference) -> String {
-    let escaped = |text: &String| {
-        show(
-            text.replace('\\', r"\\")
-                .replace('\n', r"\n")
-                .replace('\r', r"\r")
-                .replace('\t', r"\t")
-                .as_bytes(),
-        )
-    };
-    let place = match difference.line {
-        1 => format!("byte {}", difference.offset + 1),
-        line => format!("line {line}"),
-    };
-    let remark = match (difference.has_more, difference.is_far()) {
-        (true, _) => format!(" (at {place}, and further on)"),
-        (false, true) => format!(" (at {place})"),
-        (false, false) => String::new(),
-    };
-    format!("\"{}\" -> \"{}\"{remark}", escaped(&difference.old), escaped(&difference.new))
 }
 
 impl Serialize for Changes<'_> {

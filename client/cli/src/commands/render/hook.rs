@@ -3,6 +3,7 @@
 use super::mask::mask;
 use crate::commands::follow::Snapshot;
 use crate::commands::process::FRONT;
+use crate::output::shell_word;
 use dtkv_cli::error::CommandError;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -76,7 +77,7 @@ async fn run(line: &str, file: &Path, limit: Duration, output: OwnedFd) -> Resul
     let not_run = |e: io::Error| format!("could not be run with /bin/sh: {e}");
     let mut child = Command::new("/bin/sh")
         .arg("-c")
-        .arg(line.replace("{}", &quoted(&std::path::absolute(file).map_err(not_run)?)))
+        .arg(line.replace("{}", &shell_word(&std::path::absolute(file).map_err(not_run)?.to_string_lossy())))
         .env_remove(FRONT)
         .stdin(Stdio::null())
         .stdout(output.try_clone().map_err(not_run)?)
@@ -105,13 +106,4 @@ impl Drop for Unfinished {
             let _ = killpg(group, Signal::SIGKILL);
         }
     }
-}
-
-/// One word for the shell. An ordinary path gets no quotes, so that it also works between the user's own.
-fn quoted(path: &Path) -> String {
-    let path = path.to_string_lossy();
-    if path.chars().all(|c| c.is_alphanumeric() || "/._-+@:".contains(c)) {
-        return path.into_owned();
-    }
-    format!("'{}'", path.replace('\'', r"'\''"))
 }

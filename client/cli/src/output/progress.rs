@@ -21,7 +21,11 @@ impl Progress {
     }
 
     pub fn add(&mut self, keys: usize) {
-        self.done += keys;
+        self.set(self.done + keys);
+    }
+
+    pub fn set(&mut self, done: usize) {
+        self.done = done;
         let (interval, start, end) =
             if self.is_terminal { (TERMINAL_INTERVAL, CLEAR_LINE, "") } else { (LOG_INTERVAL, "", "\n") };
         if self.shown_at.elapsed() >= interval {

@@ -1,0 +1,55 @@
+//! The commands for the past of a keyspace.
+
+mod changes;
+pub mod diff;
+mod forget;
+pub mod removal;
+pub mod rollback;
+
+use crate::args::{HistoryArgs, HistoryCommand, When};
+use crate::context::Context;
+use crate::output::{self, edits::key_text};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
+use dtkv_client::history::HistoryOptions;
+use dtkv_client::text::slash_hint;
+use dtkv_client::v1::KeyChange;
+use dtkv_client::{Error, Group};
+use futures::TryStreamExt;
+
+pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, CommandError> {
+    let Some(HistoryCommand::Forget(forget)) = args.command.take() else {
+        return changes::run(context, args).await;
+    };
+    let is_listing = args.since.is_some() || args.removed || args.keys_only || args.continuation.is_some();
+    let Some(key) = forget.key.filter(|_| args.key.is_none() && !is_listing) else {
+        return Err(CommandError::usage(
+            "to erase earlier values, write dtkv history forget KEY [-r] [--yes]",
+        )
+        .then("For the history of a key named forget, write dtkv history -- forget."));
+    };
+    forget::run(context, &key.0, forget.recursive || args.recursive, forget.yes).await
+}
+
+/// Says which moment was meant, where standard output has only the keys.
+pub fn name_moment(at: Option<When>) {
+    at.iter().for_each(|at| output::log(&format!("as of {at}")));
+}
+
+/// The newest change at or below a key.
+async fn last_change(group: &Group, key: &str) -> Result<Option<KeyChange>, Error> {
+    let options = HistoryOptions::default().recursive(true).keys_only(true).limit(1);
+    group.history_all(key, options).try_next().await
+}
+
+/// A key with a typo must not pass for one without differences.
+async fn check_known(group: &Group, key: &str) -> Result<(), CommandError> {
+    if key.is_empty() || group.get(key).await?.is_some() || last_change(group, key).await?.is_some() {
+        return Ok(());
+    }
+    let shown = key_text(key.as_bytes());
+    let error = CommandError::refused(format!(
+        "NOT_FOUND: {shown} neither exists nor is in the history; check the key"
+    ));
+    Err(slash_hint(key.as_bytes()).into_iter().fold(error, CommandError::then))
+}

@@ -1,0 +1,92 @@
+//! `dtkv rollback`.
+
+use super::{check_known, last_change};
+use crate::args::{RollbackArgs, When};
+use crate::commands::step::{Outcome, Step};
+use crate::context::Context;
+use crate::output::edits::key_text;
+use crate::output::{Report, shell_word};
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
+use dtkv_client::keyspace::partition;
+use dtkv_client::plan::Plan;
+use dtkv_client::{Consistency, Group};
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Rollback<'a> {
+    key: String,
+    to: When,
+    /// The command that takes it back.
+    undo: Option<String>,
+    #[serde(flatten)]
+    outcome: Outcome<'a>,
+}
+
+pub async fn run(context: &Context, args: RollbackArgs) -> Result<Exit, CommandError> {
+    let RollbackArgs { key, to, step: args } = args;
+    let (key, shown) = (key.0.as_str(), key_text(key.0.as_bytes()));
+    let title = format!("rollback of {shown} to {to}");
+    let mut group = context.guarded(&args.guarded).with_consistency(Consistency::Linearizable);
+    if context.settings.reason.is_empty() {
+        group = group.with_reason(&format!("rollback to {to}"));
+    }
+    let make_plan =
+        async || group.plan_rollback(key, to.into()).await.map_err(|e| CommandError::from(e).at(&title));
+    let plan = make_plan().await?;
+    if plan.is_empty() {
+        check_known(&group, key).await?;
+    }
+    // Nothing is read after the write, so that no failure can hide its success.
+    let way_back = WayBack::find(&group, key, &plan, args.in_batches).await?;
+    let step = Step { context, group: &group, args: &args, title: title.clone(), plan: &plan };
+    let outcome = step.run(make_plan()).await?;
+    let undo = way_back.command(&outcome).filter(|_| !args.dry_run);
+    context.print(&Rollback { key: shown, to, undo, outcome })?;
+    Ok(Exit::Done)
+}
+
+/// What the command that undoes a rollback needs.
+struct WayBack<'a> {
+    keyspace: String,
+    key: &'a [u8],
+    /// An index counts only within a partition. This is the key or, above the partitions, the one that is written.
+    key_in_partition: &'a [u8],
+    /// Batches have no common index. The time of the last change is by the store's clock, unlike the present time.
+    last_change_ms: Option<u64>,
+}
+
+impl<'a> WayBack<'a> {
+    async fn find(
+        group: &Group,
+        key: &'a str,
+        plan: &'a Plan,
+        in_batches: bool,
+    ) -> Result<WayBack<'a>, CommandError> {
+        let keyspace = group.keyspace().await?.unwrap_or_default();
+        let last = if in_batches { last_change(group, key).await? } else { None };
+        let (key, depth) = (key.as_bytes(), keyspace.partition_depth);
+        let written = plan.changes().next().and_then(|edit| partition::of(&edit.key, depth));
+        let key_in_partition = written.filter(|_| partition::of(key, depth).is_none()).unwrap_or(key);
+        let last_change_ms = last.map(|change| change.time_ms);
+        Ok(WayBack { keyspace: keyspace.name, key, key_in_partition, last_change_ms })
+    }
+
+    fn command(&self, outcome: &Outcome<'_>) -> Option<String> {
+        let (key, to, flag) = match outcome.in_batches {
+            true => (self.key, When::Time(self.last_change_ms?), " --in-batches"),
+            false => (self.key_in_partition, When::Index(outcome.index?.checked_sub(1)?), ""),
+        };
+        let (key, options) = (shell_word(&key_text(key)), format!("--to {}{flag}", to.word()));
+        let arguments =
+            if key.starts_with('-') { format!("{options} -- {key}") } else { format!("{key} {options}") };
+        Some(format!("dtkv -K {} rollback {arguments}", self.keyspace))
+    }
+}
+
+impl Report for Rollback<'_> {
+    fn text(&self) -> String {
+        let undo = self.undo.as_ref().map(|command| format!("To undo it: {command}\n"));
+        self.outcome.text() + &undo.unwrap_or_default()
+    }
+}

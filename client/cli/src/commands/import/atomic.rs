@@ -1,0 +1,54 @@
+//! `dtkv import --atomic`.
+
+use super::{Comparison, compare, read};
+use crate::args::ImportArgs;
+use crate::commands::step::UNCHANGED;
+use crate::input::source;
+use crate::output::size;
+use dtkv_cli::error::CommandError;
+use dtkv_client::plan::{OTHERS_MAX, Plan, WRITES_MAX};
+use dtkv_client::{Group, Node};
+use std::io::Read;
+
+/// The file is kept in memory, because it is compared again after the question, and a pipe can be read only once.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+/// Far more nodes than one step takes. Parents are compared too, but are not a part of it.
+const NODES_MAX: usize = 4 * (WRITES_MAX + OTHERS_MAX);
+
+pub fn read_file(args: &ImportArgs) -> Result<Vec<u8>, CommandError> {
+    let mut bytes = Vec::new();
+    let read = source::open(&args.file)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
+    read.map_err(|error| source::invalid(&args.file, format!("cannot read the file: {error}")))?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(beyond_one_step(format!("the file has more than {}", size(FILE_BYTES_MAX))));
+    }
+    Ok(bytes)
+}
+
+/// Keeps a node of the store for [`plan`].
+pub fn keep(seen: &mut Vec<Node>, node: &Node) -> Result<(), CommandError> {
+    if seen.len() == NODES_MAX {
+        return Err(beyond_one_step(format!("the import concerns more than {NODES_MAX} keys of the store")));
+    }
+    seen.push(node.clone());
+    Ok(())
+}
+
+pub fn plan(comparison: &Comparison, partition_depth: u32) -> Result<Plan, CommandError> {
+    comparison.plan.atomic(&comparison.seen, partition_depth).map_err(beyond_one_step)
+}
+
+pub async fn plan_again(
+    group: &Group,
+    file: &[u8],
+    partition_depth: u32,
+    args: &ImportArgs,
+) -> Result<Plan, CommandError> {
+    plan(&compare(group, read(args, file)?, partition_depth, args).await?, partition_depth)
+}
+
+fn beyond_one_step(why: impl ToString) -> CommandError {
+    CommandError::refused(why.to_string()).then(format!(
+        "{UNCHANGED} Without --atomic, the import goes in batches, and readers may see a part of it."
+    ))
+}

@@ -1,0 +1,150 @@
+//! Shows a plan, asks, and writes it in one step: what `rollback`, `cp`, `mv` and `import --atomic` share.
+
+use super::admin::confirm::confirm;
+use crate::args::StepArgs;
+use crate::context::Context;
+use crate::output::edits::{EditView, Edits, key_text};
+use crate::output::progress::Progress;
+use crate::output::{self, JsonBytes, Report};
+use dtkv_cli::error::CommandError;
+use dtkv_client::Group;
+use dtkv_client::plan::Plan;
+use serde::Serialize;
+use std::io::{IsTerminal, stdin};
+
+pub const UNCHANGED: &str = "Nothing was changed.";
+/// How many keys are listed if nobody is asked.
+const SHOWN_MAX: usize = 50;
+
+/// A change of many keys.
+pub struct Step<'a> {
+    pub context: &'a Context,
+    pub group: &'a Group,
+    pub args: &'a StepArgs,
+    /// Names the change, like `copy of a to b`.
+    pub title: String,
+    pub plan: &'a Plan,
+}
+
+/// What a step has done.
+#[derive(Serialize)]
+pub struct Outcome<'a> {
+    dry_run: bool,
+    /// Only if it was written in one step.
+    pub index: Option<u64>,
+    pub in_batches: bool,
+    #[serde(flatten)]
+    edits: Edits<'a>,
+    left_alone: Vec<JsonBytes<'a>>,
+    #[serde(skip)]
+    title: String,
+}
+
+impl<'a> Step<'a> {
+    /// `again` makes the plan anew. It runs only after a person has answered.
+    pub async fn run(
+        self,
+        again: impl Future<Output = Result<Plan, CommandError>>,
+    ) -> Result<Outcome<'a>, CommandError> {
+        let Step { args, plan, .. } = self;
+        let in_batches = self.needs_batches()?;
+        self.show()?;
+        let mut index = None;
+        if !args.dry_run && !plan.is_empty() {
+            self.approve(in_batches, again).await?;
+            index = self.write(in_batches).await?;
+        }
+        let edits = Edits::new(plan.changes(), args.dry_run);
+        let left_alone = plan.left_alone().iter().map(|key| JsonBytes(key)).collect();
+        Ok(Outcome { dry_run: args.dry_run, index, in_batches, edits, left_alone, title: self.title })
+    }
+
+    fn needs_batches(&self) -> Result<bool, CommandError> {
+        match self.plan.step().err().filter(|_| !self.plan.is_empty()) {
+            Some(why) if !self.args.in_batches => {
+                Err(CommandError::refused(format!("{}: {why}", self.title))
+                    .then(format!("{UNCHANGED} Add --in-batches if readers may see a part of the change.")))
+            }
+            why => Ok(why.is_some()),
+        }
+    }
+
+    /// Values are shown only in a dry run or with a question, so that the log of a deployment has no secrets.
+    fn show(&self) -> Result<(), CommandError> {
+        let is_asking = !self.args.dry_run && !self.args.yes && stdin().is_terminal();
+        if !is_asking && !self.context.is_for_people() {
+            return Ok(());
+        }
+        let is_full = is_asking || self.args.dry_run;
+        let changes = self.plan.changes().map(|edit| EditView::of(edit, is_full).text());
+        let left_alone = self.plan.left_alone().iter();
+        let stays = |key: &[u8]| {
+            format!("= {} is left alone, because of a temporary node or a lock\n", key_text(key))
+        };
+        let mut lines = left_alone.map(|key| stays(key)).chain(changes);
+        let mut text = String::from_iter(lines.by_ref().take(if is_full { usize::MAX } else { SHOWN_MAX }));
+        if let hidden @ 1.. = lines.count() {
+            text += &format!("and {hidden} more; --dry-run shows all\n");
+        }
+        // The person must see it, even if the output goes elsewhere.
+        if is_asking {
+            eprint!("{text}");
+            return Ok(());
+        }
+        Ok(output::write(text)?)
+    }
+
+    async fn approve(
+        &self,
+        in_batches: bool,
+        again: impl Future<Output = Result<Plan, CommandError>>,
+    ) -> Result<(), CommandError> {
+        if self.args.yes {
+            return Ok(());
+        }
+        let Step { title, group, plan, .. } = self;
+        let totals = Edits::new(plan.changes(), false).totals();
+        let how = if in_batches { "in several steps" } else { "in one step" };
+        confirm(false, &format!("The {title} in {group}, {how}: {totals}."))?;
+        // The step checks the keys of the plan, but would not notice new ones.
+        if again.await.map_err(|error| error.then(UNCHANGED))?.digest() != plan.digest() {
+            let advice = format!("{UNCHANGED} Run the command again to see the new changes.");
+            return Err(CommandError::refused("keys have changed since they were shown").then(advice));
+        }
+        Ok(())
+    }
+
+    async fn write(&self, in_batches: bool) -> Result<Option<u64>, CommandError> {
+        let written = if in_batches {
+            let mut progress = Progress::new("changed", Some(self.plan.changes().count()));
+            self.group.apply_in_batches(self.plan, |done| progress.set(done)).await.map(|()| None)
+        } else {
+            self.group.apply(self.plan).await.map(Some)
+        };
+        written.map_err(|error| {
+            let state = match (error.is_definite(), in_batches) {
+                (true, _) => UNCHANGED,
+                (false, false) => "All of it was written, or nothing; --dry-run shows which.",
+                (false, true) => {
+                    "Run the command again for the rest; a copy or a move then needs --merge or --replace."
+                }
+            };
+            CommandError::from(error).then(state)
+        })
+    }
+}
+
+impl Report for Outcome<'_> {
+    fn text(&self) -> String {
+        let Outcome { title, edits, .. } = self;
+        if edits.changes.is_empty() {
+            return format!("{title}: nothing to change\n");
+        }
+        let remark = match (self.dry_run, self.index) {
+            (true, _) => "dry run: nothing was changed".to_owned(),
+            (false, Some(index)) => format!("index {index}"),
+            (false, None) => "in batches".to_owned(),
+        };
+        format!("{title}: {} ({remark})\n", edits.totals())
+    }
+}
