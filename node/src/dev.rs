@@ -10,6 +10,7 @@ use clap::Args;
 use dtkv_client::Client;
 use dtkv_client::admin::{Admin, ClusterInit, InitProgress, NewKeyspace};
 use dtkv_client::text::count;
+use dtkv_client::v1::HistoryLimits;
 use dtkv_client::v1::keyspace::State;
 use dtkv_client::{keyspace, placement};
 use dtkv_node_base::config::{Config, LogFilter, Sources};
@@ -29,12 +30,14 @@ const SHAPE_FILE: &str = "dev.json";
 /// Where `e2e/up` writes the output of this program.
 const LOG_FILE: &str = "dev.log";
 const DEFAULT_KEYSPACE: &str = "config";
+/// That keyspace gets it, unless its history was ever set.
+const DEFAULT_HISTORY: HistoryLimits = HistoryLimits { age_ms: 30 * 86_400_000, size_bytes: 0 };
 
 /// Options of `dtkv-node dev`.
 #[derive(Args, Debug)]
 pub struct DevArgs {
-    /// Create this keyspace, as one tree, unless it exists; can be repeated [default: config, none if --groups is
-    /// 1 or more, or as in the directory]
+    /// Create this keyspace, as one tree, unless it exists; can be repeated. config gets a history of 30 days
+    /// [default: config, none if --groups is 1 or more, or as in the directory]
     #[arg(long = "keyspace", value_name = "NAME")]
     keyspaces: Vec<String>,
     /// Number of nodes [default: 3, or as in the directory]
@@ -266,13 +269,26 @@ async fn form(
     for name in keyspaces {
         // It may have other settings by now.
         let known = admin.keyspaces(false).await?.keyspaces;
-        match known.iter().find(|it| it.name == *name && it.state() == State::Ready) {
+        let entry = match known.into_iter().find(|it| it.name == *name && it.state() == State::Ready) {
             Some(found) => {
-                admin.wait_ready(&Vec::from_iter(found.group_ids()), READY_TIMEOUT, |_, _| {}).await?
+                admin.wait_ready(&Vec::from_iter(found.group_ids()), READY_TIMEOUT, |_, _| {}).await?;
+                found
             }
-            None => drop(admin.keyspace_create(&NewKeyspace::new(name).replicas(replicas)).await?),
+            None => admin.keyspace_create(&NewKeyspace::new(name).replicas(replicas)).await?.0,
+        };
+        if name == DEFAULT_KEYSPACE && entry.history.is_none() {
+            give_history(&admin, name).await?;
         }
         println!("Keyspace {name} is ready");
+    }
+    Ok(())
+}
+
+/// Asks the catalog itself, because a copy may lack limits that somebody has set, and lower ones would erase changes.
+async fn give_history(admin: &Admin, name: &str) -> Result<()> {
+    admin.wait_ready(&[keyspace::CATALOG_GROUP], READY_TIMEOUT, |_, _| {}).await?;
+    if admin.keyspaces(true).await?.keyspaces.iter().any(|it| it.name == name && it.history.is_none()) {
+        admin.keyspace_set_history(name, DEFAULT_HISTORY).await?;
     }
     Ok(())
 }

@@ -112,6 +112,7 @@ pub async fn create(
         restored_at: restored_at.filter(|_| history.restored_at_ms > 0),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         began_at,
+        complete_at: Some(complete_at(began_at, &nodes)),
         key_id: options.key.as_ref().map(Key::id),
         whole: options.is_whole(),
         silent_nodes: silent.map(|node| node.address.node_id).collect(),
@@ -135,6 +136,14 @@ pub async fn create(
         .await;
     }
     Ok(backup)
+}
+
+/// The clock of this machine may be ahead of those of the nodes. Their next first index is their time in µs, unless they
+/// have a higher index.
+pub(crate) fn complete_at(began_at: Timestamp, nodes: &[IdentityResponse]) -> Timestamp {
+    let clocks =
+        nodes.iter().filter_map(|node| i64::try_from(node.next_first_index).ok()).filter(|us| *us > 0);
+    clocks.filter_map(|us| Timestamp::from_microsecond(us).ok()).fold(began_at, Timestamp::min)
 }
 
 /// None for a node that is removed or silent. One without a cluster may have lost its disk, and counts as silent.

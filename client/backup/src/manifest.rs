@@ -36,6 +36,8 @@ pub struct Manifest {
     pub version: String,
     /// It contains every write that was acknowledged before this time.
     pub began_at: Timestamp,
+    /// The same, but no later than the clocks of the nodes, by which a history is kept. Releases up to 0.24.0 write none.
+    pub complete_at: Option<Timestamp>,
     /// When its last part was written.
     pub ended_at: Timestamp,
     /// [`Key::id`] if it is encrypted.
@@ -117,8 +119,20 @@ pub struct Keyspace {
     /// 0: its shards do not split by themselves.
     #[serde(default)]
     pub max_shards: u32,
+    /// None if it was never set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<HistoryLimits>,
     /// In order.
     pub shards: Vec<Group>,
+}
+
+/// How much of its past a keyspace keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryLimits {
+    /// 0: it keeps no history.
+    pub age_ms: u64,
+    /// 0: the default.
+    pub size_bytes: u64,
 }
 
 /// What a shard says that it is.
@@ -160,7 +174,7 @@ pub struct Group {
     pub data_format: u32,
     /// About how much memory a replica takes.
     pub memory_bytes: u64,
-    /// Number of records: tree nodes, sessions, and one for the group itself.
+    /// Number of records: tree nodes, sessions, blocks of the history, and one for the group itself.
     pub records: u64,
     /// Their size before compression.
     pub bytes: u64,
@@ -197,6 +211,11 @@ impl Manifest {
         !self.nodes.is_empty()
     }
 
+    /// A restored history can read the moments up to this one, in ms since the Unix epoch.
+    pub(crate) fn complete_at_ms(&self) -> u64 {
+        self.complete_at.unwrap_or(self.began_at).as_millisecond().try_into().unwrap_or(0)
+    }
+
     /// The names of what is missing.
     pub fn missing_names(&self) -> String {
         some_of(self.missing.iter().map(|missing| &missing.name))
@@ -215,7 +234,7 @@ impl Manifest {
 
 impl Keyspace {
     /// Its entry in the catalog, as one that is being created.
-    pub(crate) fn entry(&self) -> v1::Keyspace {
+    pub fn entry(&self) -> v1::Keyspace {
         let Keyspace { number, kind, partition_depth, quota_bytes, max_shards, .. } = *self;
         let (name, shards) = (self.name.clone(), self.shards.len() as u32);
         v1::Keyspace {
@@ -225,6 +244,7 @@ impl Keyspace {
             partition_depth,
             quota_bytes,
             max_shards,
+            history: self.history.map(Into::into),
             shards,
             ..Default::default()
         }
@@ -239,6 +259,18 @@ impl Keyspace {
                 .iter()
                 .zip(0..)
                 .all(|(group, number)| group.shard == Some(entry.shard(number).into()))
+    }
+}
+
+impl From<v1::HistoryLimits> for HistoryLimits {
+    fn from(v1::HistoryLimits { age_ms, size_bytes }: v1::HistoryLimits) -> HistoryLimits {
+        HistoryLimits { age_ms, size_bytes }
+    }
+}
+
+impl From<HistoryLimits> for v1::HistoryLimits {
+    fn from(HistoryLimits { age_ms, size_bytes }: HistoryLimits) -> v1::HistoryLimits {
+        v1::HistoryLimits { age_ms, size_bytes }
     }
 }
 

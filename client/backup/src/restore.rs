@@ -478,6 +478,7 @@ async fn send(admin: &Admin, backup: &Backup, task: &Task<'_>, progress: &Progre
             data_format: *data_format,
             memory_bytes: task.share_of(*memory_bytes),
             shard: task.heir.clone().or(shard),
+            complete_at_ms: backup.manifest.complete_at_ms(),
             ..Default::default()
         }),
         sum: Some(sum),

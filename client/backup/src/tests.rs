@@ -319,3 +319,16 @@ fn a_backup_records_the_voters_that_a_group_should_have() {
     assert_eq!(recorded(1, 3, &[(1, 1, 3), (1, 2, 1), (1, 1, 3)]), 1, "it was shrunk on purpose");
     assert_eq!(recorded(5, 3, &[(1, 1, 3)]), 5, "it has grown");
 }
+
+#[test]
+fn a_backup_is_complete_no_later_than_by_the_clock_of_any_node() {
+    let began_at = jiff::Timestamp::from_second(100).unwrap();
+    let complete_at_ms = |clocks_s: &[u64]| {
+        let node =
+            |seconds: &u64| IdentityResponse { next_first_index: seconds * 1_000_000, ..Default::default() };
+        let complete_at = crate::create::complete_at(began_at, &Vec::from_iter(clocks_s.iter().map(node)));
+        Manifest { began_at, complete_at: Some(complete_at), ..Manifest::default() }.complete_at_ms()
+    };
+    assert_eq!([complete_at_ms(&[101, 40]), complete_at_ms(&[0, 900])], [40_000, 100_000]);
+    assert_eq!(Manifest { began_at, ..Manifest::default() }.complete_at_ms(), 100_000);
+}

@@ -132,6 +132,8 @@ pub enum FindingKind {
     RestoreUnfinished,
     /// All nodes answer, and the replicas of a group have lost their state and their log.
     DataLost,
+    /// The size of a keyspace's history ends it before half of its age.
+    HistoryCutShort,
 }
 
 impl FindingKind {

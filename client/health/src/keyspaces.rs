@@ -2,7 +2,7 @@
 
 use super::FindingKind::*;
 use super::finding::Fault;
-use super::{QUOTA_WARNING_PERCENT, Reports};
+use super::{HistoryView, QUOTA_WARNING_PERCENT, Reports};
 use crate::shards::{is_outdated_shard, shards_of, unlisted, usage, used_bytes};
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1::Keyspace;
@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 pub(super) fn faults(reports: &Reports) -> Vec<Fault> {
     let Some(listed) = &reports.keyspaces else { return Vec::new() };
     let mut faults: Vec<Fault> = listed.keyspaces.iter().filter_map(|entry| fault(entry, reports)).collect();
+    faults.extend(listed.keyspaces.iter().filter_map(|entry| history_fault(entry, reports)));
     if listed.last_number > 0 && !reports.groups.iter().any(|group| group.group_id == CATALOG_GROUP) {
         faults.push(Fault::new(CatalogLost, [], ""));
     }
@@ -40,6 +41,14 @@ fn fault(entry: &Keyspace, reports: &Reports) -> Option<Fault> {
     Some(Fault { keyspace: Some(entry.name.clone()), ..Fault::new(kind, [], detail) })
 }
 
+fn history_fault(entry: &Keyspace, reports: &Reports) -> Option<Fault> {
+    let history = HistoryView::of_groups(entry, shards_of(entry, &reports.groups))?;
+    let full = if entry.shards == 1 { "it has filled" } else { "a shard has filled its part of" };
+    let detail = format!("{}, because {full} {}", history.age(), history.size());
+    let fault = Fault { keyspace: Some(entry.name.clone()), ..Fault::new(HistoryCutShort, [], detail) };
+    (history.is_cut_short && entry.state() == State::Ready).then_some(fault)
+}
+
 /// Adds to the faults of full nodes which keyspace takes the most there.
 pub(super) fn name_largest(faults: &mut [Fault], reports: &Reports) {
     let mut known = BTreeMap::new();
@@ -55,8 +64,10 @@ fn largest_on(node: u64, reports: &Reports) -> Option<(u64, &str)> {
     let bytes_of = |entry: &Keyspace| {
         let replicas = shards_of(entry, &reports.groups).iter().flat_map(|shard| &shard.replicas);
         let own = replicas.filter(|replica| replica.node_id == node);
-        let stored =
-            own.map(|replica| replica.unloaded_bytes.max(replica.used_bytes + replica.answers_bytes));
+        let stored = own.map(|replica| {
+            let history_bytes = replica.history.map_or(0, |history| history.used_bytes);
+            replica.unloaded_bytes.max(replica.used_bytes + replica.answers_bytes + history_bytes)
+        });
         let activity = reports.nodes.get(&node).and_then(|report| report.activity_of(entry.number));
         stored.sum::<u64>() + activity.map_or(0, |it| it.inflight_bytes + it.watch_bytes)
     };

@@ -23,7 +23,10 @@ pub use known::KnownGroups;
 pub use restores::restore_state;
 pub use shards::{is_outdated_shard, shards_of, unlisted};
 pub use survey::{GroupInfo, GroupsReport, NodeInfo, can_hide, merge_groups};
-pub use view::{BackupsView, GroupView, KeyspaceView, NodeView, ReplicaView, ShardView, backup_history};
+pub use view::{
+    BackupsView, GroupView, HistoryView, KeyspaceView, NodeView, ReplicaView, ShardView, backup_history,
+    widest_limits,
+};
 
 use dtkv_contract::v1::{
     GroupStatus, IdentityResponse, Keyspace, KeyspaceActivity, ListKeyspacesResponse, NodeHealth, PeerLink,

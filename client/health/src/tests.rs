@@ -443,3 +443,32 @@ fn a_full_node_names_the_keyspace_that_takes_the_most_of_it() {
         assert!(findings.iter().any(|it| it.kind == MemoryFull && it.text.contains(largest)), "{findings:?}");
     }
 }
+
+#[test]
+fn a_history_that_its_size_ends_early_is_a_finding_and_counts_for_a_full_node() {
+    use dtkv_contract::v1::{HistoryLimits, HistoryStatus, keyspace::State};
+    let config = Keyspace {
+        name: "config".into(),
+        number: 1,
+        shards: 1,
+        quota_bytes: 8 << 20,
+        state: State::Ready.into(),
+        history: Some(HistoryLimits { age_ms: 7_200_000, size_bytes: 0 }),
+        ..Default::default()
+    };
+    let texts = |is_cut_short| {
+        let mut cluster = Cluster::new();
+        let history = Some(HistoryStatus { used_bytes: 2 << 20, is_cut_short, ..Default::default() });
+        for replica in cluster.replicas.iter_mut().filter(|replica| replica.group_id == 1) {
+            (replica.group_id, replica.of_keyspaces, replica.history) = (config.group_id(0), true, history);
+        }
+        cluster.node(1).memory_low = true;
+        let listed = ListKeyspacesResponse { keyspaces: vec![config.clone()], ..Default::default() };
+        let findings = assess(&cluster.reports().with_keyspaces(listed)).findings;
+        Vec::from_iter(findings.into_iter().map(|finding| finding.text)).join(" ")
+    };
+    let warning =
+        "config reaches back less than half of 2h, because it has filled 2.0 MiB (a quarter of the quota).";
+    assert!(texts(true).contains(warning), "{}", texts(true));
+    assert!(!texts(false).contains("history") && texts(false).contains("config with 2.0 MiB"));
+}

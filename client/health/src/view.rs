@@ -1,9 +1,11 @@
 //! Nodes and groups in the form that the command lines print, with warnings.
 
 mod backups;
+mod history;
 mod keyspace;
 
 pub use backups::{BackupsView, backup_history};
+pub use history::{HistoryView, widest_limits};
 pub use keyspace::{KeyspaceView, ShardView};
 
 use super::survey::newest_config;

@@ -243,6 +243,13 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         .subject("an older copy of a disk has shards of a destroyed keyspace"),
         QuotaFull => error(format!("Keyspace {keyspace} refuses writes that grow, because it uses {detail}"), make_room).subject("full"),
         QuotaNearlyFull => warning(format!("Keyspace {keyspace} is nearly full: it uses {detail}"), make_room).subject("nearly full"),
+        HistoryCutShort => warning(
+            format!("The history of keyspace {keyspace} reaches back less than half of {detail}"),
+            "move keys that change often to another keyspace, or raise the size with `dtkv keyspace set NAME \
+             --history-size SIZE`. It is at most 1 GiB and a quarter of the quota, so you may have to raise that too. To \
+             accept a shorter history, lower `--history`. On Kubernetes, change spec.history of its DtKvKeyspace",
+        )
+        .subject("history cut short"),
         KeyspaceUnfinished => warning(
             format!("Keyspace {keyspace} is being {detail}"),
             "if this lasts, repeat the command that began it, or on Kubernetes see the status of its DtKvKeyspace",

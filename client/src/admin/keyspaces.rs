@@ -6,6 +6,7 @@ mod catalog;
 mod create;
 mod found;
 mod give_up;
+mod history;
 mod repair;
 mod split;
 
@@ -59,7 +60,8 @@ impl Admin {
         copies.into_iter().max_by_key(|(id, copy)| (copy.last_number, *id)).map_or(otherwise, Ok)
     }
 
-    /// Sets the quota of a keyspace; 0 removes it. A quota below its usage deletes nothing.
+    /// Sets the quota of a keyspace; 0 removes it. A quota below its usage deletes no key. A history takes at most a
+    /// quarter of the quota, so a lower one can erase changes.
     ///
     /// # Errors
     /// `KeyspaceNotFound`, or `Precondition` if an operator manages the cluster.
@@ -283,6 +285,17 @@ impl Run {
     }
 }
 
+/// Refuses a keyspace whose shards may not all exist.
+fn check_ready(entry: &Keyspace) -> Result<(), Error> {
+    match entry.state() {
+        State::Ready => Ok(()),
+        _ => Err(refused(format!(
+            "keyspace {} is still being created or restored; finish that first",
+            entry.name
+        ))),
+    }
+}
+
 fn refused(message: impl Into<String>) -> Error {
     Error::did_not_happen(Reason::Precondition, message)
 }
@@ -300,6 +313,7 @@ const _: fn(&Admin, &NewKeyspace) = |admin, new| {
     is_send(admin.keyspaces(true));
     is_send(admin.keyspace_create(new));
     is_send(admin.keyspace_set_quota("", 0));
+    is_send(admin.keyspace_set_history("", Default::default()));
     is_send(admin.keyspace_destroy(""));
     is_send(admin.catalog_repair());
     is_send(admin.keyspace_set_shards("", 2, |_| ()));

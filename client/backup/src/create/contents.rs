@@ -141,8 +141,8 @@ fn outdated_shards(entry: &v1::Keyspace, groups: &BTreeMap<u32, Group>) -> Vec<u
 fn keyspace(entry: &v1::Keyspace, groups: &mut BTreeMap<u32, Group>) -> Result<Keyspace> {
     let shards = as_copied(entry, groups).group_ids().filter_map(|id| groups.remove(&id)).collect();
     let v1::Keyspace { number, kind, partition_depth, quota_bytes, max_shards, .. } = *entry;
-    let keyspace =
-        Keyspace { name: entry.name.clone(), number, kind, partition_depth, quota_bytes, max_shards, shards };
+    let (name, history) = (entry.name.clone(), entry.history.map(Into::into));
+    let keyspace = Keyspace { name, number, kind, partition_depth, quota_bytes, max_shards, history, shards };
     match keyspace.is_whole() {
         true => Ok(keyspace),
         false => {

@@ -1,8 +1,10 @@
 //! Arguments of the commands for keyspaces.
 
-use super::values::parse_size;
+use super::values::{parse_duration, parse_size};
 use clap::{Subcommand, value_parser};
 use dtkv_client::admin::GiveUp;
+use dtkv_client::history::{AGE_MS_MIN, SIZE_BYTES_MAX, SIZE_BYTES_MIN};
+use dtkv_client::v1::HistoryLimits;
 
 #[derive(Debug, Subcommand)]
 pub enum KeyspaceCommand {
@@ -14,11 +16,11 @@ within one. The depth cannot be changed later. Few shards are faster than many, 
 with --max-shards, dtkv cluster rebalance --follow splits those that get too large or too busy.
 
 A cluster has at most 1,024 keyspaces with 4,096 shards together. You can repeat the command safely.
-It fails if the keyspace exists with another depth, quota or maximum, or with fewer shards. With
---replicas, one that exists grows to that number of voters; the command fails if it has more.
+It fails if the keyspace exists with another depth, quota, maximum or history, or with fewer shards.
+With --replicas, one that exists grows to that number of voters; the command fails if it has more.
 
 Examples:
-  dtkv keyspace create config
+  dtkv keyspace create config --history 90d
   dtkv keyspace create carts --partition-depth 2 --max-shards 64 --quota 8GiB")]
     Create {
         /// Up to 128 lower-case letters, digits, - and ., with a letter or digit at both ends
@@ -35,6 +37,12 @@ Examples:
         /// Limit for the size of all shards together, like 8GiB, 8Gi or 1G (which is 1000 MB)
         #[arg(long, default_value = "none", value_parser = parse_quota, value_name = "SIZE")]
         quota: u64,
+        /// Keep who has changed what, and the earlier values, for this long, like 90d or 12h; or off
+        #[arg(long, value_parser = parse_history_age, value_name = "AGE")]
+        history: Option<u64>,
+        /// Limit for the size of the history, which takes at most a quarter of the quota; default: 64MiB
+        #[arg(long, value_parser = parse_history_size, value_name = "SIZE")]
+        history_size: Option<u64>,
         /// Number of voters of each shard; default: 3, or all nodes if there are fewer
         #[arg(short, long, value_parser = value_parser!(u8).range(1..=9))]
         replicas: Option<u8>,
@@ -48,9 +56,12 @@ Examples:
         /// Name of the keyspace; default: that of -K
         name: Option<String>,
     },
-    /// Change the quota of a keyspace, or give it more shards
+    /// Change the quota or the history of a keyspace, or give it more shards
     #[command(after_help = "\
-At its quota, a keyspace refuses writes that grow; nothing is deleted.
+At its quota, a keyspace refuses writes that grow; no key is deleted.
+
+A history records from the moment the command returns. Turning it off or lowering a limit erases
+changes for good, so the command asks first. So it does if a lower quota leaves too little room.
 
 Shards split one at a time, while they serve, and never merge. If the command is interrupted, the
 nodes finish the current split; run it again for the rest. The partition depth is fixed.
@@ -58,20 +69,31 @@ nodes finish the current split; run it again for the rest. The partition depth i
 Examples:
   dtkv keyspace set carts --quota 16GiB
   dtkv keyspace set carts --quota none
+  dtkv keyspace set config --history 90d --history-size 256MiB
+  dtkv keyspace set config --history off
   dtkv keyspace set carts --shards 8
   dtkv keyspace set carts --max-shards 64")]
     Set {
         /// Name of the keyspace
         name: String,
         /// Limit for the size of all shards together, like 8GiB, 8Gi or 1G (which is 1000 MB), or none
-        #[arg(long, value_parser = parse_quota, value_name = "SIZE", required_unless_present_any = ["shards", "max_shards", "partition_depth"])]
+        #[arg(long, value_parser = parse_quota, value_name = "SIZE", required_unless_present_any = ["shards", "max_shards", "partition_depth", "history", "history_size"])]
         quota: Option<u64>,
+        /// Keep who has changed what, and the earlier values, for this long, like 90d or 12h; or off
+        #[arg(long, value_parser = parse_history_age, value_name = "AGE")]
+        history: Option<u64>,
+        /// Limit for the size of the history, which takes at most a quarter of the quota; at first 64MiB
+        #[arg(long, value_parser = parse_history_size, value_name = "SIZE")]
+        history_size: Option<u64>,
         /// Split shards until there are this many, up to 64
         #[arg(long, value_name = "N")]
         shards: Option<u32>,
         /// Let shards split by themselves until there are this many, or none
         #[arg(long, value_parser = parse_maximum, value_name = "N")]
         max_shards: Option<u32>,
+        /// Do not ask before changes are erased from the history
+        #[arg(short, long)]
+        yes: bool,
         /// Only explains that it cannot be changed
         #[arg(long, hide = true)]
         partition_depth: Option<u32>,
@@ -98,7 +120,8 @@ Examples:
     #[command(after_help = "\
 A catalog without any replica is rebuilt from the copies that the nodes keep. One that has only lost
 its quorum needs dtkv group revive instead. Shards that the catalog does not list get their entry
-back, without a quota. The command never deletes a key, and also works under an operator.
+back, with their history but without a quota. The command never deletes a key, and also works under
+an operator.
 
 With --accept-loss, the shards of that keyspace that have no replica left start again without keys,
 and its other shards stay as they are. If a backup has them, use dtkv backup restore --keyspaces
@@ -125,6 +148,23 @@ Examples:
         #[arg(long, value_delimiter = ',', value_name = "N", requires = "accept_loss")]
         shard: Vec<u32>,
     },
+}
+
+fn parse_history_age(text: &str) -> Result<u64, &'static str> {
+    let age_ms = parse_duration(text).ok().and_then(|age| u64::try_from(age.as_millis()).ok());
+    let is_valid =
+        |age_ms: u64| age_ms >= AGE_MS_MIN && HistoryLimits { age_ms, size_bytes: 0 }.check().is_ok();
+    match age_ms {
+        _ if text == "off" || text == "none" => Ok(0),
+        // People may take 0 for no limit.
+        Some(age_ms) if is_valid(age_ms) => Ok(age_ms),
+        _ => Err("expected an age from 1s to 36500d, like 90d or 12h, or off"),
+    }
+}
+
+fn parse_history_size(text: &str) -> Result<u64, &'static str> {
+    let bytes = parse_size(text).filter(|bytes| (SIZE_BYTES_MIN..=SIZE_BYTES_MAX).contains(bytes));
+    bytes.ok_or("expected a size from 64KiB to 1GiB, like 256MiB")
 }
 
 fn parse_maximum(text: &str) -> Result<u32, &'static str> {

@@ -1,12 +1,13 @@
 //! Keyspaces with their shards and usage, in the form that the command lines and the console show.
 
 use crate::shards::{newest, shards_of, usage, used_bytes};
-use crate::{GroupInfo, GroupView, Health, Reports};
+use crate::{GroupInfo, GroupView, Health, HistoryView, Reports};
 use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::keyspace::State;
 use dtkv_text::text::{self, size};
 use serde::Serialize;
 use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// A keyspace with its usage and warnings, for output.
 #[derive(Clone, Debug, Serialize)]
@@ -30,6 +31,8 @@ pub struct KeyspaceView {
     pub quota_bytes: Option<u64>,
     /// Size of all shards in memory, without sessions.
     pub used_bytes: u64,
+    /// Its history, if it keeps one.
+    pub history: Option<HistoryView>,
     /// Memory of the answers that all shards remember for retries.
     pub answers_bytes: u64,
     /// Bytes of its requests and responses in flight on all nodes.
@@ -50,6 +53,8 @@ pub struct KeyspaceView {
     pub groups: Vec<ShardView>,
     /// Problems of the keyspace and of its shards, each once.
     pub warnings: Vec<String>,
+    #[serde(skip)]
+    now: Option<SystemTime>,
 }
 
 /// A shard of a keyspace.
@@ -60,6 +65,8 @@ pub struct ShardView {
     pub shard: u32,
     /// What counts against the quota.
     pub used_bytes: u64,
+    /// The size of its history, which does not count against the quota.
+    pub history_used_bytes: u64,
     /// Its group.
     #[serde(flatten)]
     pub group: GroupView,
@@ -79,6 +86,7 @@ impl KeyspaceView {
         let view = |info: &GroupInfo| ShardView {
             shard: info.group_id - entry.group_id(0),
             used_bytes: used_bytes(info),
+            history_used_bytes: newest(info).and_then(|it| it.history).map_or(0, |it| it.used_bytes),
             group: GroupView::new(info.clone(), health),
         };
         let groups: Vec<ShardView> = shards.iter().map(view).collect();
@@ -97,6 +105,7 @@ impl KeyspaceView {
             growth: entry.growth_note(),
             quota_bytes: Some(entry.quota_bytes).filter(|bytes| *bytes > 0),
             used_bytes: groups.iter().map(|shard| shard.used_bytes).sum(),
+            history: HistoryView::of_groups(entry, shards),
             answers_bytes: shards.iter().filter_map(newest).map(|replica| replica.answers_bytes).sum(),
             inflight_bytes: activities.iter().map(|it| it.inflight_bytes).sum(),
             watches: activities.iter().map(|it| it.watches).sum(),
@@ -114,6 +123,7 @@ impl KeyspaceView {
                 .cloned()
                 .collect(),
             groups,
+            now: reports.now,
         }
     }
 
@@ -121,6 +131,21 @@ impl KeyspaceView {
     pub fn usage(&self) -> String {
         let bound = if self.is_partial { "at least " } else { "" };
         format!("{bound}{}", usage(self.used_bytes, self.quota_bytes.unwrap_or(0)))
+    }
+
+    /// `90d, 1.0 MiB of 64.0 MiB`, or `off`.
+    pub fn history_usage(&self) -> String {
+        self.history.as_ref().map_or("off".into(), HistoryView::usage)
+    }
+
+    fn history_with_horizon(&self) -> String {
+        let Some(history) = &self.history else { return self.history_usage() };
+        let horizon = UNIX_EPOCH + Duration::from_millis(history.horizon_ms);
+        let reach = self.now.filter(|_| history.horizon_ms > 0).map(|now| {
+            let ms = now.duration_since(horizon).unwrap_or_default().as_millis();
+            format!("; it reaches back {}", text::age(ms as u64))
+        });
+        format!("{}, outside the quota{}", history.usage(), reach.unwrap_or_default())
     }
 
     fn shards_with_growth(&self) -> String {
@@ -134,10 +159,12 @@ impl KeyspaceView {
         format!("{:.2} cores{note}", self.load_millicores as f64 / 1_000.0)
     }
 
-    /// A table with one line for each keyspace.
+    /// A table with one line for each keyspace. It has a column for the history if any of them keeps one.
     pub fn table<'a>(views: impl IntoIterator<Item = &'a KeyspaceView>) -> String {
+        let views = Vec::from_iter(views);
+        let has_history = views.iter().any(|view| view.history.is_some());
         let row = |it: &KeyspaceView| {
-            [
+            let cells = [
                 it.name.clone(),
                 it.partition_depth.to_string(),
                 it.shards.to_string(),
@@ -145,14 +172,13 @@ impl KeyspaceView {
                 it.usage(),
                 it.watches.to_string(),
                 it.load(),
-                state(&it.warnings),
-            ]
+            ];
+            cells.into_iter().chain(has_history.then(|| it.history_usage())).chain([state(&it.warnings)])
         };
-        text::table(
-            &["KEYSPACE", "DEPTH", "SHARDS", "KEYS", "USED", "WATCHES", "LOAD", "STATE"],
-            &[1, 2, 3, 5],
-            views.into_iter().map(row),
-        )
+        let mut header = vec!["KEYSPACE", "DEPTH", "SHARDS", "KEYS", "USED", "WATCHES", "LOAD"];
+        header.extend(has_history.then_some("HISTORY"));
+        header.push("STATE");
+        text::table(&header, &[1, 2, 3, 5], views.into_iter().map(row))
     }
 
     /// Its settings, and a table of its shards.
@@ -163,11 +189,12 @@ impl KeyspaceView {
             ("partition depth", self.partition_depth.to_string()),
             ("shards", self.shards_with_growth()),
             ("used", self.usage() + if self.quota_bytes.is_none() { ", no quota" } else { "" }),
+            ("history", self.history_with_horizon()),
             ("answers", format!("{}, remembered for retries", size(self.answers_bytes))),
             ("watches", format!("{}, with {}", self.watches, size(self.watch_bytes))),
             ("load", format!("{}, with {} in flight", self.load(), size(self.inflight_bytes))),
         ]);
-        let row = |ShardView { shard, used_bytes, group }: &ShardView| {
+        let row = |ShardView { shard, used_bytes, group, .. }: &ShardView| {
             let (leader, voters) = (text::nodes(group.leader.as_slice()), text::nodes(&group.voters));
             [
                 shard.to_string(),

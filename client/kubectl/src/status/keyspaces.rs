@@ -103,12 +103,17 @@ impl Report for KeyspaceRow {
 
 impl Report for KeyspacesPage {
     fn text(&self) -> String {
+        let has_history = self.keyspaces.iter().any(|row| row.view.history.is_some());
         let row = |KeyspaceRow { view, object }: &KeyspaceRow| {
             let state = if view.warnings.is_empty() { "ok".to_owned() } else { view.warnings.join("; ") };
             let (depth, shards) = (view.partition_depth.to_string(), view.shards.to_string());
-            [view.name.clone(), object.clone(), depth, shards, view.keys.to_string(), view.usage(), state]
+            let cells =
+                [view.name.clone(), object.clone(), depth, shards, view.keys.to_string(), view.usage()];
+            cells.into_iter().chain(has_history.then(|| view.history_usage())).chain([state])
         };
-        let header = ["KEYSPACE", "OBJECT", "DEPTH", "SHARDS", "KEYS", "USED", "STATE"];
+        let mut header = vec!["KEYSPACE", "OBJECT", "DEPTH", "SHARDS", "KEYS", "USED"];
+        header.extend(has_history.then_some("HISTORY"));
+        header.push("STATE");
         let mut text = match self.keyspaces.is_empty() {
             true => "there are no keyspaces; a DtKvKeyspace creates one\n".to_owned(),
             false => table(&header, &[2, 3, 4], self.keyspaces.iter().map(row)),

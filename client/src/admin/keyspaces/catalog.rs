@@ -111,6 +111,7 @@ impl Catalog {
     pub fn check_new(&self, new: &[Keyspace]) -> Result<(), Error> {
         self.check_nodes()?;
         new.iter().try_for_each(|entry| self.check_max_shards(entry))?;
+        new.iter().try_for_each(|entry| self.check_history_release(entry))?;
         if !new.is_empty() && self.is_revived() {
             self.check_all_answer("may have keys that the revived catalog does not know of")?;
         }

@@ -2,13 +2,13 @@
 
 use super::catalog::{Catalog, run_all};
 use super::{Run, not_yet, refused, shards_of};
-use crate::admin::Admin;
+use crate::admin::{Admin, HistoryView};
 use crate::error::Error;
 use crate::keyspace::{check_name, check_shape};
 use crate::placement::{GroupPlacement, NodeLoad, first_index, place_shards};
 use crate::text;
 use crate::v1::keyspace::State;
-use crate::v1::{DefineShardRequest, FirstMembers, Keyspace, NodeAddress};
+use crate::v1::{DefineShardRequest, FirstMembers, HistoryLimits, Keyspace, NodeAddress};
 use std::collections::BTreeMap;
 
 /// Options of [`Admin::keyspace_create`].
@@ -20,7 +20,7 @@ pub struct NewKeyspace {
 }
 
 impl NewKeyspace {
-    /// One tree on one shard, without a quota.
+    /// One tree on one shard, without a quota and without a history.
     pub fn new(name: impl Into<String>) -> NewKeyspace {
         NewKeyspace {
             entry: Keyspace { name: name.into(), shards: 1, ..Keyspace::default() },
@@ -52,6 +52,13 @@ impl NewKeyspace {
         self
     }
 
+    /// Keeps a history from the first write; see [`Admin::keyspace_set_history`]. Without this, a keyspace that exists may
+    /// have any history.
+    pub fn history(mut self, limits: HistoryLimits) -> NewKeyspace {
+        self.entry.history = Some(limits);
+        self
+    }
+
     /// Sets the number of voters of each shard. The default is 3, or all nodes if there are fewer. A keyspace that
     /// exists grows to that number, and is refused if it has more.
     pub fn replicas(mut self, replicas: usize) -> NewKeyspace {
@@ -64,12 +71,20 @@ impl NewKeyspace {
         let settings = |it: &Keyspace| (it.kind, it.partition_depth, it.quota_bytes);
         let has_shards =
             found.shards >= self.entry.shards && [0, found.max_shards].contains(&self.entry.max_shards);
+        let history = |it: &Keyspace| HistoryView::new(it, &[]);
+        let has_history = self.entry.history.is_none() || history(found) == history(&self.entry);
         let why = match found.state() {
             State::Destroying => "is being destroyed; finish that with dtkv keyspace destroy".to_owned(),
             _ if !found.backup.is_empty() => {
                 format!("is being restored from {}; repeat that restore, or destroy it", found.backup)
             }
-            _ if settings(found) == settings(&self.entry) && has_shards => return Ok(()),
+            _ if settings(found) == settings(&self.entry) && has_shards => match history(found) {
+                _ if has_history => return Ok(()),
+                other => format!(
+                    "exists already, with {}; change that with dtkv keyspace set --history",
+                    other.map_or("no history".into(), |it| format!("a history of {}", it.limits()))
+                ),
+            },
             _ => format!(
                 "exists already, with {}{}, partition depth {} and {} quota; use these settings or another name, or see \
                  dtkv keyspace set --help",
@@ -92,10 +107,10 @@ impl Admin {
     /// have taken the name. If the keyspace exists with the same settings, the call finishes what is left to do.
     ///
     /// # Errors
-    /// - `InvalidArgument`: name, depth or shards break their rules, or too few nodes can take a replica.
+    /// - `InvalidArgument`: name, depth, shards or history break their rules, or too few nodes can take a replica.
     /// - `Precondition`: the name is taken, a shard of it is missing, the cluster is at a limit, or an operator manages it. For the first keyspace,
-    ///   every node must also answer and run 0.22.0 or later. A keyspace that is not ready yet needs a majority of the nodes,
-    ///   as in [`Admin::group_create`].
+    ///   every node must also answer and run 0.22.0 or later, and for a history 0.25.0. A keyspace that is not ready yet needs
+    ///   a majority of the nodes, as in [`Admin::group_create`].
     pub async fn keyspace_create(&self, new: &NewKeyspace) -> Result<(Keyspace, bool), Error> {
         let Keyspace { name, partition_depth, shards, max_shards, .. } = &new.entry;
         check_name(name).and(check_shape(*partition_depth, *shards)).map_err(Error::invalid)?;
@@ -105,6 +120,7 @@ impl Admin {
             )));
         }
         check_shape(*partition_depth, *max_shards.max(shards)).map_err(Error::invalid)?;
+        new.entry.history.iter().try_for_each(HistoryLimits::check).map_err(Error::invalid)?;
         let (mut run, mut is_new) = (Run::new(self, format!("keyspace {name} is not ready")), false);
         loop {
             match Box::pin(self.try_create(new, &mut run, &mut is_new)).await {
@@ -112,6 +128,9 @@ impl Admin {
                     let grown = Box::pin(self.grow_keyspace(&keyspace, new.replicas, is_new)).await;
                     let is_ready = |error: Error| error.after(format!("keyspace {name} is ready"));
                     grown.map_err(|error| if run.has_written { is_ready(error) } else { error })?;
+                    if new.entry.keeps_history() {
+                        Box::pin(self.await_history(&keyspace)).await?;
+                    }
                     return Ok((keyspace, is_new));
                 }
                 Err(error) => run.pause_after(error).await?,
@@ -203,6 +222,7 @@ impl Catalog {
     fn plan(&self, new: &NewKeyspace) -> Result<Keyspace, Error> {
         let entry = Keyspace { number: self.last_number().saturating_add(1), ..new.entry.clone() };
         self.check_new(std::slice::from_ref(&entry))?;
+        self.check_history_format(&entry)?;
         // Silent nodes count, so that a shard does not get too few replicas.
         let replicas = new.replicas.unwrap_or((self.nodes.len() + self.silent.len()).min(3));
         let loads = self.loads();

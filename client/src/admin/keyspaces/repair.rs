@@ -14,7 +14,8 @@ const ENTRIES_AT_ONCE: usize = 128;
 
 impl Admin {
     /// Rebuilds a catalog that has no replica left from the copies of the nodes. Also gives shards without an entry a new one,
-    /// without a quota. Returns the entries that it has written. It never deletes a key.
+    /// without a quota, and takes the limits of a history that an entry lacks from its shards. Returns the entries that it
+    /// has written. It never deletes a key.
     ///
     /// # Errors
     /// `Precondition` if a node does not answer, or two keyspaces with shards have one name; in that case it repairs the
@@ -54,7 +55,9 @@ impl Admin {
             // A restore marks its keyspace ready when the shards have their voters, unless the catalog has lost that write.
             let is_restoring = !entry.backup.is_empty() && !catalog.is_revived() && !written.contains(entry);
             if entry.state() == State::Creating && defined == entry.shards as usize && !is_restoring {
-                written.push(catalog.mark_ready(entry).await?);
+                written.push(catalog.mark_ready(&catalog.recover_history(entry).await?).await?);
+            } else if entry.state() == State::Ready {
+                written.extend(Some(catalog.recover_history(entry).await?).filter(|it| it != entry));
             }
         }
         let mut conflict = None;
@@ -68,6 +71,7 @@ impl Admin {
                 conflict.get_or_insert_with(|| name_conflict(name, shards));
                 continue;
             }
+            let lost = Keyspace { history: catalog.implied_history(&lost), ..lost.clone() };
             catalog.write(Change::default().if_entry(name, other).set_entry(name, Some(&lost))).await?;
             written.push(lost);
         }
@@ -106,6 +110,16 @@ impl Catalog {
                 .await?;
         }
         Err(not_yet(twice.message()))
+    }
+
+    /// Gives an entry that has lost the limits of its history those of its shards. Returns it as it is then.
+    async fn recover_history(&self, entry: &Keyspace) -> Result<Keyspace, Error> {
+        let history = entry.history.or_else(|| self.implied_history(entry));
+        let recovered = Keyspace { history, ..entry.clone() };
+        if recovered != *entry {
+            self.swap(Some(entry), Some(&recovered)).await?;
+        }
+        Ok(recovered)
     }
 
     /// Writes the newest copy into a new catalog. Nodes keep their copies until it has its last number, so that comes last.

@@ -1,13 +1,12 @@
 //! Asks for splits. The planner chooses the nodes, one write to the catalog names them, and the nodes do the rest.
 
-use super::{Catalog, Run, not_yet, refused};
+use super::{Catalog, Run, check_ready, not_yet, refused};
 use crate::admin::situation::{is_healthy, leader_of, picture};
 use crate::admin::{Admin, POLL_INTERVAL};
 use crate::error::Error;
 use crate::keyspace::{check_name, check_shape};
 use crate::v1::Keyspace;
 use crate::v1::failure::Reason;
-use crate::v1::keyspace::State;
 use dtkv_planner::growth::{NodeUsage, Situation, SplitRule, Verdict};
 use tokio::time::Instant;
 
@@ -149,13 +148,7 @@ fn check_growth(entry: &Keyspace, shards: u32) -> Result<(), Error> {
         )));
     }
     check_shape(entry.partition_depth, shards).map_err(Error::invalid)?;
-    match entry.state() {
-        State::Ready => Ok(()),
-        _ => Err(refused(format!(
-            "keyspace {} is still being created or restored; finish that first",
-            entry.name
-        ))),
-    }
+    check_ready(entry)
 }
 
 impl Catalog {

@@ -39,6 +39,7 @@ const COMMANDS: &[(&str, &[&[&str]], &str)] = &[
     ("txn", &[], "when exists d.a\nthen put d.c 1\nthen get d.a\n"),
     ("rm", &[&["d.c"]], ""),
     ("keyspace set", &[&["listed", "--quota", "1KiB"]], ""),
+    ("keyspace set", &[&["listed", "--history", "1d"]], ""),
     ("keyspace ls", &[], ""),
     ("keyspace show", &[&["listed"]], ""),
     ("keyspace create", &[&["brief"]], ""),

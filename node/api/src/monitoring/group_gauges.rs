@@ -1,14 +1,14 @@
 //! Metrics of the node and of each of its replicas. They are collected when Prometheus asks, because groups
 //! come and go and nothing should be maintained between two scrapes.
 
-use dtkv_contract::v1::{GroupStatus, IdentityResponse, Integrity, KeyspaceActivity, Role};
+use dtkv_contract::v1::{GroupStatus, HistoryStatus, IdentityResponse, Integrity, KeyspaceActivity, Role};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::telemetry::register;
 use dtkv_node_raft::store::keyspaces::catalog::Catalog;
 use parking_lot::Mutex;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 
-/// A metric of a replica or a keyspace: name, help text, and how to read it.
+/// A metric of a replica, a keyspace or a history: name, help text, and how to read it.
 type Column<T = GroupStatus> = (&'static str, &'static str, fn(&T) -> u64);
 
 const COLUMNS: [Column; 13] = [
@@ -23,9 +23,13 @@ const COLUMNS: [Column; 13] = [
     ("dtkv_group_commit_index", "Index up to which entries are committed.", |s| s.commit_index),
     ("dtkv_group_applied_index", "Index up to which entries are applied.", |s| s.applied_index),
     ("dtkv_group_log_bytes", "Bytes of the log.", |s| s.log_bytes),
-    ("dtkv_group_tree_bytes", "Bytes of the tree in memory.", |s| s.tree_bytes),
+    ("dtkv_group_tree_bytes", "Bytes of the tree in memory, with its sessions and its history.", |s| {
+        s.tree_bytes
+    }),
     ("dtkv_group_tree_nodes", "Nodes of the tree.", |s| s.tree_nodes),
-    ("dtkv_group_history_bytes", "Bytes of events kept for event watches.", |s| s.history_bytes),
+    ("dtkv_group_history_bytes", "Bytes of the event history, which is kept for event watches.", |s| {
+        s.history_bytes
+    }),
     (
         "dtkv_group_slowest_member_lag_entries",
         "On the leader: entries that the slowest member is missing.",
@@ -55,6 +59,24 @@ const ACTIVITY: [Column<KeyspaceActivity>; 5] = [
     ),
 ];
 
+const HISTORY: [Column<HistoryStatus>; 3] = [
+    (
+        "dtkv_keyspace_history_bytes",
+        "On the leader of a shard: the size of its history, which does not count against the quota.",
+        |h| h.used_bytes,
+    ),
+    (
+        "dtkv_keyspace_history_horizon_timestamp_seconds",
+        "On the leader of a shard: the earliest moment that its history can read.",
+        |h| h.horizon_ms / 1_000,
+    ),
+    (
+        "dtkv_keyspace_history_is_cut_short",
+        "On the leader of a shard: 1 while the size ends its history before half of its age.",
+        |h| h.is_cut_short.into(),
+    ),
+];
+
 /// Entries that the slowest member of the group is missing, as the leader sees it; 0 on other replicas.
 pub(crate) fn lag(status: &GroupStatus) -> u64 {
     let lags = status.peers.iter().map(|peer| status.last_index.saturating_sub(peer.match_index));
@@ -76,6 +98,8 @@ pub struct GroupGauges {
     answers_bytes: IntGaugeVec,
     quota_bytes: IntGaugeVec,
     activity: [IntGaugeVec; 5],
+    history: [IntGaugeVec; 3],
+    history_limit_bytes: IntGaugeVec,
     columns: Vec<IntGaugeVec>,
     /// Two concurrent scrapes would see each other's half-filled columns.
     scraping: Mutex<()>,
@@ -129,6 +153,12 @@ impl GroupGauges {
                 &["keyspace", "shard"],
             ),
             activity: ACTIVITY.map(|(name, help, _)| vector(name, help, &["keyspace"])),
+            history: HISTORY.map(|(name, help, _)| vector(name, help, &["keyspace", "shard"])),
+            history_limit_bytes: vector(
+                "dtkv_keyspace_history_limit_bytes",
+                "On the leaders of its shards: the size that the history of a keyspace may have in all of them together.",
+                &["keyspace"],
+            ),
             quota_bytes: vector(
                 "dtkv_keyspace_quota_bytes",
                 "On the leaders of its shards: the quota of a keyspace, if it has one.",
@@ -187,11 +217,20 @@ impl GroupGauges {
         self.shard_bytes.reset();
         self.answers_bytes.reset();
         self.quota_bytes.reset();
+        self.history.iter().for_each(IntGaugeVec::reset);
+        self.history_limit_bytes.reset();
         for status in groups.iter().filter(|status| status.role() == Role::Leader) {
             let Some(shard) = &status.shard else { continue };
             let labels = [&shard.keyspace, &shard.number.to_string()];
             self.shard_bytes.with_label_values(&labels).set(status.used_bytes as i64);
             self.answers_bytes.with_label_values(&labels).set(status.answers_bytes as i64);
+            if let Some(history) = &status.history {
+                for (vector, (_, _, value)) in self.history.iter().zip(HISTORY) {
+                    vector.with_label_values(&labels).set(value(history) as i64);
+                }
+                let limit = history.limits.unwrap_or_default().size_bytes;
+                self.history_limit_bytes.with_label_values(&[&shard.keyspace]).set(limit as i64);
+            }
             if let Some(keyspace) =
                 catalog.of_group(status.group_id).filter(|keyspace| keyspace.quota_bytes > 0)
             {

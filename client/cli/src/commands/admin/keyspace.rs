@@ -1,5 +1,7 @@
 //! `keyspace`. The steps are in the library, which the operator uses too.
 
+mod history;
+
 use super::confirm::confirm;
 use super::report::Confirmation;
 use super::{lost_option, overruling, patient};
@@ -11,12 +13,13 @@ use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
 use dtkv_client::admin::health::{self, Reports};
-use dtkv_client::admin::{Admin, GiveUp, KeyspaceView, NewKeyspace};
+use dtkv_client::admin::{Admin, GiveUp, HistoryView, KeyspaceView, NewKeyspace};
 use dtkv_client::keyspace::{CATALOG_GROUP, check_name};
-use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::keyspace::State;
+use dtkv_client::v1::{HistoryLimits, Keyspace};
 use serde_json::{Value, json};
+use std::time::SystemTime;
 
 type Outcome = Result<Confirmation, CommandError>;
 
@@ -28,12 +31,23 @@ const FIXED: &str = "the partition depth is fixed; to change it, create another 
 
 pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exit, CommandError> {
     let report = match command {
-        KeyspaceCommand::Create { name, partition_depth, shards, max_shards, quota, replicas } => {
+        KeyspaceCommand::Create {
+            name,
+            partition_depth,
+            shards,
+            max_shards,
+            quota,
+            history,
+            history_size,
+            replicas,
+        } => {
             let new = NewKeyspace::new(name)
                 .partition_depth(partition_depth)
                 .shards(shards)
                 .max_shards(max_shards)
                 .quota_bytes(quota);
+            let options = history::Options { age_ms: history, size_bytes: history_size };
+            let new = history::limits(options, None)?.into_iter().fold(new, NewKeyspace::history);
             create(context, replicas.into_iter().map(usize::from).fold(new, NewKeyspace::replicas)).await?
         }
         KeyspaceCommand::Ls => ls(context).await?,
@@ -43,8 +57,19 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
                 find(context, &name.or(context.settings.keyspace.clone()).ok_or_else(unnamed)?).await?;
             Confirmation::new(view.describe().trim_end(), json!(view))
         }
-        KeyspaceCommand::Set { name, quota, shards, max_shards, partition_depth: None } => {
-            set(context, &name, quota, shards, max_shards).await?
+        KeyspaceCommand::Set {
+            name,
+            quota,
+            history,
+            history_size,
+            shards,
+            max_shards,
+            yes,
+            partition_depth: None,
+        } => {
+            let options = history::Options { age_ms: history, size_bytes: history_size };
+            let history = confirmed_history(context, &name, quota, options, yes).await?;
+            set(context, &name, quota, history, shards, max_shards).await?
         }
         KeyspaceCommand::Set { .. } => return Err(CommandError::usage(FIXED)),
         KeyspaceCommand::Destroy { name, yes, despite_operator } => {
@@ -69,9 +94,10 @@ async fn create(context: &Context, new: NewKeyspace) -> Outcome {
     };
     let state = if is_new { "is ready" } else { "exists and is ready" };
     let text = format!(
-        "keyspace {} {state}, with {}\npartition depth {depth}: {meaning}{}",
+        "keyspace {} {state}, with {}\npartition depth {depth}: {meaning}{}{}",
         entry.name,
         summary(&entry),
+        history_line(&entry),
         growth(&entry)
     );
     let mut json = json_of(&entry);
@@ -79,31 +105,63 @@ async fn create(context: &Context, new: NewKeyspace) -> Outcome {
     Ok(Confirmation::new(text, json))
 }
 
+/// The limits of the history to set, if any. Asks if they or the quota erase changes.
+async fn confirmed_history(
+    context: &Context,
+    name: &str,
+    quota: Option<u64>,
+    options: history::Options,
+    yes: bool,
+) -> Result<Option<HistoryLimits>, CommandError> {
+    if quota.is_none() && options == history::Options::default() {
+        return Ok(None);
+    }
+    check_name(name).map_err(CommandError::usage)?;
+    let entries = patient(context).keyspaces(true).await.map_err(explained)?.keyspaces;
+    let before = entries.into_iter().find(|entry| entry.name == name).ok_or_else(|| missing(name))?;
+    let limits = history::limits(options, before.history)?;
+    let quota_bytes = quota.unwrap_or(before.quota_bytes);
+    let after = Keyspace { quota_bytes, history: limits.or(before.history), ..before };
+    if !yes
+        && after.history.is_some()
+        && let Some(loss) = history::loss(&find(context, name).await?, &after, limits.is_some())
+    {
+        confirm(false, &loss)?;
+    }
+    Ok(limits)
+}
+
 async fn set(
     context: &Context,
     name: &str,
     quota: Option<u64>,
+    history: Option<HistoryLimits>,
     shards: Option<u32>,
     max_shards: Option<u32>,
 ) -> Outcome {
     let (admin, mut entry) = (patient(context), Keyspace::default());
+    // `entry` has a name once a step has succeeded.
+    let failed = |error: Error, entry: &Keyspace| match entry.name.is_empty() {
+        true => explained(error),
+        false => explained(error).then("Other settings have changed; see dtkv keyspace show."),
+    };
     if let Some(max_shards) = max_shards {
         entry = admin.keyspace_set_max_shards(name, max_shards).await.map_err(explained)?;
     }
     if let Some(quota) = quota {
-        entry = admin.keyspace_set_quota(name, quota).await.map_err(explained)?;
+        entry = admin.keyspace_set_quota(name, quota).await.map_err(|error| failed(error, &entry))?;
         warn_of_small_quota(&entry);
+    }
+    if let Some(limits) = history {
+        entry = admin.keyspace_set_history(name, limits).await.map_err(|error| failed(error, &entry))?;
     }
     if let Some(shards) = shards {
         let progress = |entry: &Keyspace| eprintln!("{} of {shards} shards", entry.shards);
-        let failed = |error| match quota.is_some() || max_shards.is_some() {
-            true => explained(error).then("The other settings have changed."),
-            false => explained(error),
-        };
-        entry = admin.keyspace_set_shards(name, shards, progress).await.map_err(failed)?;
+        entry =
+            admin.keyspace_set_shards(name, shards, progress).await.map_err(|error| failed(error, &entry))?;
     }
     Ok(Confirmation::new(
-        format!("keyspace {name} has {}{}", summary(&entry), growth(&entry)),
+        format!("keyspace {name} has {}{}{}", summary(&entry), history_line(&entry), growth(&entry)),
         json_of(&entry),
     ))
 }
@@ -115,6 +173,14 @@ fn warn_of_small_quota(Keyspace { name, quota_bytes, .. }: &Keyspace) {
              unit is bytes; to change the quota, run for example dtkv keyspace set {name} --quota 1GiB",
             count(*quota_bytes as usize, "byte")
         );
+    }
+}
+
+fn history_line(entry: &Keyspace) -> String {
+    match (entry.history, HistoryView::new(entry, &[])) {
+        (None, _) => String::new(),
+        (_, None) => "\nit keeps no history".into(),
+        (_, Some(history)) => format!("\nit keeps a history of {}", history.limits()),
     }
 }
 
@@ -247,7 +313,8 @@ async fn note_lost_shards(context: &Context) {
 
 /// Describes an entry that a repair has written.
 pub(super) fn repaired(entry: &Keyspace) -> String {
-    format!("{} is back, with {}", entry.name, summary(entry))
+    let history = HistoryView::new(entry, &[]).map(|it| format!("; it keeps a history of {}", it.limits()));
+    format!("{} is back, with {}{}", entry.name, summary(entry), history.unwrap_or_default())
 }
 
 /// From the copies of the nodes, so that it works without the catalog's quorum. Also counts the hidden keyspaces.
@@ -256,6 +323,7 @@ async fn views(context: &Context) -> Result<(Vec<KeyspaceView>, u32), CommandErr
     let (nodes, groups, listed) = tokio::try_join!(admin.nodes(), admin.groups(), admin.keyspaces(false))?;
     note_silence(&groups);
     let (hidden, reports) = (listed.hidden, Reports::new(&nodes, &groups).with_keyspaces(listed));
+    let reports = reports.at(SystemTime::now());
     Ok((KeyspaceView::all(&reports, &health::assess(&reports)), hidden))
 }
 
@@ -270,6 +338,10 @@ fn not_found(name: &str) -> CommandError {
     ))
 }
 
+fn missing(name: &str) -> CommandError {
+    CommandError::refused(format!("keyspace {name} does not exist; dtkv keyspace ls lists all keyspaces"))
+}
+
 fn summary(entry: &Keyspace) -> String {
     let quota = if entry.quota_bytes == 0 {
         "no quota".into()
@@ -280,10 +352,13 @@ fn summary(entry: &Keyspace) -> String {
 }
 
 fn json_of(entry: &Keyspace) -> Value {
+    let history = HistoryView::new(entry, &[]).map(|it| {
+        json!({ "age_ms": it.age_ms, "size_bytes": it.size_bytes, "is_limited_by_quota": it.is_limited_by_quota })
+    });
     json!({
         "name": entry.name, "number": entry.number, "partition_depth": entry.partition_depth, "shards": entry.shards,
         "max_shards": Some(entry.max_shards).filter(|shards| *shards > 0),
-        "quota_bytes": Some(entry.quota_bytes).filter(|bytes| *bytes > 0),
+        "quota_bytes": Some(entry.quota_bytes).filter(|bytes| *bytes > 0), "history": history,
     })
 }
 

@@ -7,6 +7,7 @@ use dtkv_backup::catalog::{Catalog, Listed};
 use dtkv_backup::manifest::{Group, Keyspace, Manifest, Missing, some_of};
 use dtkv_backup::{Backup, Location};
 use dtkv_cli::report::Confirmation;
+use dtkv_client::admin::HistoryView;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -153,7 +154,8 @@ fn shards_table(keyspaces: &[Keyspace]) -> String {
 }
 
 fn keyspaces_table(keyspaces: &[Keyspace]) -> String {
-    let row = |Keyspace { name, partition_depth, quota_bytes, shards, .. }: &Keyspace| {
+    let row = |keyspace: &Keyspace| {
+        let Keyspace { name, partition_depth, quota_bytes, shards, .. } = keyspace;
         let sum = |of: fn(&Group) -> u64| shards.iter().map(of).sum::<u64>();
         let quota = if *quota_bytes == 0 { "-".into() } else { size(*quota_bytes) };
         [
@@ -164,8 +166,9 @@ fn keyspaces_table(keyspaces: &[Keyspace]) -> String {
             sum(|shard| shard.records).to_string(),
             size(sum(|shard| shard.memory_bytes)),
             size(sum(Group::stored_bytes)),
+            HistoryView::new(&keyspace.entry(), &[]).map_or("-".into(), |history| history.age()),
         ]
     };
-    let header = ["KEYSPACE", "DEPTH", "SHARDS", "QUOTA", "RECORDS", "MEMORY", "SIZE"];
+    let header = ["KEYSPACE", "DEPTH", "SHARDS", "QUOTA", "RECORDS", "MEMORY", "SIZE", "HISTORY"];
     table(&header, &[1, 2, 3, 4, 5, 6], keyspaces.iter().map(row))
 }

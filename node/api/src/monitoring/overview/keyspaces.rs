@@ -2,7 +2,7 @@
 
 use super::groups::{GroupState, GroupStatus};
 use dtkv_contract::v1;
-use dtkv_health::{Health, KeyspaceView, Reports};
+use dtkv_health::{Health, HistoryView, KeyspaceView, Reports};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -28,6 +28,9 @@ pub struct KeyspaceStatus {
     /// Absent without a quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     quota_bytes: Option<u64>,
+    /// Absent if it keeps none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<KeyspaceHistory>,
     /// Its shards split by themselves until there are this many.
     #[serde(skip_serializing_if = "Option::is_none")]
     max_shards: Option<u32>,
@@ -36,6 +39,31 @@ pub struct KeyspaceStatus {
     growth: Option<String>,
     /// Every shard, in the order of their numbers. One that no node reports is `unavailable`, and has no replicas.
     shards: Vec<GroupStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct KeyspaceHistory {
+    /// How long changes are kept.
+    age_ms: u64,
+    /// The limit for `used_bytes`, after the default and the quota.
+    size_bytes: u64,
+    /// Whether the quota makes that smaller than it is set.
+    is_limited_by_quota: bool,
+    /// It does not count against the quota.
+    used_bytes: u64,
+    /// The earliest moment that can be read, in ms since the Unix epoch; 0 if no shard records yet.
+    horizon_ms: u64,
+    /// Whether the size ends it before half of its age.
+    is_cut_short: bool,
+}
+
+impl From<HistoryView> for KeyspaceHistory {
+    fn from(view: HistoryView) -> KeyspaceHistory {
+        let HistoryView {
+            age_ms, size_bytes, is_limited_by_quota, used_bytes, horizon_ms, is_cut_short, ..
+        } = view;
+        KeyspaceHistory { age_ms, size_bytes, is_limited_by_quota, used_bytes, horizon_ms, is_cut_short }
+    }
 }
 
 pub(super) fn all(
@@ -58,6 +86,7 @@ pub(super) fn all(
             watches: view.watches,
             load_millicores: view.load_millicores,
             is_paced: view.is_paced,
+            history: view.history.map(KeyspaceHistory::from),
             max_shards: view.max_shards,
             growth: view.growth,
             quota_bytes,

@@ -1,0 +1,101 @@
+//! Sets the limits of a keyspace's history. They are written to the catalog, and the leaders of the shards apply them.
+
+use super::{Catalog, Run, check_ready, not_yet, refused, shards_of};
+use crate::admin::situation::leader_of;
+use crate::admin::{Admin, GroupInfo, POLL_INTERVAL};
+use crate::error::Error;
+use crate::keyspace::SHARDS_MAX;
+use crate::v1::{HistoryLimits, IdentityResponse, Keyspace};
+use dtkv_contract::history::{DATA_FORMAT, SIZE_BYTES_DEFAULT, SIZE_BYTES_MIN};
+use dtkv_health::widest_limits;
+use tokio::time::Instant;
+
+impl Admin {
+    /// Sets how much of its past a keyspace keeps; an age of 0 turns its history off. **Lower limits erase
+    /// changes for good.** It returns once every shard has applied the limits, so the next write is recorded.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for limits out of range. `KeyspaceNotFound`. `Precondition` if a node is of an earlier release, or
+    /// an operator manages the cluster. The outcome is unknown while a shard has no leader; its next one applies the limits.
+    pub async fn keyspace_set_history(&self, name: &str, limits: HistoryLimits) -> Result<Keyspace, Error> {
+        limits.check().map_err(Error::invalid)?;
+        let change = |catalog: &Catalog, before: &Keyspace| {
+            check_ready(before)?;
+            let after = Keyspace { history: Some(limits), ..before.clone() };
+            catalog.check_history_format(&after).map(|()| after)
+        };
+        let entry = self.change_keyspace(name, "history", change).await?;
+        Box::pin(self.await_history(&entry)).await.map(|()| entry)
+    }
+
+    /// Waits until the shards have the limits of the catalog, which another caller may have changed again.
+    pub(super) async fn await_history(&self, entry: &Keyspace) -> Result<(), Error> {
+        let unfinished = format!("the history of {} is set, but not yet in every shard", entry.name);
+        let mut run = Run { number: Some(entry.number), has_written: true, ..Run::new(self, unfinished) };
+        loop {
+            let attempt = async {
+                let catalog = Catalog::open(self).await?;
+                Ok(catalog.lagging_shard(run.living_entry(&catalog, &entry.name)?))
+            };
+            match attempt.await {
+                Ok(None) => return Ok(()),
+                Ok(Some(_)) if Instant::now() < run.deadline => tokio::time::sleep(POLL_INTERVAL).await,
+                Ok(Some(shard)) => {
+                    let why = format!("shard {shard} applies it once it has a leader; see dtkv status");
+                    run.pause_after(not_yet(&why)).await?;
+                }
+                Err(error) => run.pause_after(error).await?,
+            }
+        }
+    }
+}
+
+impl Catalog {
+    /// A node of an earlier release would leave the limits out of its copy of the entry.
+    pub(super) fn check_history_release(&self, entry: &Keyspace) -> Result<(), Error> {
+        // The format alone does not show it, because a node keeps its old one for a moment after the upgrade.
+        match self.nodes.iter().find(|node| entry.history.is_some() && node.next_first_index == 0) {
+            Some(IdentityResponse { node_id, version, .. }) => Err(refused(format!(
+                "n{node_id} runs {version}; for a history, upgrade all nodes to 0.25.0 or later"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// A node reaches the format a moment after it has heard that all nodes know it.
+    pub(super) fn check_history_format(&self, entry: &Keyspace) -> Result<(), Error> {
+        self.check_history_release(entry)?;
+        if entry.history.is_none() || self.nodes.iter().any(|node| node.disk_format_version >= DATA_FORMAT) {
+            return Ok(());
+        }
+        let rule = format!("a history needs data format {DATA_FORMAT} on every node");
+        self.check_all_answer(&rule)?;
+        Err(not_yet(&format!("{rule}; start all nodes, upgrade them to 0.25.0 or later, and try again")))
+    }
+
+    /// A shard whose leader does not report the limits of the entry.
+    fn lagging_shard(&self, entry: &Keyspace) -> Option<u32> {
+        let wanted = Some(entry.history_in_effect()?).filter(HistoryLimits::is_on);
+        let shards = shards_of(&entry.grown_to(SHARDS_MAX), &self.groups);
+        (0..entry.shards_with_split()).find(|shard| {
+            let group = shards.iter().find(|group| group.group_id == entry.group_id(*shard));
+            match group.filter(|group| group.shard().is_some()) {
+                Some(group) => {
+                    leader_of(group).is_none_or(|it| it.history.and_then(|it| it.limits) != wanted)
+                }
+                // The child of a split begins with the limits of its parent.
+                None => *shard < entry.shards,
+            }
+        })
+    }
+
+    /// For an entry without limits: those that its shards have applied, if they keep a history.
+    pub(super) fn implied_history(&self, entry: &Keyspace) -> Option<HistoryLimits> {
+        let newest = |shard: &GroupInfo| shard.replicas.iter().max_by_key(|it| it.applied_index)?.history;
+        let applied = Vec::from_iter(shards_of(entry, &self.groups).iter().filter_map(newest));
+        let HistoryLimits { age_ms, size_bytes } = widest_limits(&applied)?;
+        // A quota may have made it smaller than can be set.
+        let size_bytes = if size_bytes == SIZE_BYTES_DEFAULT { 0 } else { size_bytes.max(SIZE_BYTES_MIN) };
+        Some(HistoryLimits { age_ms, size_bytes })
+    }
+}
