@@ -68,7 +68,7 @@ final class Copy {
   }
 
   private synchronized boolean showAt(Cursor cursor) {
-    if (held.isEmpty() && cursor.hasReached(goal)) {
+    if (cursor.hasReached(goal, held.keySet())) {
       shown = latest;
     }
     return !isLoading();

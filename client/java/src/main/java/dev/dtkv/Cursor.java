@@ -13,6 +13,7 @@ import dev.dtkv.v1.WatchedEvent;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Optional;
+import java.util.Set;
 
 /** Where a watch continues. Its text is the same in the libraries for Go and Python. */
 sealed interface Cursor {
@@ -52,22 +53,20 @@ sealed interface Cursor {
 
   List<Position> positions();
 
-  /** Whether every write before the goal has arrived, at least in part. */
-  default boolean hasReached(Cursor goal) {
+  /** Whether every write before the goal has arrived as a whole. The unfinished shards are within a write. */
+  default boolean hasReached(Cursor goal, Set<Integer> unfinished) {
     var goals = goal.positions();
-    return positions().stream()
-        .allMatch(own -> goals.stream().filter(own::overlaps).allMatch(other -> own.next() >= other.index()));
+    return positions().stream().allMatch(own -> {
+      boolean isIndexDone = own.skip() > 0 && !unfinished.contains((int) own.shard());
+      long next = isIndexDone ? own.index() + 1 : own.index();
+      return goals.stream().filter(own::overlaps).allMatch(other -> next >= other.index());
+    });
   }
 
   /** How far a watch has come in the shard whose number has {@code level} bits. */
   record Position(long shard, long level, long index, long skip) {
     boolean overlaps(Position other) {
       return ((shard ^ other.shard) & ((1L << Math.min(level, other.level)) - 1)) == 0;
-    }
-
-    /** The first index of which no event has arrived. */
-    long next() {
-      return skip == 0 ? index : index + 1;
     }
   }
 

@@ -39,12 +39,19 @@ class CopyTest {
   }
 
   @Test
+  void listingIsShownAlthoughALaterWriteIsUnfinished() {
+    list("5.0.0", "6.0.0", "listed");
+    assertTrue(receive(0, "6.1.0", put("a", false), put("later", true)));
+    assertEquals(Set.of("listed", "a"), copy.snapshot().keySet());
+  }
+
+  @Test
   void shardMustReachTheGoalsOfBothItsHalves() {
     // Shard 0 at index 5 and shard 1 at index 9, after a split.
     var goal = Cursor.parse("k" + "0a0410012005" + "0a06080110012009");
-    assertFalse(Cursor.parse("k0a022008").hasReached(goal));
-    assertTrue(Cursor.parse("k0a022009").hasReached(goal));
-    assertTrue(goal.hasReached(goal));
+    assertFalse(Cursor.parse("k0a022008").hasReached(goal, Set.of()));
+    assertTrue(Cursor.parse("k0a022009").hasReached(goal, Set.of()));
+    assertTrue(goal.hasReached(goal, Set.of()));
   }
 
   private boolean list(String cursor, String goal, String... keys) {

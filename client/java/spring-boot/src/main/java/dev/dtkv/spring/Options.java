@@ -17,7 +17,7 @@ record Options(List<String> endpoints, String keyspace, int group, String creden
         binder.bind("dtkv.keyspace", String.class).orElse("").strip(),
         binder.bind("dtkv.group", Integer.class).orElse(1),
         binder.bind("dtkv.credentials", String.class).orElse("").strip(),
-        binder.bind("dtkv.timeout", Duration.class).orElse(Duration.ofSeconds(10)),
+        binder.bind("dtkv.timeout", Duration.class).orElse(Duration.ofMinutes(1)),
         binder.bind("dtkv.follow", Boolean.class).orElse(true));
   }
 
