@@ -1,5 +1,7 @@
 //! The examples of `dtkv render` and `dtkv run`. The containers of the sidecar run as processes, with a real nginx.
 
+mod guide;
+
 use super::following::{read, wait_for};
 use crate::cluster::backups::command::Shell;
 use anyhow::{Context, Result, ensure};

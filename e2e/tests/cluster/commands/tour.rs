@@ -15,13 +15,13 @@ const WITHIN: Duration = Duration::from_secs(120);
 const MARK: &str = "@@ next @@";
 
 /// The content of all code blocks that show output, as one text.
-fn console(page: &str) -> String {
+pub fn console(page: &str) -> String {
     let blocks = page.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
     blocks.collect()
 }
 
 /// The commands and their expected output.
-fn steps(console: &str) -> Vec<(String, String)> {
+pub fn steps(console: &str) -> Vec<(String, String)> {
     let mut steps: Vec<(String, String)> = Vec::new();
     for line in console.lines() {
         match (line.strip_prefix("$ "), steps.last_mut()) {
@@ -34,7 +34,7 @@ fn steps(console: &str) -> Vec<(String, String)> {
 }
 
 /// Replaces everything that differs between runs: numbers, times, ids, and the width of columns.
-fn constant(text: &str) -> String {
+pub fn constant(text: &str) -> String {
     let word = |word: &str| match word {
         // The first second of a time is shown in ms.
         "ms" => "s".to_owned(),
@@ -113,13 +113,13 @@ pub async fn prints_what_it_says(page: &str, cluster: &Cluster) -> Result<()> {
 async fn the_first_steps_of_the_readme_work() -> Result<()> {
     let options = ClusterOptions::new(1, 1).in_plaintext();
     let cluster = Cluster::start("first-steps", "the README starts with a new cluster", options).await?;
-    cluster.dtkv(&["keyspace", "create", "config"]).await?.success()?;
+    cluster.dtkv(&["keyspace", "create", "config", "--history", "30d"]).await?.success()?;
     let typed = console(README);
     ensure!(typed.lines().count() > 3, "the README has no first steps");
     let endpoints = cluster.endpoints().join(",");
     let arguments = ["-e", &endpoints, "-K", "config", "shell"];
     let printed = run_program(&host::program("dtkv")?, &arguments, &typed).await?.success()?;
-    for expected in ["user.alice created", "hello", "only one at a time", "carts"] {
+    for expected in ["user.alice created", "hello", "reason: she has left", "only one at a time", "carts"] {
         ensure!(printed.contains(expected), "no {expected:?} in\n{printed}");
     }
     let curl = README.lines().find(|line| line.starts_with("curl ")).context("no line with curl")?;
