@@ -41,6 +41,16 @@ func TestCopyHoldsBackTheUnfinishedWriteOfEachShard(t *testing.T) {
 	}
 }
 
+func TestListingIsShownWhileALaterWriteIsUnfinished(t *testing.T) {
+	var c wholeCopy
+	at := func(index uint64) position { return position{events: &pb.WatchCursor{Index: index, Skip: 1}} }
+	c.apply(update{listing: &listing{goal: []progress{{next: 12}}}}, position{})
+	equal(t, c.apply(update{events: []Event{{Kind: EventPut, Key: "a", Index: 11, More: true}}}, at(11)), false)
+	events := []Event{{Kind: EventPut, Key: "b", Index: 11}, {Kind: EventPut, Key: "c", Index: 12, More: true}}
+	equal(t, c.apply(update{events: events}, at(12)), true)
+	equal(t, fmt.Sprint(c.shown), "map[a:[] b:[]]")
+}
+
 func TestGoalIsReachedInEveryShardAlsoAcrossSplits(t *testing.T) {
 	goal := position{keyspace: cursorOf([4]uint64{0, 1, 300, 0}, [4]uint64{1, 2, 20, 0}, [4]uint64{3, 2, 30, 0})}.shards()
 	for _, c := range []struct {
@@ -52,7 +62,7 @@ func TestGoalIsReachedInEveryShardAlsoAcrossSplits(t *testing.T) {
 		{[][4]uint64{{0, 1, 300, 0}, {1, 1, 20, 0}}, false},
 		{[][4]uint64{{0, 2, 300, 0}, {2, 2, 299, 0}, {1, 2, 20, 0}, {3, 2, 30, 0}}, false},
 	} {
-		equal(t, position{keyspace: cursorOf(c.shards...)}.hasReached(goal), c.reached)
+		equal(t, hasReached(position{keyspace: cursorOf(c.shards...)}.shards(), goal), c.reached)
 	}
 }
 

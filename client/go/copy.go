@@ -47,11 +47,22 @@ func (c *wholeCopy) apply(u update, reached position) bool {
 		return len(events) > 0
 	}
 	c.staged.apply(events)
-	if len(c.held) > 0 || !reached.hasReached(c.goal) {
+	if !hasReached(c.applied(reached), c.goal) {
 		return false
 	}
 	c.shown, c.staged = c.staged, nil
 	return true
+}
+
+// applied returns the progress of the whole writes. Under load, some shard may always have an unfinished one.
+func (c *wholeCopy) applied(reached position) []progress {
+	shards := reached.shards()
+	for i, own := range shards {
+		if held := c.held[uint32(own.shard)]; len(held) > 0 {
+			shards[i].next = held[0].Index
+		}
+	}
+	return shards
 }
 
 // wholeWrites returns the events of the writes that an update completes, and holds the others back.

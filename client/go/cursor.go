@@ -99,8 +99,8 @@ func (p position) shards() (all []progress) {
 }
 
 // hasReached reports whether no index before the goal is still to come.
-func (p position) hasReached(goal []progress) bool {
-	for _, own := range p.shards() {
+func hasReached(shards, goal []progress) bool {
+	for _, own := range shards {
 		for _, wanted := range goal {
 			// After a split, both halves continue the log of their shard.
 			overlaps := (own.shard^wanted.shard)&(1<<min(own.level, wanted.level)-1) == 0
