@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 /// A language with a library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Language {
-    /// With grpcio.
+    /// With its own gRPC, or with grpcio.
     Python,
     /// With grpc-go.
     Go,
