@@ -47,11 +47,26 @@ async fn run_table(cluster: &Cluster) -> Result<()> {
     let commands = Vec::from_iter(PAGE.split("| `dtkv ").skip(1).filter_map(|rest| rest.split('`').next()));
     ensure!(commands.len() > 15, "only {} commands were found", commands.len());
     cluster.dtkv(&["keyspace", "create", "table"]).await?.success()?;
+    let dtkv = host::program("dtkv")?.display().to_string();
+    let address = cluster.node(1).client_address();
+    let store = cluster.client().keyspace("table").with_timeout(PATIENCE);
     for command in commands {
-        let limit = if command.starts_with("watch") { " -n 1" } else { "" };
-        let line = format!("-K table {command}{limit}");
-        let output = cluster.dtkv(&Vec::from_iter(line.split(' '))).await?;
-        ensure!(output.code == Some(0), "{command}: {output:?}");
+        let words = [&dtkv, "-e", &address, "-K", "table"].into_iter().chain(command.split(' '));
+        let mut process = Process::start(&Vec::from_iter(words.map(str::to_owned)), &[])?;
+        // Like those of etcdctl, these two run until they are stopped.
+        if command.starts_with("watch") {
+            let sees_a_write = async || {
+                store.put("a.x", "watched").await?;
+                Ok(process.output()?.contains("watched"))
+            };
+            wait_until(command, PATIENCE, sees_a_write).await?;
+        } else if command.starts_with("keep-alive") {
+            ensure!(command.contains("--every"), "{command} renews only once");
+            process.wait_for("renewed").await?;
+        } else {
+            let output = process.exit().await?;
+            ensure!(output.code == Some(0), "{command}: {output:?}");
+        }
     }
     Ok(())
 }
