@@ -93,6 +93,39 @@ async fn a_late_reader_gets_every_event_in_order_and_resumes_inside_an_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_the_last_event_that_a_watch_gets_of_a_write_lacks_the_flag_more() {
+    let (node, group) = start(64 << 20).await;
+    for directory in ["a", "b", "other"] {
+        group.mkdir(directory).await.expect("written");
+    }
+    let watched = ["a", "b"];
+    let mut live = open(&node, events_of(&watched, None)).await;
+    // Responses end within a write, and at its last watched key. Each write ends with a key that is not watched.
+    for (keys, bytes) in [(3, 1), (12, 50_000), (3, 200_000), (1, 1)] {
+        let keys = (0..keys).flat_map(|at| [format!("{}.{at}", watched[at % 2]), format!("other.{at}")]);
+        let puts = keys.map(|key| (key, vec![b'v'; bytes]));
+        group.batch_put(puts).await.expect("written");
+    }
+    let last = group.put("unwatched", "v").await.expect("written").index;
+    let responses = through(&mut live, last).await;
+    let flags = |responses: &[v1::WatchEventsResponse]| {
+        let events = responses.iter().flat_map(|response| &response.events);
+        Vec::from_iter(events.map(|event| (event.index, event.more)))
+    };
+    let all = flags(&responses);
+    for (at, (index, more)) in all.iter().enumerate() {
+        assert_eq!(*more, all.get(at + 1).is_some_and(|(next, _)| next == index), "event {at} of {all:?}");
+    }
+    assert!(responses.iter().any(|response| response.events.last().is_some_and(|event| event.more)));
+
+    for (at, response) in responses.iter().enumerate() {
+        let mut resumed = open(&node, events_of(&watched, response.cursor)).await;
+        assert_eq!(flags(&through(&mut resumed, last).await), flags(&responses[at + 1..]));
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn events_have_their_fields_and_can_be_filtered() {
     let (node, group) = start(1 << 20).await;
     let mut all = open(&node, events_of(&[""], None)).await;

@@ -290,6 +290,11 @@ impl Hub {
         self.history.lock().read(from, limit)
     }
 
+    /// Whether all events of this entry have been offered to the outboxes.
+    pub(super) fn has_dispatched(&self, index: u64) -> bool {
+        self.completed.load(Ordering::SeqCst) >= index
+    }
+
     /// Index up to which every event has reached the outboxes.
     pub(super) fn completed(&self) -> u64 {
         // Read in this order, so that entries completed later are not claimed.

@@ -16,9 +16,9 @@ pub struct WatchMetrics {
     pub deliveries: IntCounter,
     /// Bytes of these deliveries.
     pub bytes: IntCounter,
-    /// Times that an event watch fell back to the history because its stream was full.
+    /// Times that an event watch fell back to the event history because its stream was full.
     pub fallbacks: IntCounter,
-    /// Event watches that ended because the history that they still needed was gone.
+    /// Event watches that ended because the event history that they still needed was gone.
     pub compacted: IntCounter,
 }
 
@@ -34,11 +34,11 @@ impl Default for WatchMetrics {
             bytes: counter("dtkv_watch_bytes_total", "Bytes of deliveries sent."),
             fallbacks: counter(
                 "dtkv_watch_fallbacks_total",
-                "Times that an event watch fell back to the history because its stream was full.",
+                "Times that an event watch fell back to the event history because its stream was full.",
             ),
             compacted: counter(
                 "dtkv_watch_compacted_total",
-                "Event watches that ended because the history that they still needed was gone.",
+                "Event watches that ended because the event history that they still needed was gone.",
             ),
         }
     }

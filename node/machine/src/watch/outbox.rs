@@ -11,6 +11,7 @@
 
 mod build;
 mod catch_up;
+mod more;
 mod queue;
 
 use crate::watch::ahead::Ahead;
@@ -99,6 +100,8 @@ struct State {
     orphans: Vec<(u32, Watch)>,
     /// See [`Outbox::keep_order`].
     keeps_order: bool,
+    /// See [`Outbox::has_more_of_entry`].
+    has_more_of_entry: bool,
     /// See [`Outbox::skip`].
     known: v1::WatchCursor,
     is_opened: bool,
@@ -164,6 +167,11 @@ impl Outbox {
     /// event, begin at the same index, and all be added before the first poll.
     pub fn keep_order(&self) {
         self.state.lock().keeps_order = true;
+    }
+
+    /// Whether a later response has further events of the last entry that was sent. Only with [`Outbox::keep_order`].
+    pub fn has_more_of_entry(&self) -> bool {
+        self.state.lock().has_more_of_entry
     }
 
     /// Leaves out the first events of the cursor's entry, which the client already has. Call it before the first poll.

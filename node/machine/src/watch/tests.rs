@@ -4,6 +4,7 @@ mod ahead;
 mod bounds;
 mod cost;
 mod model;
+mod more;
 mod short_history;
 
 use super::*;

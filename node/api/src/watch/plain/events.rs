@@ -59,7 +59,8 @@ impl Plain for WatchEventsRequest {
     fn response(&self, changes: Changes<'_>) -> WatchEventsResponse {
         let mut cursor = self.cursor.unwrap_or(changes.start);
         let mut events = Vec::with_capacity(changes.deliveries.len());
-        for (_, event, lock) in changes.deliveries {
+        let mut deliveries = changes.deliveries.into_iter().peekable();
+        while let Some((_, event, lock)) = deliveries.next() {
             cursor.skip = if event.index == cursor.index { cursor.skip + 1 } else { 1 };
             cursor.index = event.index;
             events.push(v1::WatchedEvent {
@@ -72,6 +73,7 @@ impl Plain for WatchEventsRequest {
                 index: event.index,
                 prev_index: event.prev_index,
                 time_ms: event.time_ms,
+                more: deliveries.peek().map_or(changes.has_more, |(_, next, _)| next.index == event.index),
             });
         }
         if let Some(through) = changes.progress.filter(|through| *through >= cursor.index) {

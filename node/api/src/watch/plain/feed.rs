@@ -19,6 +19,8 @@ use tokio::time::Instant;
 pub struct Changes<'a> {
     /// Each with the position of its key in the request, and whether it is about a lock.
     pub deliveries: Vec<(usize, Delivery<'a>, bool)>,
+    /// Whether further events with the index of the last one follow.
+    pub has_more: bool,
     /// The bytes that they borrow from.
     pub packed: &'a Bytes,
     /// Where the events of the feed began.
@@ -96,6 +98,7 @@ impl Feed {
     fn unpack<'a>(&self, packed: &'a v1::WatchResponse) -> Result<Changes<'a>, Failure> {
         let mut changes = Changes {
             deliveries: Vec::new(),
+            has_more: self.outbox.has_more_of_entry(),
             packed: &packed.deliveries,
             start: self.start,
             progress: None,
@@ -116,6 +119,7 @@ impl Feed {
             let last = changes.deliveries.last().map(|(_, delivery, _)| delivery.index);
             changes.progress =
                 if last.max(changes.progress) > Some(until) { Some(until) } else { changes.progress };
+            changes.has_more &= last <= Some(until);
             changes.deliveries.retain(|(_, delivery, _)| delivery.index <= until);
         }
         Ok(changes)

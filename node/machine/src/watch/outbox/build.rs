@@ -9,6 +9,7 @@ use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// Deliveries are added to a response until it has this size.
 const RESPONSE_BYTES: u64 = 128 << 10;
@@ -20,6 +21,10 @@ pub(super) struct Packed {
     bytes: Vec<u8>,
     deliveries: u64,
     bytes_max: u64,
+    /// Whether to note `last`, which only a stream that keeps the order needs.
+    notes_last: bool,
+    /// The last event: its entry, and its place there.
+    last: Option<(Arc<EntryEvents>, u32)>,
 }
 
 impl Packed {
@@ -28,10 +33,21 @@ impl Packed {
     }
 
     /// Adds an event for these watches. The second list is for watches without values.
-    pub fn event(&mut self, batch: &EntryEvents, at: u32, ids: &[Vec<u32>; 2]) {
+    pub fn event(&mut self, batch: &Arc<EntryEvents>, at: u32, ids: &[Vec<u32>; 2]) {
         for (keys_only, ids) in [false, true].into_iter().zip(ids).filter(|(_, ids)| !ids.is_empty()) {
             pack_event(batch, &batch.events[at as usize], keys_only, ids, &mut self.bytes);
             self.deliveries += 1;
+            if self.notes_last {
+                self.note_last(batch, at);
+            }
+        }
+    }
+
+    /// Many streams share the count of references, so it changes only once for each entry.
+    fn note_last(&mut self, batch: &Arc<EntryEvents>, at: u32) {
+        match &mut self.last {
+            Some((known, last)) if Arc::ptr_eq(known, batch) => *last = at,
+            last => *last = Some((batch.clone(), at)),
         }
     }
 }
@@ -58,14 +74,17 @@ impl State {
         let mut again = false;
         let room = (self.acknowledged_bytes + options.window_bytes).saturating_sub(self.sent_bytes);
         if room > 0 {
-            let bytes_max = room.min(RESPONSE_BYTES);
-            let mut packed = Packed { bytes: Vec::new(), deliveries: 0, bytes_max };
+            let (bytes_max, notes_last) = (room.min(RESPONSE_BYTES), self.keeps_order);
+            let mut packed = Packed { bytes: Vec::new(), deliveries: 0, bytes_max, notes_last, last: None };
             self.pack_states(&mut packed);
             if planted::has(Mistake::EventOutOfOrder) {
                 self.pack_history(&mut packed);
             }
             self.pack_queue(&mut packed);
             again = self.pack_history(&mut packed);
+            if let Some((batch, at)) = &packed.last {
+                self.has_more_of_entry = self.wants_more_of(batch, *at);
+            }
             self.count(&packed);
             response.bytes = u32::try_from(packed.bytes.len()).unwrap_or(u32::MAX);
             self.sent_bytes += u64::from(response.bytes);

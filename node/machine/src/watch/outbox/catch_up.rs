@@ -137,7 +137,7 @@ impl State {
     }
 
     /// Packs the remaining events of an entry. False if the response is full before the end.
-    fn pack_batch(&mut self, catch_up: &mut CatchUp, batch: &EntryEvents, packed: &mut Packed) -> bool {
+    fn pack_batch(&mut self, catch_up: &mut CatchUp, batch: &Arc<EntryEvents>, packed: &mut Packed) -> bool {
         let mut here = Position::of_entry(batch.index).max(catch_up.cursor);
         let mut ids: [Vec<u32>; 2] = Default::default();
         for event in &batch.events[here.at as usize..] {
