@@ -13,6 +13,8 @@ mod handlers;
 mod hang_up;
 mod health;
 mod input;
+mod key_edit;
+mod moment;
 mod openapi;
 mod parameters;
 mod problem;

@@ -83,6 +83,8 @@ async fn the_relay_serves_its_own_page_while_any_node_responds() -> Result<()> {
     relay.expect(201, KEY, &["-d", "first", "-A", "Mozilla/5.0", "-H", &origin]).await?;
     relay.expect(412, KEY, &["-d", "again", "-H", "If-None-Match: *"]).await?;
     relay.expect(421, KEY, &["-d", "astray", "-H", "Dtkv-Cluster-Id: another"]).await?;
+    let long_reason = format!("Dtkv-Reason: {}", "x".repeat(513));
+    ensure!(relay.expect(400, KEY, &["-d", "v", "-H", &long_reason]).await?.contains("the reason has 513"));
     streams_a_watch(&relay).await?;
 
     cluster.node_mut(follower).pause()?;

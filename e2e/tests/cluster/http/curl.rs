@@ -15,7 +15,8 @@ pub const JSON: &str = "-H 'Accept: application/json'";
 #[derive(Clone)]
 pub struct Curl {
     origin: String,
-    group: u32,
+    /// The path of the group or keyspace.
+    base: String,
     options: String,
     pub contract: Contract,
 }
@@ -41,7 +42,8 @@ impl Curl {
     }
 
     async fn open(cluster: &Cluster, origin: String, options: String) -> Result<Curl> {
-        let curl = Curl { origin, group: cluster.group(), options, contract: Contract(Value::Null) };
+        let base = format!("/v1/groups/{}", cluster.group());
+        let curl = Curl { origin, base, options, contract: Contract(Value::Null) };
         Ok(Curl { contract: Contract(curl.expect("", "/v1/openapi.json", 200).await?.json), ..curl })
     }
 
@@ -50,9 +52,14 @@ impl Curl {
         Curl { options: format!("{} {options}", self.options), ..self.clone() }
     }
 
-    /// A relative path is below the group of the test.
+    /// With relative paths in this keyspace.
+    pub fn within(&self, keyspace: &str) -> Curl {
+        Curl { base: format!("/v1/keyspaces/{keyspace}"), ..self.clone() }
+    }
+
+    /// A relative path is below the group of the test, or a keyspace.
     fn absolute(&self, path: &str) -> String {
-        if path.starts_with('/') { path.to_owned() } else { format!("/v1/groups/{}/{path}", self.group) }
+        if path.starts_with('/') { path.to_owned() } else { format!("{}/{path}", self.base) }
     }
 
     /// The options are written as in a shell.

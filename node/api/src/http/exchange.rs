@@ -4,7 +4,8 @@ pub mod tokens;
 
 use super::body::Incoming;
 use super::parameters::{
-    FOR_KEYSPACES, FORMAT, IF_MATCH, IF_NONE_MATCH, OWNER, PARTITION, Parameter, TIMEOUT,
+    FOR_KEYSPACES, FORMAT, IF_MATCH, IF_NONE_MATCH, OWNER, PARTITION, Parameter, REASON, REASON_HEADER,
+    TIMEOUT,
 };
 use super::problem::ProblemDetails;
 use super::query::{self, Query};
@@ -22,6 +23,7 @@ use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use dtkv_contract::cluster_id;
+use dtkv_contract::history::check_reason;
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1;
 use dtkv_credentials::access_file::ANYONE;
@@ -83,6 +85,7 @@ impl Exchange {
             Some(name) => pass.introduced(&head.headers).named(&name),
             None => pass.introduced(&head.headers),
         };
+        let pass = with_reason(pass, &query)?;
         let account = body.account.clone();
         let first_shard =
             |address: &Address| Some(service.0.store.catalog().named(&address.name)?.group_id(0));
@@ -154,6 +157,16 @@ impl Exchange {
             .watch_at(self.keyspace.as_ref(), self.caller(), self.pass.for_call(W::METHOD), request)
             .await
     }
+}
+
+/// Checks the reason at once, so that a dry run fails where the write would.
+fn with_reason(pass: Pass, query: &Query) -> Result<Pass, ProblemDetails> {
+    if !pass.reason().is_empty() {
+        query.refuse(&[REASON], &format!("with {}", REASON_HEADER.name))?;
+    }
+    let pass = pass.because(&String::from_utf8_lossy(&query.text(REASON).unwrap_or_default()));
+    check_reason(pass.reason()).map_err(ProblemDetails::invalid)?;
+    Ok(pass)
 }
 
 fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, ProblemDetails> {

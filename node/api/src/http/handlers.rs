@@ -3,6 +3,7 @@
 pub(super) mod batch;
 pub(super) mod cluster;
 pub(super) mod events;
+pub(super) mod history;
 pub(super) mod keyspaces;
 pub(super) mod locks;
 pub(super) mod owners;

@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 pub static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
 
 /// The calls on a group return those that apply.
-const HEADERS: [(&str, &str); 9] = [
+const HEADERS: [(&str, &str); 10] = [
     (
         "Dtkv-Cursor",
         "Of a directory above the partitions of a keyspace: where a watch continues after its first page.",
@@ -22,6 +22,7 @@ const HEADERS: [(&str, &str); 9] = [
     ("ETag", "The update index of the node that was read, in quotes."),
     ("Link", "The next page, with `rel=\"next\"`."),
     ("Dtkv-Index", "The index that a read saw, or at which a write was applied."),
+    ("Dtkv-At", "The moment of a read with `at`, as an index or a time in UTC."),
     ("Dtkv-Kind", "The kind of the node that was read."),
     ("Dtkv-Ttl-Ms", "The remaining TTL of the node that was read."),
     ("Dtkv-Owner", "The id of the owner."),
@@ -133,6 +134,6 @@ fn schema(kind: Kind) -> Value {
         Kind::Number(from, to) => json!({"type": "integer", "minimum": from, "maximum": to}),
         Kind::Time => json!({"type": "string", "pattern": "^([0-9]+(\\.[0-9]+)?(ms|s|m|h|d))+$"}),
         Kind::Choice(words) => json!({"type": "string", "enum": words}),
-        Kind::Text | Kind::Header => json!({"type": "string"}),
+        Kind::Text | Kind::Prose | Kind::Header => json!({"type": "string"}),
     }
 }

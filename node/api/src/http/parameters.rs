@@ -19,6 +19,8 @@ pub enum Kind {
     /// Like `30s`.
     Time,
     Text,
+    /// Text with blanks, which forms and curl encode as `+`.
+    Prose,
     Choice(&'static [&'static str]),
     Header,
 }
@@ -50,9 +52,9 @@ parameters! {
     KEYS_ONLY = "keys_only", Kind::Flag;
     /// Everything below the directory.
     RECURSIVE = "recursive", Kind::Flag;
-    /// Maximum number of nodes in a page. Default: 1,000.
+    /// Maximum number of nodes or changes in a page. Default: 1,000.
     LIMIT = "limit", Kind::Number(1, 10_000);
-    /// The page begins after this: `next` of the previous page or, in a directory, any key below it.
+    /// The page begins after this: `next` of the previous page or, in a directory of the present, any key below it.
     AFTER = "after", Kind::Text;
     /// Number of nodes to leave out before the page.
     SKIP = "skip", Kind::Number(0, u32::MAX as u64);
@@ -62,6 +64,22 @@ parameters! {
     TEMPORARY = "temporary", Kind::Flag;
     /// Counts the nodes instead of returning them.
     COUNT = "count", Kind::Flag;
+    /// As it was at this moment: an age like `2h`, an RFC 3339 time with its zone, or an index. The keyspace must keep a history.
+    AT = "at", Kind::Text;
+    /// The moment of `before`: an age like `2h`, an RFC 3339 time with its zone, or an index.
+    FROM_MOMENT = "from", Kind::Text;
+    /// The moment of `after`: an age like `2h`, an RFC 3339 time with its zone, or an index. For a diff, the default is now.
+    TO_MOMENT = "to", Kind::Text;
+    /// Leaves out later changes: an age like `2h`, or an RFC 3339 time with its zone.
+    UNTIL = "until", Kind::Text;
+    /// Only the changes that have removed a key.
+    REMOVALS_ONLY = "removals_only", Kind::Flag;
+    /// Asks for `removal_too_large`.
+    CHECK_REMOVAL = "check_removal", Kind::Flag;
+    /// The new key.
+    TO_KEY = "to", Kind::Text;
+    /// If the new key exists: `refuse` (the default), `merge` to overwrite what both have, or `replace` to remove the rest too.
+    EXISTING = "existing", Kind::Choice(&["refuse", "merge", "replace"]);
     /// Sends every change, or the latest state, as server-sent events.
     WATCH = "watch", Kind::Choice(&["", "events", "state"]);
     /// First index whose events a watch sends. Default: only new ones.
@@ -116,8 +134,14 @@ parameters! {
     IF_ABSENT = "if_absent", Kind::Flag;
     /// After all writes, removes the permanent keys that the file lacks. It needs `plan` or `dry_run`.
     PRUNE = "prune", Kind::Flag;
+    /// Writes all keys in one step, or none.
+    ATOMIC = "atomic", Kind::Flag;
     /// Only if the changes are still those of the dry run that has returned this.
     PLAN = "plan", Kind::Text;
+    /// Why the caller writes, for the history and the audit. At most 512 bytes.
+    REASON = "reason", Kind::Prose;
+    /// The same as `reason`, percent-encoded.
+    REASON_HEADER = "Dtkv-Reason", Kind::Header;
     /// Only if the node has this ETag or, with `*`, exists.
     IF_MATCH = "If-Match", Kind::Header;
     /// Only if the node does not have this ETag or, with `*`, does not exist.

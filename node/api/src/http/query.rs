@@ -47,7 +47,7 @@ impl Value {
             Kind::Time => milliseconds(&text).map(Value::Number),
             Kind::Choice(words) if words.contains(&text.as_str()) => Ok(Value::Text(text.into())),
             Kind::Choice(words) => Err(format!("use one of {}", words.join(", ").trim_start_matches(", "))),
-            Kind::Text | Kind::Header => Ok(Value::Text(bytes)),
+            Kind::Text | Kind::Prose | Kind::Header => Ok(Value::Text(bytes)),
         }
     }
 }
@@ -69,7 +69,9 @@ impl Query {
             if query.get(*parameter).is_some() {
                 return Err(ProblemDetails::invalid("give this parameter only once").at(name));
             }
-            let value = Value::read(parameter.kind, decode(value))
+            let bytes =
+                if parameter.kind == Kind::Prose { decode(&value.replace('+', " ")) } else { decode(value) };
+            let value = Value::read(parameter.kind, bytes)
                 .map_err(|advice| ProblemDetails::invalid(advice).at(pair))?;
             query.0.push((parameter.name, value));
         }

@@ -2,8 +2,8 @@
 //! Each row for a group is also one for a keyspace.
 
 use super::exchange::Exchange;
-use super::handlers::transfer::{export, import};
-use super::handlers::{batch, cluster, keyspaces, locks, owners, read, txn, write_key};
+use super::handlers::transfer::{export, import, plan};
+use super::handlers::{batch, cluster, history, keyspaces, locks, owners, read, txn, write_key};
 use super::parameters::*;
 use super::problem::ProblemDetails;
 use super::reply::HttpResult;
@@ -62,7 +62,7 @@ routes! {
     /// Reads a value or a page of a directory, or watches either. The empty key is the root.
     Get: GET "/v1/groups/{group}/keys/{key}"
         [CONSISTENCY, KEYS_ONLY, RECURSIVE, LIMIT, AFTER, SKIP, SEARCH, TEMPORARY, COUNT, WATCH, FROM, IF_MATCH,
-         IF_NONE_MATCH, LAST_EVENT_ID, FORMAT, CURSOR, ALLOW_MISSING]
+         IF_NONE_MATCH, LAST_EVENT_ID, FORMAT, CURSOR, ALLOW_MISSING, AT]
         read::get, Takes::Nothing => read::Found;
     /// Stores the body as a value, or creates a directory.
     Put: PUT "/v1/groups/{group}/keys/{key}"
@@ -94,12 +94,36 @@ routes! {
         txn::commit, json::<txn::Transaction>() => txn::TransactionResult;
 
     /// Returns the permanent keys of a directory as a file.
-    Export: GET "/v1/groups/{group}/export/{key}" [FILE_FORMAT, SEPARATOR, PREFIX, LISTS]
+    Export: GET "/v1/groups/{group}/export/{key}" [FILE_FORMAT, SEPARATOR, PREFIX, LISTS, AT]
         export::run, Takes::Nothing => export::ExportResult;
-    /// Writes the keys of a file into a directory. It is not atomic, and can be repeated.
+    /// Writes the keys of a file into a directory. Without `atomic`, a failure can leave a part. It can be repeated.
     Import: POST "/v1/groups/{group}/import/{key}"
-        [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, PROFILE, DRY_RUN, WHOLE_VALUES, IF_ABSENT, PRUNE, PLAN]
+        [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, PROFILE, DRY_RUN, WHOLE_VALUES, IF_ABSENT, PRUNE, PLAN,
+         ATOMIC, IDEMPOTENCY_KEY]
         import::run, Takes::File => import::ImportResult;
+    /// Copies a value or a directory in one step.
+    Copy: POST "/v1/groups/{group}/copy/{key}"
+        [TO_KEY.required(), EXISTING, DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
+        plan::copy, Takes::Nothing => plan::PlanResult;
+    /// Moves a value or a directory in one step.
+    Move: POST "/v1/groups/{group}/move/{key}"
+        [TO_KEY.required(), EXISTING, DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
+        plan::move_keys, Takes::Nothing => plan::PlanResult;
+
+    /// Lists who has changed a key, when, why and how, the newest change first. Only a keyspace can keep a history.
+    ListChanges: GET "/v1/groups/{group}/history/{key}"
+        [CONSISTENCY, KEYS_ONLY, RECURSIVE, LIMIT, AFTER, UNTIL, REMOVALS_ONLY, CHECK_REMOVAL]
+        history::list, Takes::Nothing => history::ChangePage;
+    /// Lists the keys at or below a key that differ between two moments of the history.
+    Diff: GET "/v1/groups/{group}/diff/{key}" [FROM_MOMENT.required(), TO_MOMENT, CONSISTENCY, KEYS_ONLY, LIMIT, AFTER]
+        history::diff, Takes::Nothing => history::DiffPage;
+    /// Makes a key, and everything below it, what it was at a moment of the history, in one step.
+    Rollback: POST "/v1/groups/{group}/rollback/{key}"
+        [TO_MOMENT.required(), DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
+        plan::roll_back, Takes::Nothing => plan::PlanResult;
+    /// Erases the earlier values of a key from the history. It needs the right to operate, and can be repeated.
+    ForgetHistory: POST "/v1/groups/{group}/forget/{key}" [RECURSIVE]
+        history::forget, Takes::Nothing => history::Forgotten;
 
     /// Shows who holds a lock and who waits for it.
     GetLock: GET "/v1/groups/{group}/locks/{key}" [CONSISTENCY]
@@ -140,7 +164,9 @@ routes! {
 
 impl Route {
     pub fn parameters(&self) -> impl Iterator<Item = Parameter> {
-        self.own_parameters.iter().copied().chain([TIMEOUT])
+        let is_write = self.method != "GET" && self.name != "BatchGet";
+        let of_writes: &[Parameter] = if is_write { &[REASON, REASON_HEADER] } else { &[] };
+        self.own_parameters.iter().chain(of_writes).copied().chain([TIMEOUT])
     }
 
     /// The path of the same call in a keyspace, if this one is for a group.

@@ -32,9 +32,9 @@ pub struct Node {
     pub place: Place,
 }
 
-/// The caller that has last put a temporary node or requested a lock.
+/// The caller that has last put a temporary node, requested a lock or changed a key.
 #[derive(Serialize, JsonSchema)]
-struct OwnerLabel {
+pub struct OwnerLabel {
     /// The name of the owner, as the caller has given it.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
@@ -69,11 +69,23 @@ pub struct Place {
 
 #[derive(Serialize, JsonSchema)]
 pub struct Content {
+    #[serde(flatten)]
+    key: KeyName,
+    #[serde(flatten)]
+    value: ValueText,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct KeyName {
     /// With replacement characters where it is not UTF-8.
     key: String,
     /// The key, if it is not UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct ValueText {
     /// The value, if it is text.
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
@@ -99,10 +111,23 @@ impl ItemResult {
 
 impl Content {
     pub fn new(key: &[u8], value: Option<&[u8]>) -> Content {
-        let text = value.and_then(as_text);
-        Content {
+        Content { key: KeyName::new(key), value: ValueText::new(value) }
+    }
+}
+
+impl KeyName {
+    pub fn new(key: &[u8]) -> KeyName {
+        KeyName {
             key: String::from_utf8_lossy(key).into_owned(),
             key_base64: std::str::from_utf8(key).is_err().then(|| BASE64_STANDARD.encode(key)),
+        }
+    }
+}
+
+impl ValueText {
+    pub fn new(value: Option<&[u8]>) -> ValueText {
+        let text = value.and_then(as_text);
+        ValueText {
             value: text.map(str::to_owned),
             value_base64: value.filter(|_| text.is_none()).map(|value| BASE64_STANDARD.encode(value)),
         }

@@ -88,10 +88,16 @@ impl Exchange {
 
     /// The same, for a handler that examines the failure.
     pub async fn write_or_fail<C: Routed>(&self, request: &C::Request) -> Result<C::Response, Failure> {
+        let caller = self.once::<C>(|| request.encode_to_vec()).await?;
+        self.call_as::<C>(caller, request).await
+    }
+
+    /// The caller for a write. With an idempotency key, the writes for which `what` is the same happen only once.
+    pub async fn once<C: Routed>(&self, what: impl FnOnce() -> Vec<u8>) -> Result<Caller, Failure> {
         let partition =
             self.keyspace.as_ref().and_then(|address| address.partition.as_deref()).unwrap_or_default();
         let call = || [C::METHOD.as_bytes(), partition].concat();
-        let id = |key: String| self.id_of(&[key.as_bytes(), &call(), &request.encode_to_vec()]);
+        let id = |key: String| self.id_of(&[key.as_bytes(), &call(), &what()]);
         let caller = Caller { once: self.idempotency_key()?.map(id), ..self.caller() };
         // A new node changes to this format within a second.
         while caller.once.is_some() && self.service.0.engine.format() < FORMAT_SEPARATE_OWNER {
@@ -102,6 +108,6 @@ impl Exchange {
             }
             tokio::time::sleep(FORMAT_INTERVAL).await;
         }
-        self.call_as::<C>(caller, request).await
+        Ok(caller)
     }
 }

@@ -9,7 +9,7 @@ pub const CLUSTER_ID: &str = "dtkv-cluster-id";
 
 /// The request headers that nodes use or refuse. Without `Host`, `Origin` and `User-Agent`, they do not take the relay
 /// for a browser, so [`check`] does their check for them.
-const HEADERS: [&str; 13] = [
+const HEADERS: [&str; 14] = [
     "accept",
     "accept-encoding",
     "authorization",
@@ -19,6 +19,7 @@ const HEADERS: [&str; 13] = [
     CLUSTER_ID,
     "dtkv-host",
     "dtkv-owner-name",
+    "dtkv-reason",
     "idempotency-key",
     "if-match",
     "if-none-match",

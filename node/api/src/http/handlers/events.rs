@@ -44,6 +44,9 @@ pub struct Event {
     /// Of a change: the leader's wall clock, in ms since the Unix epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     time_ms: Option<u64>,
+    /// Present if further events of the same write follow. To apply a write as a whole, wait for one without it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    more: Option<bool>,
     #[serde(flatten)]
     place: Place,
 }
@@ -65,6 +68,7 @@ impl Event {
             exists: None,
             prev_index: Some(change.prev_index),
             time_ms: Some(change.time_ms),
+            more: change.more.then_some(true),
         }
     }
 }
@@ -216,7 +220,7 @@ fn changes(
         *cursor = WatchCursor { index: change.index, skip, ..next };
         text += &block(&write_id(*cursor), Some(&Event::of(change, keys_only)));
     }
-    // The id of a quiet watch must keep up with the history.
+    // The id of a quiet watch must keep up with the event history.
     Ok(if text.is_empty() { block(&write_id(next), None) } else { text })
 }
 
@@ -233,6 +237,7 @@ fn states(response: v1::WatchStateResponse, keys_only: bool) -> Result<String, P
         exists: Some(state.exists),
         prev_index: None,
         time_ms: None,
+        more: None,
     };
     Ok(block(
         &write_id(WatchCursor { index: state.index, skip: 0, generation: response.generation }),
@@ -243,7 +248,7 @@ fn states(response: v1::WatchStateResponse, keys_only: bool) -> Result<String, P
 fn check_end(end: Option<v1::WatchEnd>) -> Result<(), ProblemDetails> {
     let Some(end) = end else { return Ok(()) };
     Err(ProblemDetails::from(end.code()).at(match end.code() {
-        Code::Compacted => format!("the history begins at index {}", end.oldest_index),
+        Code::Compacted => format!("the event history begins at index {}", end.oldest_index),
         _ => format!("the group is at index {}", end.latest_index),
     }))
 }

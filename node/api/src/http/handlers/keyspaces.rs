@@ -19,6 +19,17 @@ pub struct Keyspace {
     quota_bytes: Option<u64>,
     /// `creating`, `ready` or `destroying`.
     state: String,
+    /// Absent if it keeps no history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<HistorySettings>,
+}
+
+/// How much of its past a keyspace keeps. Old changes give way at either limit.
+#[derive(Serialize, JsonSchema)]
+struct HistorySettings {
+    age_ms: u64,
+    /// For all shards together, after the default and the quota.
+    size_bytes: u64,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -29,12 +40,15 @@ pub struct Keyspaces {
 
 impl From<&v1::Keyspace> for Keyspace {
     fn from(entry: &v1::Keyspace) -> Keyspace {
+        let limits = entry.history_in_effect().filter(v1::HistoryLimits::is_on);
         Keyspace {
             name: entry.name.clone(),
             partition_depth: entry.partition_depth,
             shards: entry.shards,
             quota_bytes: Some(entry.quota_bytes).filter(|bytes| *bytes > 0),
             state: entry.state().as_str_name().to_ascii_lowercase(),
+            history: limits
+                .map(|v1::HistoryLimits { age_ms, size_bytes }| HistorySettings { age_ms, size_bytes }),
         }
     }
 }

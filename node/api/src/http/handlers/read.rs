@@ -1,12 +1,15 @@
 //! Reads a value, or a page of a directory.
 
+mod past;
+
 use super::events;
 use crate::calls;
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::http::conditions::Conditions;
 use crate::http::exchange::Exchange;
 use crate::http::parameters::{
-    AFTER, ALLOW_MISSING, COUNT, CURSOR, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH,
+    AFTER, ALLOW_MISSING, AT, COUNT, CURSOR, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY,
+    WATCH,
 };
 use crate::http::problem::{ProblemDetails, accepted};
 use crate::http::reply::{self, Headers, HttpResult};
@@ -33,6 +36,9 @@ pub struct Found {
     /// Of a stale read: the highest possible age of its data.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_ms: Option<u64>,
+    /// The moment of a read with `at`, as an index or a time in UTC. The indexes and times of its nodes are 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    at: Option<String>,
     #[serde(flatten)]
     page: Option<Page>,
 }
@@ -56,6 +62,9 @@ struct Page {
 
 pub async fn get(exchange: Exchange) -> HttpResult {
     let Exchange { group_id, ref key, ref query, .. } = exchange;
+    if query.text(AT).is_some() {
+        return past::get(&exchange).await;
+    }
     if query.text(WATCH).is_some() {
         return events::watch(&exchange).await;
     }
@@ -93,10 +102,25 @@ fn value(exchange: &Exchange, node: &mut v1::Node, index: u64, lag_ms: Option<u6
     }
     if exchange.wants_json() {
         node.value.take_if(|_| exchange.query.flag(KEYS_ONLY) && !node.lock);
-        return Ok(reply::json(&Found { node: Node::from(&*node), index, lag_ms, page: None }));
+        return Ok(reply::json(&Found { node: Node::from(&*node), index, lag_ms, at: None, page: None }));
     }
+    Ok(value_as_body(node))
+}
+
+fn value_as_body(node: &mut v1::Node) -> Response {
     let value = node.value.take().unwrap_or_default();
-    Ok(reply::typed(if tree_node::as_text(&value).is_some() { reply::TEXT } else { reply::BYTES }, value))
+    reply::typed(if tree_node::as_text(&value).is_some() { reply::TEXT } else { reply::BYTES }, value)
+}
+
+fn page_as_text(
+    exchange: &Exchange,
+    nodes: &[v1::Node],
+    next: Option<&str>,
+    cursor_bytes: usize,
+) -> Response {
+    let unlinked = next.filter(|next| exchange.link(next, cursor_bytes).is_none());
+    let last_line = unlinked.map_or_else(String::new, |next| format!(".next\t{next}\n"));
+    reply::typed(reply::TEXT, tree_node::lines(nodes) + &last_line)
 }
 
 fn described(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64>) -> Response {
@@ -136,14 +160,11 @@ async fn list(exchange: &Exchange) -> HttpResult {
         };
         let mut node = Node::from(&directory);
         node.child_count.take_if(|_| is_merged);
-        reply::json(&Found { node, index, lag_ms, page: Some(page) })
+        reply::json(&Found { node, index, lag_ms, at: None, page: Some(page) })
     } else if exchange.query.flag(COUNT) {
         reply::typed(reply::TEXT, format!("{matched}\n"))
     } else {
-        let cursor_bytes = cursor.as_ref().map_or(0, String::len);
-        let unlinked = next.as_ref().filter(|next| exchange.link(next, cursor_bytes).is_none());
-        let last_line = unlinked.map_or_else(String::new, |next| format!(".next\t{next}\n"));
-        reply::typed(reply::TEXT, tree_node::lines(&nodes) + &last_line)
+        page_as_text(exchange, &nodes, next.as_deref(), cursor.as_ref().map_or(0, String::len))
     };
     let mut response = described(response, &directory, index, lag_ms).with_any("dtkv-cursor", cursor);
     if is_merged {

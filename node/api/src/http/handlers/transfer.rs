@@ -1,18 +1,22 @@
-//! Export and import of a directory. Formats and comparison are those of the command line, from `dtkv-transfer`.
+//! The calls on a whole directory: export, import, rollback, copy and move. Formats, comparison and plans are those of the
+//! command line, from `dtkv-transfer` and `dtkv-contract`.
 //!
-//! Both hold the whole directory in memory, so they are limited in size, and a node runs one at a time.
+//! They hold the directory in memory, so they are limited in size, and a node runs one at a time.
 
 mod apply;
 pub mod export;
 pub mod import;
 mod old_values;
+pub mod plan;
+mod step;
 
 use crate::access::Need;
 use crate::admission::slot::TakenSlot;
 use crate::caller::Caller;
 use crate::calls;
 use crate::http::exchange::Exchange;
-use crate::http::parameters::{FILE_FORMAT, Parameter};
+use crate::http::key_edit::Values;
+use crate::http::parameters::{FILE_FORMAT, PLAN, Parameter, WHOLE_VALUES};
 use crate::http::problem::{ProblemDetails, accepted};
 use crate::pacing::latest_turn;
 use crate::pacing::work::{Queue, Work};
@@ -20,7 +24,7 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use dtkv_contract::Node;
 use dtkv_contract::limits::check_key_or_root;
-use dtkv_contract::v1;
+use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
@@ -39,8 +43,10 @@ const OPTION_BYTES_MAX: usize = 255;
 /// What is read is also in the comparison or the file, and in the response.
 const COPIES: usize = 4;
 const RETRY_AFTER_MS: u32 = 1_000;
+/// A response lists so many changes of each action, so that many writes cannot hide the removals.
+const SHOWN_MAX: usize = 100;
 
-/// An export or import that has its turn.
+/// A call that has its turn.
 struct Transfer<'a> {
     exchange: &'a Exchange,
     turn: Arc<TakenSlot>,
@@ -52,14 +58,12 @@ struct Transfer<'a> {
 impl<'a> Transfer<'a> {
     /// Checks the rights first, so that a caller without them costs nothing. Every call checks them again.
     async fn begin(exchange: &'a Exchange, is_write: bool) -> Result<Transfer<'a>, ProblemDetails> {
-        let Exchange { service, pass, key, .. } = exchange;
-        check_key_or_root(key).or_else(|code| accepted(code, key))?;
-        for need in [Need::Read(key)].into_iter().chain(is_write.then_some(Need::Write(key))) {
-            match &exchange.keyspace {
-                Some(keyspace) => pass.check_keyspace(&keyspace.name, |report| report(need))?,
-                None => pass.require(exchange.group_id, need)?,
-            }
-        }
+        check_rights(exchange, &exchange.key, is_write)?;
+        Transfer::wait_for_turn(exchange, is_write).await
+    }
+
+    async fn wait_for_turn(exchange: &'a Exchange, is_write: bool) -> Result<Transfer<'a>, ProblemDetails> {
+        let service = &exchange.service;
         let deadline = service.deadline_of(exchange.caller());
         let keyspace = exchange.find_keyspace().await?;
         let pace = async {
@@ -72,7 +76,7 @@ impl<'a> Transfer<'a> {
         };
         let turn = service.0.transfers.take(keyspace.as_ref().map(|keyspace| keyspace.number), pace);
         let Ok(turn) = tokio::time::timeout_at(deadline.into(), turn).await else {
-            let message = "this node is busy with another import or export; try again";
+            let message = "this node is busy with another import, export, rollback, copy or move; try again";
             return Err(Failure::overloaded(message, RETRY_AFTER_MS).into());
         };
         Ok(Transfer { exchange, turn: Arc::new(turn), nodes: Vec::new(), bytes: 0 })
@@ -85,38 +89,61 @@ impl<'a> Transfer<'a> {
     ) -> Result<T, ProblemDetails> {
         let turn = self.turn.clone();
         let done = dtkv_host::thread::spawn_blocking(move || (work(), turn)).await;
-        done.map_err(|_| Failure::internal("processing the file failed; please report this"))?.0
+        done.map_err(|_| Failure::internal("processing the keys failed; please report this"))?.0
     }
 
     fn check_memory(&self, bytes: usize) -> Result<(), Failure> {
         if bytes as u64 <= self.exchange.service.0.store.memory().room() {
             return Ok(());
         }
-        let message = format!(
-            "this node cannot spare {} of memory; use `dtkv import` or `dtkv export`",
-            size(bytes as u64)
-        );
+        let message =
+            format!("this node cannot spare {} of memory; use the command line", size(bytes as u64));
         Err(Failure::overloaded(message, RETRY_AFTER_MS))
     }
 
-    async fn get(&self, key: Bytes) -> Result<Option<v1::Node>, Failure> {
-        let request = v1::GetRequest { group_id: self.exchange.group_id, key, ..Default::default() };
-        Ok(self.exchange.call_as::<calls::Get>(unpaced(self.exchange), &request).await?.node)
+    async fn partition_depth(&self) -> Result<u32, Failure> {
+        Ok(self.exchange.find_keyspace().await?.map_or(0, |keyspace| keyspace.partition_depth))
+    }
+
+    /// Without a moment, it reads the present.
+    async fn get(&self, key: Bytes, moment: Option<v1::Moment>) -> Result<Option<v1::Node>, Failure> {
+        let (exchange, group_id) = (self.exchange, self.exchange.group_id);
+        let found = if moment.is_some() {
+            let request = v1::GetAtRequest { group_id, key, moment, ..Default::default() };
+            exchange.call_as::<calls::GetAt>(unpaced(exchange), &request).await?
+        } else {
+            let request = v1::GetRequest { group_id, key, ..Default::default() };
+            exchange.call_as::<calls::Get>(unpaced(exchange), &request).await?
+        };
+        Ok(found.node)
+    }
+
+    async fn list(
+        &self,
+        key: Bytes,
+        moment: Option<v1::Moment>,
+        continuation: Bytes,
+    ) -> Result<v1::ListResponse, Failure> {
+        let (exchange, group_id, recursive) = (self.exchange, self.exchange.group_id, true);
+        if moment.is_some() {
+            let request =
+                v1::ListAtRequest { group_id, key, recursive, continuation, moment, ..Default::default() };
+            return exchange.call_as::<calls::ListAt>(unpaced(exchange), &request).await;
+        }
+        let request = v1::ListRequest { group_id, key, recursive, continuation, ..Default::default() };
+        exchange.call_as::<calls::List>(unpaced(exchange), &request).await
     }
 
     /// Reads a node, if it exists, and everything below it.
-    async fn read_tree(&mut self, key: Bytes) -> Result<(), ProblemDetails> {
-        let top = self.get(key.clone()).await?;
-        let mut has_more = top.as_ref().is_some_and(|node| node.dir);
+    async fn read_tree(&mut self, key: Bytes, moment: Option<v1::Moment>) -> Result<(), ProblemDetails> {
+        let top = self.get(key.clone(), moment).await?;
+        let mut next = top.as_ref().is_some_and(|node| node.dir).then(Bytes::new);
         self.keep(top)?;
-        let mut request =
-            v1::ListRequest { group_id: self.exchange.group_id, key, recursive: true, ..Default::default() };
-        while has_more {
-            let page = self.exchange.call_as::<calls::List>(unpaced(self.exchange), &request).await?;
-            accepted(page.code(), &request.key)?;
+        while let Some(continuation) = next {
+            let page = self.list(key.clone(), moment, continuation).await?;
+            accepted(page.code(), &key)?;
             self.keep(page.nodes)?;
-            has_more = !page.continuation.is_empty();
-            request.continuation = page.continuation;
+            next = Some(page.continuation).filter(|continuation| !continuation.is_empty());
         }
         Ok(())
     }
@@ -126,14 +153,48 @@ impl<'a> Transfer<'a> {
             self.bytes += node.key.len() + node.value().len();
             self.nodes.push(node.into());
         }
-        if self.nodes.len() > NODES_MAX || self.bytes > BYTES_MAX {
+        self.check_size("the directory", &self.nodes, self.bytes)
+    }
+
+    /// Ends one reading.
+    fn take_nodes(&mut self) -> Vec<Node> {
+        self.bytes = 0;
+        std::mem::take(&mut self.nodes)
+    }
+
+    fn check_size<T>(&self, what: &str, items: &[T], bytes: usize) -> Result<(), ProblemDetails> {
+        if items.len() > NODES_MAX || bytes > BYTES_MAX {
             return Err(too_large(&format!(
-                "the directory has more than {NODES_MAX} nodes or {}",
+                "{what} has more than {NODES_MAX} nodes or {}",
                 size(BYTES_MAX as u64)
             )));
         }
-        Ok(self.check_memory(COPIES * self.bytes + size_of_val(&self.nodes[..]))?)
+        Ok(self.check_memory(COPIES * bytes + size_of_val(items))?)
     }
+}
+
+fn check_rights(exchange: &Exchange, key: &[u8], is_write: bool) -> Result<(), ProblemDetails> {
+    check_key_or_root(key).or_else(|code| accepted(code, key))?;
+    for need in [Need::Read(key)].into_iter().chain(is_write.then_some(Need::Write(key))) {
+        match &exchange.keyspace {
+            Some(keyspace) => exchange.pass.check_keyspace(&keyspace.name, |report| report(need))?,
+            None => exchange.pass.require(exchange.group_id, need)?,
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the changes are those of the dry run, if the request names one.
+fn check_plan(exchange: &Exchange, digest: &str) -> Result<(), ProblemDetails> {
+    if exchange.query.text(PLAN).is_none_or(|plan| plan == digest) {
+        return Ok(());
+    }
+    let detail = "the keys or the request have changed since the preview; check the changes again";
+    Err(ProblemDetails::from(Code::CasMismatch).because(detail))
+}
+
+fn shown_values(exchange: &Exchange) -> Values {
+    if exchange.query.flag(WHOLE_VALUES) { Values::Whole } else { Values::Beginnings }
 }
 
 /// A transfer is paced before it begins. Afterwards, its waiting would hold up those of other keyspaces.
@@ -142,7 +203,7 @@ fn unpaced(exchange: &Exchange) -> Caller {
 }
 
 fn too_large(what: &str) -> ProblemDetails {
-    let detail = format!("{what}; choose a smaller directory, or use `dtkv import` or `dtkv export`");
+    let detail = format!("{what}; choose a smaller directory, or use the command line");
     ProblemDetails::new(StatusCode::PAYLOAD_TOO_LARGE, "INVALID_ARGUMENT", detail)
 }
 

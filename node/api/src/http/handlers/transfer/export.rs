@@ -2,9 +2,10 @@
 
 use super::{BYTES_MAX, Transfer, file_format, text, too_large};
 use crate::http::exchange::Exchange;
-use crate::http::parameters::{LISTS, PREFIX, SEPARATOR};
+use crate::http::moment::{self, PastRead};
+use crate::http::parameters::{AT, LISTS, PREFIX, SEPARATOR};
 use crate::http::problem::ProblemDetails;
-use crate::http::reply::{self, HttpResult};
+use crate::http::reply::{self, Headers, HttpResult};
 use bytes::BufMut;
 use dtkv_contract::Node;
 use dtkv_contract::v1::Code;
@@ -38,9 +39,10 @@ pub async fn run(exchange: Exchange) -> HttpResult {
         separator: text(&exchange, SEPARATOR)?,
         prefix: text(&exchange, PREFIX)?.unwrap_or_default(),
     };
+    let at = PastRead::of(&exchange)?.moment(AT)?;
     let mut transfer = Transfer::begin(&exchange, false).await?;
-    transfer.read_tree(exchange.key.clone()).await?;
-    let nodes = std::mem::take(&mut transfer.nodes);
+    transfer.read_tree(exchange.key.clone(), at).await?;
+    let nodes = transfer.take_nodes();
     if nodes.is_empty() {
         return Err(ProblemDetails::from(Code::NotFound).at(&exchange.key));
     }
@@ -48,7 +50,8 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     if has_lists {
         transfer.check_memory(LISTED_NODE_BYTES * nodes.len() + FILE_BYTES_MAX)?;
     }
-    transfer.compute(move || Ok(reply::json(&write(&nodes, options, has_lists).map_err(refusal)?))).await
+    let answer = move || Ok(reply::json(&write(&nodes, options, has_lists).map_err(refusal)?));
+    Ok(transfer.compute(answer).await?.with_any("dtkv-at", moment::exact(at)))
 }
 
 fn write(nodes: &[Node], options: ExportOptions, has_lists: bool) -> io::Result<ExportResult> {

@@ -2,31 +2,30 @@
 
 use super::apply::Steps;
 use super::old_values::OldValues;
-use super::{BYTES_MAX, KEYS_MAX, Transfer, file_format, text};
+use super::step::{self, Readings};
+use super::{BYTES_MAX, KEYS_MAX, SHOWN_MAX, Transfer, check_plan, file_format, shown_values, text};
 use crate::http::exchange::Exchange;
+use crate::http::key_edit::Values;
 use crate::http::parameters::{
-    DOCUMENT, DRY_RUN, FILE_NAME, IF_ABSENT, PLAN, PROFILE, PRUNE, SEPARATOR, STRIP_PREFIX, WHOLE_VALUES,
+    ATOMIC, DOCUMENT, DRY_RUN, FILE_NAME, IF_ABSENT, PLAN, PROFILE, PRUNE, SEPARATOR, STRIP_PREFIX,
 };
 use crate::http::problem::ProblemDetails;
-use crate::http::reply::{self, HttpResult};
+use crate::http::reply::{self, Headers, HttpResult};
 use crate::http::tree_node::Content;
 use dtkv_contract::Node;
-use dtkv_contract::v1::Code;
+use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_transfer::{Action, Change, Counts, Diff, DiffOptions, Error, Format, Lookup, ReadOptions};
+use dtkv_transfer::{Action, Change, Counts, Diff, DiffOptions, Error, Format, Lookup, Plan, ReadOptions};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::HashMap;
 
-/// For each action, so that many writes cannot hide the removals.
-const SHOWN_MAX: usize = 100;
-const SHOWN_VALUE_BYTES: usize = 256;
 /// Memory of a parser for a byte of the worst file, and for any file within the limits.
 const PARSER_BYTES_PER_BYTE: usize = 512;
 const PARSER_BYTES_MAX: usize = 8 * BYTES_MAX;
 
 /// What an import has changed, or would change. Parents that it creates on the way do not count.
-#[derive(Serialize, JsonSchema)]
+#[derive(Default, Serialize, JsonSchema)]
 pub struct ImportResult {
     /// The format in which the file was read.
     file_format: &'static str,
@@ -46,6 +45,19 @@ pub struct ImportResult {
     notes: Vec<String>,
     /// Identifies these changes, for the parameter of this name.
     plan: String,
+    /// Of an atomic import that has written: the index of that write.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<u64>,
+    /// An earlier atomic import with this `Idempotency-Key` has made the changes. The other fields are then empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repeated: Option<bool>,
+}
+
+/// A file, and the nodes that it was compared with.
+struct Comparison {
+    format: Format,
+    plan: Plan,
+    nodes: Vec<Node>,
 }
 
 /// Values are cut to 256 bytes, unless the request has `whole_values`.
@@ -61,19 +73,12 @@ struct ImportChange {
 }
 
 impl ImportChange {
-    fn new(change: &Change, old: Option<&[u8]>, is_whole: bool) -> ImportChange {
-        let content = |value: Option<&[u8]>| {
-            Content::new(&change.key, if is_whole { value } else { value.map(beginning) })
-        };
+    fn new(change: &Change, old: Option<&[u8]>, values: Values) -> ImportChange {
+        let content =
+            |value: Option<&[u8]>| Content::new(&change.key, value.and_then(|value| values.of(value)));
         let old = old.map(|old| content(Some(old)));
         ImportChange { action: change.action, new: content(change.value.as_deref()), old }
     }
-}
-
-fn beginning(value: &[u8]) -> &[u8] {
-    let end =
-        str::from_utf8(value).map_or(SHOWN_VALUE_BYTES, |text| text.floor_char_boundary(SHOWN_VALUE_BYTES));
-    &value[..value.len().min(end)]
 }
 
 impl From<Error> for ProblemDetails {
@@ -89,22 +94,61 @@ pub async fn run(exchange: Exchange) -> HttpResult {
             "prune needs ?plan; check the changes with ?dry_run, and send its `plan`",
         ));
     }
+    if exchange.query.flag(ATOMIC) {
+        let result = run_atomic(&exchange).await?;
+        return Ok(reply::json(&result).with_any("dtkv-index", result.index));
+    }
     let mut transfer = Transfer::begin(&exchange, is_write).await?;
-    let (format, lookups, diff) = parse(&transfer).await?;
-    for lookup in lookups {
-        look_up(&mut transfer, lookup).await?;
-    }
-    let nodes = std::mem::take(&mut transfer.nodes);
-    let is_whole = exchange.query.flag(WHOLE_VALUES);
-    let (result, steps) = transfer.compute(move || Ok(compare(format, diff, &nodes, is_whole)?)).await?;
-    if expected.is_some_and(|plan| plan != result.plan) {
-        let detail = "the keys or the file have changed since the preview; check the changes again";
-        return Err(ProblemDetails::from(Code::CasMismatch).because(detail));
-    }
+    let (comparison, values) = (compare(&mut transfer).await?, shown_values(&exchange));
+    let (result, steps) = transfer.compute(move || Ok(comparison.report(values)?)).await?;
+    check_plan(&exchange, &result.plan)?;
     if is_write {
         steps.apply(&exchange).await?;
     }
     Ok(reply::json(&result))
+}
+
+async fn run_atomic(exchange: &Exchange) -> Result<ImportResult, ProblemDetails> {
+    let mut transfer = Transfer::begin(exchange, step::is_write(exchange)?).await?;
+    match prepare_step(&mut transfer).await {
+        Ok((result, edits)) => Ok(ImportResult { index: step::write(exchange, edits).await?, ..result }),
+        Err(refusal) => {
+            let index = step::find_earlier(exchange, &exchange.key, refusal).await?;
+            Ok(ImportResult { index: Some(index), repeated: Some(true), ..ImportResult::default() })
+        }
+    }
+}
+
+async fn prepare_step(transfer: &mut Transfer<'_>) -> Result<(ImportResult, Vec<v1::Edit>), ProblemDetails> {
+    let (depth, values) = (transfer.partition_depth().await?, shown_values(transfer.exchange));
+    let mut readings = Readings::default();
+    loop {
+        let comparison = compare(transfer).await?;
+        let work = move || {
+            let refused = |error| {
+                ProblemDetails::from(error).with_hint(Some("An import that is not atomic writes key by key"))
+            };
+            let plan = comparison.plan.atomic(&comparison.nodes, depth).map_err(refused)?;
+            Ok((comparison.report(values)?.0, plan.digest(), step::edits_of(&plan)?))
+        };
+        let (result, digest, edits) = transfer.compute(work).await?;
+        if readings.are_steady(digest)? {
+            return check_plan(transfer.exchange, &result.plan).map(|()| (result, edits));
+        }
+    }
+}
+
+async fn compare(transfer: &mut Transfer<'_>) -> Result<Comparison, ProblemDetails> {
+    let (format, lookups, mut diff) = parse(transfer).await?;
+    for lookup in lookups {
+        look_up(transfer, lookup).await?;
+    }
+    let nodes = transfer.take_nodes();
+    let work = move || {
+        nodes.iter().try_for_each(|node| diff.see(node))?;
+        Ok(Comparison { format, plan: diff.finish(), nodes })
+    };
+    transfer.compute(work).await
 }
 
 async fn parse(transfer: &Transfer<'_>) -> Result<(Format, Vec<Lookup>, Diff), ProblemDetails> {
@@ -125,7 +169,7 @@ async fn parse(transfer: &Transfer<'_>) -> Result<(Format, Vec<Lookup>, Diff), P
     let comparing = DiffOptions {
         prune: exchange.query.flag(PRUNE),
         if_absent: exchange.query.flag(IF_ABSENT),
-        partition_depth: exchange.find_keyspace().await?.map_or(0, |keyspace| keyspace.partition_depth),
+        partition_depth: transfer.partition_depth().await?,
     };
     let file = exchange.body.clone();
     transfer.check_memory((PARSER_BYTES_PER_BYTE * file.len()).min(PARSER_BYTES_MAX))?;
@@ -139,51 +183,45 @@ async fn parse(transfer: &Transfer<'_>) -> Result<(Format, Vec<Lookup>, Diff), P
 
 async fn look_up(transfer: &mut Transfer<'_>, lookup: Lookup) -> Result<(), ProblemDetails> {
     if lookup.is_recursive {
-        return transfer.read_tree(lookup.key.into()).await;
+        return transfer.read_tree(lookup.key.into(), None).await;
     }
-    match transfer.get(lookup.key.into()).await {
+    match transfer.get(lookup.key.into(), None).await {
         // A rule for a directory does not cover its parents.
         Err(failure) if failure.reason == Reason::Forbidden => Ok(()),
         found => transfer.keep(found?),
     }
 }
 
-fn compare(
-    format: Format,
-    mut diff: Diff,
-    nodes: &[Node],
-    is_whole: bool,
-) -> Result<(ImportResult, Steps), Error> {
-    nodes.iter().try_for_each(|node| diff.see(node))?;
-    let plan = diff.finish();
-    let steps = Steps::of(&plan, nodes)?;
-    let (mut changes, mut seen) = (Vec::new(), HashMap::<Action, usize>::new());
-    let old_values = OldValues::new(nodes);
-    for change in plan.changes() {
-        let change = change?;
-        let count = seen.entry(change.action).or_default();
-        *count += 1;
-        if *count <= SHOWN_MAX {
-            changes.push(ImportChange::new(&change, old_values.of(&change), is_whole));
+impl Comparison {
+    fn report(&self, values: Values) -> Result<(ImportResult, Steps), Error> {
+        let Comparison { format, plan, nodes } = self;
+        let steps = Steps::of(plan, nodes)?;
+        let (mut changes, mut seen) = (Vec::new(), HashMap::<Action, usize>::new());
+        let old_values = OldValues::new(nodes);
+        for change in plan.changes() {
+            let change = change?;
+            let count = seen.entry(change.action).or_default();
+            *count += 1;
+            if *count <= SHOWN_MAX {
+                changes.push(ImportChange::new(&change, old_values.of(&change), values));
+            }
         }
-    }
-    let Counts { created, changed, same, kept, moved, removed } = plan.counts();
-    let growth_bytes = plan.sizes().added;
-    let (file_format, notes, plan) = (format.name(), plan.notes(), steps.digest());
-    Ok((
-        ImportResult {
-            file_format,
+        let Counts { created, changed, same, kept, moved, removed } = plan.counts();
+        let result = ImportResult {
+            file_format: format.name(),
             created,
             changed,
             same,
             kept,
             moved,
             removed,
-            growth_bytes,
+            growth_bytes: plan.sizes().added,
             changes,
-            notes,
-            plan,
-        },
-        steps,
-    ))
+            notes: plan.notes(),
+            plan: steps.digest(),
+            index: None,
+            repeated: None,
+        };
+        Ok((result, steps))
+    }
 }

@@ -1,0 +1,164 @@
+//! The history of a keyspace: its changes, the differences between two moments, and erasing old values.
+
+use super::read;
+use crate::calls;
+use crate::http::exchange::Exchange;
+use crate::http::key_edit::{KeyEdit, Values};
+use crate::http::moment::{self, PastRead};
+use crate::http::parameters::{
+    CHECK_REMOVAL, FROM_MOMENT, KEYS_ONLY, RECURSIVE, REMOVALS_ONLY, TO_MOMENT, UNTIL,
+};
+use crate::http::problem::ProblemDetails;
+use crate::http::reply::{self, Headers, HttpResult};
+use crate::http::tree_node::OwnerLabel;
+use bytes::Bytes;
+use dtkv_contract::v1;
+use dtkv_contract::v1::moment::At;
+use dtkv_node_machine::journal::Paged;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// One page of changes, the newest first. It may be short or empty although more follow.
+#[derive(Serialize, JsonSchema)]
+pub struct ChangePage {
+    changes: Vec<KeyChange>,
+    /// The `after` of the next page. Absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+    horizon: Horizon,
+    /// With `check_removal`: if the key were removed now, the history could not keep all that it contains.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    removal_too_large: Option<bool>,
+}
+
+/// What one write has done to one key.
+#[derive(Serialize, JsonSchema)]
+struct KeyChange {
+    #[serde(flatten)]
+    edit: KeyEdit,
+    index: u64,
+    /// The leader's wall clock, in ms since the Unix epoch.
+    time_ms: u64,
+    /// Absent for a write that was in flight when the history was turned on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    author: Option<OwnerLabel>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+}
+
+/// The earliest moment that can be read.
+#[derive(Serialize, JsonSchema)]
+struct Horizon {
+    /// Absent above the partitions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<u64>,
+    time_ms: u64,
+}
+
+/// One page of the keys that differ between two moments. It may be short or empty although more follow.
+#[derive(Serialize, JsonSchema)]
+pub struct DiffPage {
+    /// The moment of `before`, as an index or a time in UTC.
+    from: String,
+    /// The moment of `after`. Absent for the present, which is a later one on each page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    to: Option<String>,
+    changes: Vec<KeyEdit>,
+    /// The `after` of the next page. Absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Forgotten {
+    /// Number of values that this request has erased. Logs and backups may still have them.
+    erased: u64,
+}
+
+impl KeyChange {
+    fn new(change: v1::KeyChange, values: Values) -> KeyChange {
+        let v1::KeyChange { key, index, time_ms, author, reason, before, after } = change;
+        KeyChange {
+            edit: KeyEdit::new(&v1::Edit { key, before, after }, values),
+            index,
+            time_ms,
+            author: author.filter(|label| *label != v1::OwnerLabel::default()).as_ref().map(OwnerLabel::from),
+            reason: Some(reason).filter(|reason| !reason.is_empty()),
+        }
+    }
+}
+
+fn values(exchange: &Exchange) -> Values {
+    if exchange.query.flag(KEYS_ONLY) { Values::Omitted } else { Values::Whole }
+}
+
+pub async fn list(exchange: Exchange) -> HttpResult {
+    let (query, past) = (&exchange.query, PastRead::of(&exchange)?);
+    let request = v1::ListChangesRequest {
+        group_id: exchange.group_id,
+        key: exchange.key.clone(),
+        consistency: query.consistency(),
+        limit: read::limit(&exchange),
+        continuation: beginning(&past)?,
+        keys_only: query.flag(KEYS_ONLY),
+        recursive: query.flag(RECURSIVE),
+        removals_only: query.flag(REMOVALS_ONLY),
+        check_removal: query.flag(CHECK_REMOVAL),
+    };
+    let found = exchange.call::<calls::ListChanges>(&request).await?;
+    let page = ChangePage {
+        changes: found.changes.into_iter().map(|change| KeyChange::new(change, values(&exchange))).collect(),
+        next: past.next_token(&found.continuation),
+        horizon: Horizon {
+            index: Some(found.horizon_index).filter(|index| *index > 0),
+            time_ms: found.horizon_ms,
+        },
+        removal_too_large: request.check_removal.then_some(found.is_removal_too_large),
+    };
+    let response = reply::json(&page).with("dtkv-index", found.index).with_any("dtkv-lag-ms", found.lag_ms);
+    Ok(exchange.point_to(page.next.as_deref(), response))
+}
+
+/// The position after which a page of changes begins.
+fn beginning(past: &PastRead<'_>) -> Result<Bytes, ProblemDetails> {
+    match past.moment(UNTIL)?.and_then(|until| until.at) {
+        Some(At::Index(_)) => {
+            Err(ProblemDetails::invalid("give a time or an age, not an index").at(UNTIL.name))
+        }
+        Some(At::TimeMs(time_ms)) if past.continuation.is_empty() => {
+            Ok(v1::KeyChange { time_ms, index: u64::MAX, ..Default::default() }.position())
+        }
+        _ => Ok(past.continuation.clone()),
+    }
+}
+
+pub async fn diff(exchange: Exchange) -> HttpResult {
+    let past = PastRead::of(&exchange)?;
+    let request = v1::DiffRequest {
+        group_id: exchange.group_id,
+        key: exchange.key.clone(),
+        consistency: exchange.query.consistency(),
+        limit: read::limit(&exchange),
+        continuation: past.continuation.clone(),
+        keys_only: exchange.query.flag(KEYS_ONLY),
+        from: past.moment(FROM_MOMENT)?,
+        to: past.moment(TO_MOMENT)?,
+    };
+    let found = exchange.call::<calls::Diff>(&request).await?;
+    let page = DiffPage {
+        from: moment::exact(request.from).unwrap_or_default(),
+        to: moment::exact(request.to),
+        changes: found.edits.iter().map(|edit| KeyEdit::new(edit, values(&exchange))).collect(),
+        next: past.next_token(&found.continuation),
+    };
+    let response = reply::json(&page).with("dtkv-index", found.index).with_any("dtkv-lag-ms", found.lag_ms);
+    Ok(exchange.point_to(page.next.as_deref(), response))
+}
+
+pub async fn forget(exchange: Exchange) -> HttpResult {
+    let (group_id, key, recursive) =
+        (exchange.group_id, exchange.key.clone(), exchange.query.flag(RECURSIVE));
+    let done =
+        exchange.call::<calls::ForgetHistory>(&v1::ForgetHistoryRequest { group_id, key, recursive }).await?;
+    Ok(reply::json(&Forgotten { erased: done.count }))
+}

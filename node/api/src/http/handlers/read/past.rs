@@ -1,0 +1,82 @@
+//! Reads a value, or a page of a directory, as it was at an earlier moment.
+
+use super::{Found, Page, limit, page_as_text, value_as_body};
+use crate::calls;
+use crate::http::exchange::Exchange;
+use crate::http::moment::{self, PastRead};
+use crate::http::parameters::{
+    ALLOW_MISSING, AT, COUNT, CURSOR, FROM, KEYS_ONLY, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH,
+};
+use crate::http::problem::{ProblemDetails, accepted};
+use crate::http::reply::{self, Headers, HttpResult};
+use crate::http::tree_node::{self, Node};
+use dtkv_contract::v1;
+
+pub async fn get(exchange: &Exchange) -> HttpResult {
+    let Exchange { group_id, ref key, ref query, .. } = *exchange;
+    query.refuse(&[WATCH, FROM, CURSOR, ALLOW_MISSING, SKIP, SEARCH, TEMPORARY, COUNT], "with at")?;
+    let past = PastRead::of(exchange)?;
+    let (moment, consistency) = (past.moment(AT)?, query.consistency());
+    let request = v1::GetAtRequest { group_id, key: key.clone(), consistency, moment };
+    let found = exchange.call::<calls::GetAt>(&request).await?;
+    let (code, v1::GetResponse { node, index, lag_ms, .. }) = (found.code(), found);
+    let at = moment::exact(moment);
+    let missing = || {
+        ProblemDetails::from(code)
+            .at([&key[..], b" at ", at.as_deref().unwrap_or_default().as_bytes()].concat())
+    };
+    let mut node = node.ok_or_else(missing)?;
+    let listed = if node.dir { list(exchange, &past, moment).await? } else { v1::ListResponse::default() };
+    let next = past.next_token(&listed.continuation);
+
+    let response = if exchange.wants_json() {
+        node.value.take_if(|_| query.flag(KEYS_ONLY));
+        let page = node.dir.then(|| page_of(&listed.nodes, next.clone()));
+        let mut shown = Node::from(&node);
+        shown.child_count = None;
+        reply::json(&Found { node: shown, index, lag_ms, at: at.clone(), page })
+    } else if node.dir {
+        page_as_text(exchange, &listed.nodes, next.as_deref(), 0)
+    } else {
+        value_as_body(&mut node)
+    };
+    // The past has no ETag, so that nobody writes on the condition of one.
+    let response = response
+        .with("vary", "accept")
+        .with("dtkv-index", index)
+        .with("dtkv-kind", tree_node::kind(false, node.dir))
+        .with_any("dtkv-at", at)
+        .with_any("dtkv-lag-ms", lag_ms);
+    Ok(exchange.point_to(next.as_deref(), response))
+}
+
+async fn list(
+    exchange: &Exchange,
+    past: &PastRead<'_>,
+    moment: Option<v1::Moment>,
+) -> Result<v1::ListResponse, ProblemDetails> {
+    let request = v1::ListAtRequest {
+        group_id: exchange.group_id,
+        key: exchange.key.clone(),
+        consistency: exchange.query.consistency(),
+        limit: limit(exchange),
+        continuation: past.continuation.clone(),
+        keys_only: exchange.query.flag(KEYS_ONLY),
+        recursive: exchange.query.flag(RECURSIVE),
+        moment,
+    };
+    let listed = exchange.call::<calls::ListAt>(&request).await?;
+    accepted(listed.code(), &exchange.key).map(|()| listed)
+}
+
+fn page_of(nodes: &[v1::Node], next: Option<String>) -> Page {
+    let (scanned, matched) = (nodes.len() as u64, nodes.len() as u32);
+    Page {
+        nodes: nodes.iter().map(Node::from).collect(),
+        next,
+        scanned,
+        discovered: 0,
+        matched,
+        cursor: None,
+    }
+}

@@ -1,0 +1,172 @@
+//! Rollback, copy and move. Each reads keys, makes a plan of them, and reports it or writes it in one step.
+
+use super::step::{self, Readings};
+use super::{SHOWN_MAX, Transfer, check_plan, check_rights, shown_values, unpaced};
+use crate::calls;
+use crate::http::exchange::Exchange;
+use crate::http::key_edit::{self, KeyEdit, Values};
+use crate::http::moment::{self, PastRead};
+use crate::http::parameters::{EXISTING, TO_KEY, TO_MOMENT};
+use crate::http::problem::ProblemDetails;
+use crate::http::reply::{self, Headers, HttpResult};
+use crate::http::tree_node::KeyName;
+use bytes::Bytes;
+use dtkv_contract::key::covers;
+use dtkv_contract::plan::{CopyOptions, Existing, Plan};
+use dtkv_contract::v1;
+use prost::Message;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::collections::HashMap;
+
+/// What a rollback, a copy or a move has changed, or would change.
+#[derive(Default, Serialize, JsonSchema)]
+pub struct PlanResult {
+    /// Of a rollback: its moment, as an index or a time in UTC.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    to: Option<String>,
+    created: usize,
+    changed: usize,
+    removed: usize,
+    /// Keys that stay as they are, because of a temporary node or a lock at, above or below them.
+    kept: usize,
+    /// The first 100 of each action, in the source and in the target. Values are cut to 256 bytes, unless the request has `whole_values`.
+    changes: Vec<KeyEdit>,
+    /// The first 100 of those that are kept.
+    left_alone: Vec<KeyName>,
+    /// Identifies these changes, for the parameter of this name.
+    plan: String,
+    /// Of the write. Absent for a dry run, and if there was nothing to change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<u64>,
+    /// An earlier request with this `Idempotency-Key` has made the changes. The counts, the lists and `plan` are then empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repeated: Option<bool>,
+}
+
+enum Task {
+    Rollback(Option<v1::Moment>),
+    Copy(CopyOptions),
+}
+
+pub async fn roll_back(exchange: Exchange) -> HttpResult {
+    let to = PastRead::of(&exchange)?.moment(TO_MOMENT)?;
+    let transfer = Transfer::begin(&exchange, step::is_write(&exchange)?).await?;
+    let result = run(transfer, &Task::Rollback(to), &exchange.key).await?;
+    Ok(answer(&PlanResult { to: moment::exact(to), ..result }))
+}
+
+pub async fn copy(exchange: Exchange) -> HttpResult {
+    copy_or_move(&exchange, false).await
+}
+
+pub async fn move_keys(exchange: Exchange) -> HttpResult {
+    copy_or_move(&exchange, true).await
+}
+
+async fn copy_or_move(exchange: &Exchange, is_move: bool) -> HttpResult {
+    let existing = match exchange.query.text(EXISTING).as_deref() {
+        Some(b"merge") => Existing::Merge,
+        Some(b"replace") => Existing::Replace,
+        _ => Existing::Refuse,
+    };
+    let (to, is_write) = (exchange.query.text(TO_KEY).unwrap_or_default(), step::is_write(exchange)?);
+    let options = CopyOptions::new(&exchange.key, &to).moving(is_move).if_existing(existing);
+    options.check()?;
+    check_rights(exchange, &exchange.key, is_write && is_move)?;
+    check_rights(exchange, &to, is_write)?;
+    let transfer = Transfer::wait_for_turn(exchange, is_write).await?;
+    Ok(answer(&run(transfer, &Task::Copy(options), &to).await?))
+}
+
+fn answer(result: &PlanResult) -> axum::response::Response {
+    reply::json(result).with_any("dtkv-index", result.index)
+}
+
+async fn run(mut transfer: Transfer<'_>, task: &Task, written: &Bytes) -> Result<PlanResult, ProblemDetails> {
+    let exchange = transfer.exchange;
+    match prepare(&mut transfer, task).await {
+        Ok((result, edits)) => Ok(PlanResult { index: step::write(exchange, edits).await?, ..result }),
+        Err(refusal) => {
+            let index = step::find_earlier(exchange, written, refusal).await?;
+            Ok(PlanResult { index: Some(index), repeated: Some(true), ..PlanResult::default() })
+        }
+    }
+}
+
+async fn prepare(
+    transfer: &mut Transfer<'_>,
+    task: &Task,
+) -> Result<(PlanResult, Vec<v1::Edit>), ProblemDetails> {
+    let mut readings = Readings::default();
+    loop {
+        let plan = match task {
+            Task::Rollback(to) => plan_rollback(transfer, *to).await?,
+            Task::Copy(options) => plan_copy(transfer, options.clone()).await?,
+        };
+        let (source, values) = (transfer.exchange.key.clone(), shown_values(transfer.exchange));
+        let (result, edits) =
+            transfer.compute(move || Ok((report(&plan, &source, values), step::edits_of(&plan)?))).await?;
+        if readings.are_steady(result.plan.clone())? {
+            return check_plan(transfer.exchange, &result.plan).map(|()| (result, edits));
+        }
+    }
+}
+
+async fn plan_rollback(transfer: &Transfer<'_>, to: Option<v1::Moment>) -> Result<Plan, ProblemDetails> {
+    let exchange = transfer.exchange;
+    let mut request =
+        v1::DiffRequest { group_id: exchange.group_id, key: exchange.key.clone(), to, ..Default::default() };
+    let (mut edits, mut bytes) = (Vec::new(), 0);
+    loop {
+        let page = exchange.call_as::<calls::Diff>(unpaced(exchange), &request).await?;
+        bytes += page.edits.iter().map(Message::encoded_len).sum::<usize>();
+        edits.extend(page.edits);
+        transfer.check_size("the difference", &edits, bytes)?;
+        if page.continuation.is_empty() {
+            break;
+        }
+        request.continuation = page.continuation;
+    }
+    let depth = transfer.partition_depth().await?;
+    transfer.compute(move || Ok(Plan::new(edits, depth)?)).await
+}
+
+async fn plan_copy(transfer: &mut Transfer<'_>, options: CopyOptions) -> Result<Plan, ProblemDetails> {
+    transfer.read_tree(options.from.clone(), None).await?;
+    let source_nodes = transfer.nodes.len();
+    // Each copy has a key of its own, which may be far longer than the original.
+    transfer.bytes += source_nodes * options.to.len();
+    transfer.read_tree(options.to.clone(), None).await?;
+    let (nodes, depth) = (transfer.take_nodes(), transfer.partition_depth().await?);
+    let plan = move || {
+        let (source, target) = nodes.split_at(source_nodes);
+        Ok(Plan::copy(&options, source, target, depth)?)
+    };
+    transfer.compute(plan).await
+}
+
+/// The keys of the source are listed apart, so that those of a move cannot hide what it removes from its target.
+fn report(plan: &Plan, source: &[u8], values: Values) -> PlanResult {
+    let mut result = PlanResult {
+        kept: plan.left_alone().len(),
+        left_alone: plan.left_alone().iter().take(SHOWN_MAX).map(|key| KeyName::new(key)).collect(),
+        plan: plan.digest(),
+        ..PlanResult::default()
+    };
+    let mut seen = HashMap::<(&str, bool), usize>::new();
+    for edit in plan.changes() {
+        let action = key_edit::action(edit);
+        match action {
+            "created" => result.created += 1,
+            "removed" => result.removed += 1,
+            _ => result.changed += 1,
+        }
+        let count = seen.entry((action, covers(source, &edit.key))).or_default();
+        *count += 1;
+        if *count <= SHOWN_MAX {
+            result.changes.push(KeyEdit::new(edit, values));
+        }
+    }
+    result
+}

@@ -1,0 +1,143 @@
+//! Writes a plan in one step, for a rollback, a copy, a move or an atomic import.
+
+use super::unpaced;
+use crate::caller::Caller;
+use crate::calls;
+use crate::http::exchange::Exchange;
+use crate::http::parameters::{DRY_RUN, IDEMPOTENCY_KEY, PLAN};
+use crate::http::problem::{ProblemDetails, accepted};
+use axum::http::StatusCode;
+use bytes::Bytes;
+use dtkv_contract::plan::{Plan, Refusal};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::key_state::Kind;
+use dtkv_contract::v1::{self, Code};
+use dtkv_node_base::failure::Failure;
+
+/// How often the keys are read for a plan before it fails, because they keep changing.
+const READINGS_MAX: usize = 5;
+const BEYOND_ONE_STEP: &str = "Choose fewer keys, or let the command line write them in batches";
+
+impl From<Refusal> for ProblemDetails {
+    fn from(refusal: Refusal) -> ProblemDetails {
+        match refusal {
+            Refusal::Keys(code, detail) => ProblemDetails::from(code).because(detail),
+            Refusal::NoHistory(detail) => Failure::new(Reason::NoHistory, detail).into(),
+            other => ProblemDetails::invalid(other.to_string()),
+        }
+    }
+}
+
+/// Pages are read one after the other, so a plan could have a part of another change. Two equal plans in a row have not.
+#[derive(Default)]
+pub struct Readings {
+    digests: Vec<String>,
+}
+
+impl Readings {
+    /// Takes the digest of one more plan.
+    pub fn are_steady(&mut self, digest: String) -> Result<bool, ProblemDetails> {
+        if self.digests.last() == Some(&digest) {
+            return Ok(true);
+        }
+        self.digests.push(digest);
+        if self.digests.len() < READINGS_MAX {
+            return Ok(false);
+        }
+        let detail = "the keys keep changing; stop their writers, or choose fewer keys";
+        Err(ProblemDetails::from(Code::CasMismatch).because(detail))
+    }
+}
+
+/// Whether the request writes. A retry makes its plan anew, so only `plan` shows which write an idempotency key means.
+pub fn is_write(exchange: &Exchange) -> Result<bool, ProblemDetails> {
+    let is_write = !exchange.query.flag(DRY_RUN);
+    if is_write && exchange.header(IDEMPOTENCY_KEY).is_some() && exchange.query.text(PLAN).is_none() {
+        return Err(ProblemDetails::invalid(
+            "Idempotency-Key needs ?plan; check the changes with ?dry_run, and send its `plan`",
+        ));
+    }
+    Ok(is_write)
+}
+
+/// What [`write`] takes. A dry run calls this too, so that it fails where the write would.
+pub fn edits_of(plan: &Plan) -> Result<Vec<v1::Edit>, ProblemDetails> {
+    if plan.is_empty() {
+        return Ok(Vec::new());
+    }
+    plan.step().map_err(|refusal| {
+        let problem = match refusal {
+            Refusal::Invalid(limit) => {
+                ProblemDetails::new(StatusCode::PAYLOAD_TOO_LARGE, "INVALID_ARGUMENT", limit)
+            }
+            other => other.into(),
+        };
+        problem.with_hint(Some(BEYOND_ONE_STEP))
+    })
+}
+
+/// Returns the index of the write; None for a dry run, and if there is nothing to write.
+pub async fn write(exchange: &Exchange, edits: Vec<v1::Edit>) -> Result<Option<u64>, ProblemDetails> {
+    if edits.is_empty() || exchange.query.flag(DRY_RUN) {
+        return Ok(None);
+    }
+    let done = send(exchange, edits, exchange.guard()?).await?;
+    if matches!(done.code(), Code::CasMismatch | Code::HasChildren) {
+        let detail = "another client has written since the keys were read; check the changes again";
+        return Err(ProblemDetails::from(Code::CasMismatch).because(detail).at(&done.key));
+    }
+    accepted(done.code(), &done.key).map(|()| Some(done.index))
+}
+
+/// Once a plan is written, the keys no longer give that plan. So before a request with an idempotency key is refused, this
+/// sends a step that cannot succeed under the same key: the shard answers with the first attempt if it knows one.
+///
+/// Returns the index of that attempt. `written` is at or above the keys that it has changed.
+pub async fn find_earlier(
+    exchange: &Exchange,
+    written: &Bytes,
+    refusal: ProblemDetails,
+) -> Result<u64, ProblemDetails> {
+    let may_be_retry = exchange.header(IDEMPOTENCY_KEY).is_some() && !exchange.query.flag(DRY_RUN);
+    if !may_be_retry || refusal.may_pass() {
+        return Err(refusal);
+    }
+    if exchange.find_keyspace().await?.is_some_and(|keyspace| keyspace.shard_of(written).is_none()) {
+        return Err(refusal);
+    }
+    // A step cannot name the root.
+    let key = if written.is_empty() { Bytes::from_static(b"any") } else { written.clone() };
+    let before = v1::KeyState { kind: Kind::Value.into(), index: u64::MAX, ..Default::default() };
+    let first = send(exchange, vec![v1::Edit { key, before: Some(before), after: None }], None).await?;
+    match first.code() {
+        Code::Success => Ok(first.index),
+        Code::SessionExpired => Err(Code::SessionExpired.into()),
+        _ => Err(refusal),
+    }
+}
+
+async fn send(
+    exchange: &Exchange,
+    edits: Vec<v1::Edit>,
+    guard: Option<v1::Guard>,
+) -> Result<v1::ApplyResponse, Failure> {
+    let what = || [&exchange.query.text(PLAN).unwrap_or_default()[..], b" ", &exchange.key].concat();
+    let caller = Caller { once: exchange.once::<calls::Apply>(what).await?.once, ..unpaced(exchange) };
+    let request = v1::ApplyRequest { group_id: exchange.group_id, edits, session: None, guard };
+    exchange.call_as::<calls::Apply>(caller, &request).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_counts_only_if_two_readings_in_a_row_agree() {
+        let read = |digests: &str| {
+            let mut readings = Readings::default();
+            Vec::from_iter(digests.chars().map(|digest| readings.are_steady(digest.into()).ok()))
+        };
+        assert_eq!(read("abb"), [Some(false), Some(false), Some(true)]);
+        assert_eq!(read("ababa")[2..], [Some(false), Some(false), None]);
+    }
+}
