@@ -4,6 +4,7 @@
 use super::http::proxy::Nginx;
 use anyhow::{Context, Result, bail, ensure};
 use dtkv_client::admin::{ClusterInit, NewKeyspace};
+use dtkv_client::v1::HistoryLimits;
 use dtkv_credentials::Files;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use std::process::Stdio;
@@ -59,6 +60,18 @@ async fn it_stays_with_the_cluster_and_keyspace_that_it_shows() -> Result<()> {
     script.env("DTKV_OTHER_ORIGIN", format!("http://{}", other.node(1).client_address()));
     run(script, cluster).await?;
     other.finish()
+}
+
+#[tokio::test]
+async fn it_shows_the_history_and_restores_moves_and_copies_what_it_has_previewed() -> Result<()> {
+    let cluster = with_config("console-history", "the test names its keyspaces").await?;
+    let (admin, history) =
+        (cluster.client().admin(), HistoryLimits { age_ms: 86_400_000, size_bytes: 1 << 20 });
+    admin.keyspace_create(&NewKeyspace::new("settings").replicas(1).history(history)).await?;
+    admin.keyspace_create(&carts().history(history)).await?;
+    let mut script = script("history", "http", &cluster, 1);
+    script.env("DTKV_TEST_KEYSPACE", "settings");
+    run(script, cluster).await
 }
 
 #[tokio::test]

@@ -14,6 +14,7 @@ import { uniqueName } from "./lib/space.js";
  * @property {Key} [below] The directory of the search.
  * @property {string} [within] "values" if the search is in values.
  * @property {Key} [with] The other directory of a comparison, as SPACE/KEY.
+ * @property {string} [show] "history" or "removed", instead of the present of the key.
  * @property {string} [view] The format of the value.
  * @property {string} [groups] The range in the picture of the cluster, like "201-400".
  * @property {string} [shards] The same for the picture of shards, by the group ids of the first and the last one.
@@ -24,7 +25,17 @@ import { uniqueName } from "./lib/space.js";
  */
 
 const PAGES = ["cluster", "keys", "compare", "locks", "sign-in"];
-const OPTIONS = /** @type {const} */ (["search", "below", "within", "with", "view", "groups", "shards", "node"]);
+const OPTIONS = /** @type {const} */ ([
+  "search",
+  "below",
+  "within",
+  "with",
+  "show",
+  "view",
+  "groups",
+  "shards",
+  "node",
+]);
 
 /** The inverse of `uniqueName`. @param {string} name @returns {Space | undefined} */
 export function parseSpace(name) {

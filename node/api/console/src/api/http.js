@@ -107,15 +107,16 @@ async function failureOf(response) {
  * Repeats a write until the store decides it. The idempotency key makes the store apply it at most once.
  * @param {string} path
  * @param {Options} options
+ * @param {number} [timeoutMs] For each attempt.
  */
-export async function write(path, options) {
+export async function write(path, options, timeoutMs) {
   // crypto.randomUUID is missing on insecure origins.
   const headers = { ...options.headers, "Idempotency-Key": toHex(crypto.getRandomValues(new Uint8Array(16)), "") };
   const deadline = performance.now() + RETRY_FOR_MS;
   let mayHaveHappened = false;
   for (;;) {
     try {
-      return await request(path, { ...options, headers });
+      return await request(path, { ...options, headers }, timeoutMs);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       // The failure of a later attempt says nothing about an earlier one.

@@ -2,7 +2,8 @@
 
 /** @import { Bytes } from "../lib/bytes.js" */
 /** @import { Key } from "../lib/key.js" */
-/** @import { Caller, ExportResult, ImportResult, KeyNode, KeyPage, Keyspace, KeyValue } from "./types.js" */
+/** @import { Caller, ChangePage, ExportResult, ImportResult, KeyName, KeyNode, KeyPage } from "./types.js" */
+/** @import { Keyspace, PlanResult, ValueText } from "./types.js" */
 /** @import { Space } from "../lib/space.js" */
 import { fromBinary, fromText } from "../lib/bytes.js";
 import { checkKey, encodeKey, keyOfText, parentOf } from "../lib/key.js";
@@ -19,13 +20,14 @@ import { watch } from "./watch.js";
  * @typedef {Entry & KeyPage & { children: Entry[], isStale: boolean }} Listing
  * @typedef {Record<string, Key | number | boolean | undefined>} Query
  *   `next` takes the token of a page.
+ * @typedef {"rollback" | "copy" | "move"} PlanCall
  * @typedef {{ since?: number }} Staleness
  *   When the data was last known to be current, on the clock of the cluster.
  */
 
 /** After this time, old data is more useful than none. */
 const FRESH_TIMEOUT = "2s";
-/** For an import or export, the node makes many calls. */
+/** For a whole directory, the node makes many calls. */
 const TRANSFER_TIMEOUT_MS = 120_000;
 
 /** @type {Set<Space>} The spaces that cannot confirm every read, according to the last status or a failure since. */
@@ -58,6 +60,10 @@ export class Store {
 
   get depth() {
     return this.keyspace?.partition_depth ?? 0;
+  }
+
+  get keepsHistory() {
+    return Boolean(this.keyspace?.history);
   }
 
   get isSharded() {
@@ -205,10 +211,11 @@ export class Store {
   /**
    * Removes an entry and everything below it, unless any of that has changed.
    * @param {Entry} entry
+   * @param {Query} query
    * @param {string} [owner] Of the temporary nodes among them.
    */
-  remove({ key, kind, update_index }, owner) {
-    const path = this.#path(key, { recursive: kind === "dir", ...(owner && actingFor(this.caller, owner)) });
+  remove({ key, kind, update_index }, query, owner) {
+    const path = this.#path(key, { ...query, recursive: kind === "dir", ...(owner && actingFor(this.caller, owner)) });
     return write(path, { method: "DELETE", headers: expecting(update_index) });
   }
 
@@ -230,6 +237,23 @@ export class Store {
     return /** @type {ImportResult} */ (await request(path, { method: "POST", body, signal }, TRANSFER_TIMEOUT_MS));
   }
 
+  /** @param {Key} key @param {Query} query @param {AbortSignal} signal */
+  async history(key, query, signal) {
+    const consistency = this.#stale.has(this.#scopeOf(key)) && "stale";
+    return /** @type {ChangePage} */ (await request(this.#path(key, { ...query, consistency }, "history"), { signal }));
+  }
+
+  /** @param {PlanCall} call @param {Key} key @param {Query} query @param {AbortSignal} signal */
+  async preview(call, key, query, signal) {
+    const path = this.#path(key, { ...query, dry_run: true, whole_values: true }, call);
+    return /** @type {PlanResult} */ (await request(path, { method: "POST", signal }, TRANSFER_TIMEOUT_MS));
+  }
+
+  /** @param {PlanCall} call @param {Key} key @param {Query} query With the `plan` of a preview. */
+  apply(call, key, query) {
+    return write(this.#path(key, query, call), { method: "POST" }, TRANSFER_TIMEOUT_MS);
+  }
+
   /** @param {Key} key @param {Query} query */
   #path(key, { next, ...query }, collection = "keys") {
     // The browser would resolve a key like ".." to another path.
@@ -243,10 +267,10 @@ export class Store {
   }
 }
 
-/** @param {KeyValue} node @returns {Key} */
+/** @param {KeyName} node @returns {Key} */
 export const keyOf = ({ key, key_base64 }) => (key_base64 ? atob(key_base64) : keyOfText(key));
 
-/** @param {KeyValue} node */
+/** @param {ValueText} node */
 export const bytesOf = ({ value = "", value_base64 }) =>
   value_base64 ? fromBinary(atob(value_base64)) : fromText(value);
 

@@ -31,6 +31,17 @@
  */
 
 /**
+ * @typedef {Pick<KeyNode, "key" | "key_base64">} KeyName
+ * @typedef {Pick<KeyNode, "value" | "value_base64">} ValueText
+ * @typedef {ValueText & { kind: "absent" | "value" | "dir" | "unknown" | "temporary", gap?: string }} KeyState
+ * @typedef {KeyName & { action: string, before: KeyState, after: KeyState }} KeyEdit
+ * @typedef {KeyEdit & { index: number, time_ms: number, author?: KeyNode["owner_label"], reason?: string }} KeyChange
+ * @typedef {{ changes: KeyChange[], next?: string, horizon: { time_ms: number }, removal_too_large?: boolean }} ChangePage
+ * @typedef {Record<"created" | "changed" | "removed" | "kept", number>} PlanCounts
+ * @typedef {PlanCounts & { changes: KeyEdit[], left_alone: KeyName[], plan: string }} PlanResult
+ */
+
+/**
  * @typedef {{ prefix: string, groups?: number[], keyspaces?: string[], read: boolean, write: boolean }} Right
  *
  * @typedef {object} Caller
@@ -83,6 +94,7 @@
  * @property {boolean} [is_paced]
  * @property {string} [growth]
  * @property {number} [quota_bytes]
+ * @property {{ age_ms: number, size_bytes: number }} [history]
  * @property {Group[]} shards
  */
 

@@ -24,38 +24,51 @@ import { diffCard } from "./diff-view.js";
  * @property {Side} before
  * @property {Side} after
  * @property {Content} [aside] Appears below the changed lines.
+ * @property {HTMLElement | false} [button] For a table with a last column.
  */
 
 /** Masking the secrets in many larger values would stall the page. */
 const EXCERPTED_BYTES_MAX = 100_000;
 
-/** @param {string} action @param {string} before @param {string} after The titles of the columns. */
-export function changeList(action, before, after) {
-  const head = [action, "Key", before, after].map((title) => h("th", { scope: "col" }, title));
+/**
+ * Takes the titles of the columns.
+ * @param {string} action
+ * @param {string} before
+ * @param {string} after
+ * @param {string[]} last Of a column for buttons, if there is one.
+ */
+export function changeList(action, before, after, ...last) {
+  const head = [action, "Key", before, after, ...last].map((title) => h("th", { scope: "col" }, title));
   const body = h("tbody");
   return {
     element: h("div", { class: "changes table" }, h("table", {}, h("thead", {}, h("tr", {}, head)), body)),
     /** @param {Change[]} changes */
     add: (changes) => body.append(...changes.map(changeRow)),
+    /** Spans all columns. @param {Content} content */
+    addHeading: (content) =>
+      body.append(
+        h("tr", { class: "details group" }, h("td", { colspan: head.length }, h("div", { class: "bar" }, content))),
+      ),
   };
 }
 
 /** @param {Change} change */
 function changeRow(change) {
   const { label, key, name, before, after, aside } = change;
-  const title = h("code", {}, showKey(name));
+  const title = h("code", {}, breakable(showKey(name)));
   const hasValue = typeof before === "object" || typeof after === "object";
   const opener = button([icon("closed"), title], toggle, { class: "opener", "aria-expanded": "false" });
   const cells = [h("td"), h("td")];
   const tone = (before === undefined && "added") || (after === undefined && "removed") || "changed";
   const row = h("tr", { class: tone }, h("td", {}, label), h("td", {}, hasValue ? opener : title), cells);
+  if (change.button !== undefined) row.append(h("td", {}, change.button));
   /** @type {HTMLElement | undefined} */
   let details;
 
   function toggle() {
     const bytes = (/** @type {Side} */ side) => (typeof side === "object" ? side : new Uint8Array());
     const lines = () => diffCard(showKey(name), key, bytes(before), bytes(after));
-    details ??= h("tr", { class: "details" }, h("td", { colspan: 4 }, lines(), aside));
+    details ??= h("tr", { class: "details" }, h("td", { colspan: row.cells.length }, lines(), aside));
     if (details.isConnected) details.remove();
     else row.after(details);
     opener.ariaExpanded = String(details.isConnected);
@@ -73,6 +86,9 @@ function changeRow(change) {
   show(false);
   return row;
 }
+
+/** Lets a line end after each dot. @param {string} key */
+const breakable = (key) => key.split(/(?<=\.)/).flatMap((segment, at) => (at ? [h("wbr"), segment] : [segment]));
 
 /** @param {Change} change @param {boolean} isRevealed @returns {Content[]} */
 function excerpts({ key, before, after }, isRevealed) {

@@ -14,6 +14,7 @@ import { ask, createDialog } from "../ui/dialog.js";
 import { choice, field, form, h, patch, textArea, textInput } from "../ui/dom.js";
 import { banner, mayHaveHappened, Notice, writeFailure } from "../ui/notice.js";
 import { track } from "../ui/outcomes.js";
+import { reasonField } from "./reason.js";
 
 const KINDS = { text: "Text value", hex: "Binary value, as hex", empty: "Empty value", dir: "Directory" };
 
@@ -30,7 +31,7 @@ export function askToCreate(store, directory, signal) {
   const { fields, name, advice, kind, value, ttl } = inputs;
   const hasText = () => [name, value, ttl].some((input) => input.value !== input.defaultValue);
   const dialog = createDialog("New key", signal, { space, hasText, mayBeStored: () => inputs.mayBeStored });
-  const notice = new Notice();
+  const [notice, reason] = [new Notice(), reasonField(store)];
   const confirm = h("button", { class: "primary" }, "Create");
   let isWriting = false;
 
@@ -53,7 +54,7 @@ export function askToCreate(store, directory, signal) {
 
   /** @param {Key} key */
   function write(key) {
-    const query = { parents: true, ttl: keyOfText(ttl.value.trim()) };
+    const query = { ...reason.query(), parents: true, ttl: keyOfText(ttl.value.trim()) };
     if (kind.value === "dir") return store.makeDirectory(key, query);
     return store.put(key, typedValue(kind.value, value.value), 0, query);
   }
@@ -81,7 +82,7 @@ export function askToCreate(store, directory, signal) {
   name.addEventListener("input", check, { signal: dialog.signal });
   dialog.signal.addEventListener("abort", keepText);
   check();
-  dialog.open(form(create, fields, notice.element, dialog.buttons(confirm)));
+  dialog.open(form(create, fields, reason.element, notice.element, dialog.buttons(confirm)));
   name.setSelectionRange(name.value.length, name.value.length);
 }
 

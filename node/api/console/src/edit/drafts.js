@@ -1,7 +1,7 @@
 // Edits, and the saves that they wait for. They outlive their view, so that neither a look at another key nor an expired
 // token loses the text or the result.
 
-/** @import { Entry, Store } from "../api/store.js" */
+/** @import { Entry, Query, Store } from "../api/store.js" */
 /** @import { Bytes } from "../lib/bytes.js" */
 /** @import { Editable } from "../lib/editable.js" */
 /** @import { Key } from "../lib/key.js" */
@@ -21,6 +21,7 @@ import { rememberSave } from "./undo.js";
  * @property {Version} basis
  * @property {Editable} original
  * @property {string} text
+ * @property {string} [reason] As it was last typed, for another try.
  * @property {boolean} [isSaving] After a success, this stays until the draft is dropped.
  * @property {unknown} [failure] Of the last save.
  * @property {{ text: string, bytes: Bytes }} [doubtful] The last save whose outcome is unknown.
@@ -55,13 +56,18 @@ export const dropDraft = (draft) => drafts.delete(draft);
 /** @param {Draft} draft */
 export const isChanged = (draft) => draft.text !== draft.original.text;
 
-/** @param {Store} store @param {Draft} draft @param {Bytes} bytes @param {Version} over @param {AbortSignal} view */
-export async function saveDraft(store, draft, bytes, over, view) {
+/**
+ * @param {Store} store
+ * @param {Draft} draft
+ * @param {{ bytes: Bytes, over: Version, query: Query }} save
+ * @param {AbortSignal} view
+ */
+export async function saveDraft(store, draft, { bytes, over, query }, view) {
   const { space, key, text } = draft;
   draft.isSaving = true;
   draft.failure = undefined;
   try {
-    const write = store.put(key, bytes, over.index, { parents: !over.index });
+    const write = store.put(key, bytes, over.index, { ...query, parents: !over.index });
     const index = await track({ space, key, doing: "Saving", done: "Saved" }, write, view);
     if (over.index) rememberSave({ space, key, index, replaced: over.bytes });
   } catch (error) {

@@ -3,6 +3,7 @@
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Bytes } from "../lib/bytes.js" */
 /** @import { Draft } from "./drafts.js" */
+/** @import { ReasonField } from "./reason.js" */
 import { ApiError } from "../api/http.js";
 import { isSame } from "../lib/bytes.js";
 import { dateTime } from "../lib/format.js";
@@ -17,6 +18,7 @@ import { banner, Notice } from "../ui/notice.js";
 import { CodeArea } from "./code-area.js";
 import { diffCard } from "./diff-view.js";
 import { isChanged, isEditable, saveDraft, versionOf } from "./drafts.js";
+import { reasonField } from "./reason.js";
 
 export class Editor {
   #save = button("", () => this.#reviewAndSave(), { class: "primary" });
@@ -133,17 +135,21 @@ export class Editor {
     const over = this.#seen;
     try {
       const bytes = this.#draft.original.encode(this.#draft.text);
-      if (!(await this.#review(bytes)) || this.#draft.isSaving) return;
+      const reason = reasonField(this.#store);
+      reason.input.value = this.#draft.reason ?? "";
+      const isAgreed = await this.#review(bytes, reason);
+      this.#draft.reason = reason.input.value;
+      if (!isAgreed || this.#draft.isSaving) return;
       this.#notice.clear();
-      saveDraft(this.#store, this.#draft, bytes, over, this.#signal);
+      saveDraft(this.#store, this.#draft, { bytes, over, query: reason.query() }, this.#signal);
       this.#updateButtons();
     } catch (error) {
       this.#notice.failWrite(error);
     }
   }
 
-  /** @param {Bytes} bytes */
-  #review(bytes) {
+  /** @param {Bytes} bytes @param {ReasonField} reason */
+  #review(bytes, reason) {
     const { space, key, basis, original } = this.#draft;
     const [fault, overwrites] = [this.#fault, this.#seen !== basis];
     const unfolds = original.isFolded && !isJsonDocument(this.#draft.text) && this.#draft.text.includes("\n");
@@ -158,7 +164,7 @@ export class Editor {
       (fault && `Save invalid ${fault.format}`) ||
       (overwrites ? "Overwrite" : "Save");
     return ask(
-      { title: `Save ${showKey(key)}?`, space, content, yes, no: "Keep editing", isRisky: yes !== "Save" },
+      { title: `Save ${showKey(key)}?`, space, content, reason, yes, no: "Keep editing", isRisky: yes !== "Save" },
       this.#signal,
     );
   }

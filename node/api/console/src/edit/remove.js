@@ -3,7 +3,7 @@
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
 /** @import { Space } from "../lib/space.js" */
-import { ApiError } from "../api/http.js";
+import { ApiError, hasCode } from "../api/http.js";
 import { number, plural } from "../lib/format.js";
 import { parentOf, showKey } from "../lib/key.js";
 import { actingFor } from "../lib/rights.js";
@@ -11,14 +11,18 @@ import { ownerName } from "../locks/owners.js";
 import { go, href } from "../route.js";
 import { createDialog } from "../ui/dialog.js";
 import { form, h, patch } from "../ui/dom.js";
-import { Notice } from "../ui/notice.js";
+import { banner, Notice } from "../ui/notice.js";
 import { track } from "../ui/outcomes.js";
+import { reasonField } from "./reason.js";
+
+const TOO_LARGE =
+  "This is too large for the history, which will record only that it was removed. To keep a copy, export or download it first.";
 
 /** @param {Store} store @param {Key} key @param {AbortSignal} signal */
 export function askToRemove(store, key, signal) {
   const { space } = store;
   const dialog = createDialog("Remove key", signal, { space });
-  const notice = new Notice();
+  const [notice, warning, reason] = [new Notice(), h("div", { role: "alert" }), reasonField(store)];
   const summary = h("p", { role: "status" }, "Counting keys…");
   const confirm = h("button", { class: "danger" }, "Remove");
   /** @type {Entry | undefined} */
@@ -37,9 +41,11 @@ export function askToRemove(store, key, signal) {
       patch(summary, `Counting keys… ${number(below)}`);
     }
     const found = await findOwned(store, key, dialog.signal);
+    const fate = await fateInHistory(store, key, dialog.signal);
     owned = found.owned;
+    patch(warning, fate === "too large" && !found.obstacle && banner("warning", TOO_LARGE));
     if (found.obstacle) patch(summary, refusal(space, key, found.obstacle));
-    else patch(summary, counted ? consequences(key, below, owned) : "This key no longer exists.");
+    else patch(summary, counted ? consequences(key, below, fate === "kept", owned) : "This key no longer exists.");
     confirm.disabled = !counted || Boolean(found.obstacle);
     confirm.hidden = confirm.disabled;
   }
@@ -49,7 +55,7 @@ export function askToRemove(store, key, signal) {
     if (!counted) return;
     try {
       const task = { space, key, doing: "Removing", done: "Removed" };
-      await dialog.waitFor(track(task, store.remove(counted, owned?.owner), dialog.signal));
+      await dialog.waitFor(track(task, store.remove(counted, reason.query(), owned?.owner), dialog.signal));
       const parent = store.may("read", parentOf(key)) ? parentOf(key) : "";
       if (!dialog.signal.aborted) go({ page: "keys", space, key: parent });
       dialog.close();
@@ -61,7 +67,7 @@ export function askToRemove(store, key, signal) {
   }
 
   startCounting();
-  dialog.open(form(remove, summary, notice.element, dialog.buttons(confirm)));
+  dialog.open(form(remove, summary, warning, reason.element, notice.element, dialog.buttons(confirm)));
 }
 
 /**
@@ -86,20 +92,35 @@ async function findOwned(store, key, signal) {
   return { owned };
 }
 
+/** Asks the node, because the last status may be too old for a promise. @param {Store} store @param {Key} key @param {AbortSignal} signal */
+async function fateInHistory(store, key, signal) {
+  if (typeof store.space === "number") return "not kept";
+  try {
+    const page = await store.history(key, { check_removal: true, keys_only: true, limit: 1 }, signal);
+    return page.removal_too_large ? "too large" : "kept";
+  } catch (error) {
+    // A node of an earlier release has no such call.
+    if (hasCode(error, "NO_HISTORY") || hasCode(error, "NO_SUCH_CALL")) return "not kept";
+    throw error;
+  }
+}
+
 /** @param {Space} space @param {Key} key @param {string} obstacle */
 function refusal(space, key, obstacle) {
   const link = h("a", { href: href({ page: "locks", space, search: `${key}.` }) }, "Show the owners");
   return ["You cannot remove ", h("code", {}, showKey(key)), ` while it contains ${obstacle}. `, link];
 }
 
-/** @param {Key} key @param {number} below @param {Entry} [owned] */
-function consequences(key, below, owned) {
+/** @param {Key} key @param {number} below @param {boolean} isKept @param {Entry} [owned] */
+function consequences(key, below, isKept, owned) {
+  const wayBack = `You can restore ${owned ? "the permanent keys" : "it"} for as long as the history keeps this change.`;
   return [
     "This removes ",
     h("code", {}, showKey(key)),
     ...(below > 0 ? [" and the ", h("strong", {}, plural(below, "key")), " below it"] : []),
     owned &&
       ` on behalf of ${ownerName(owned)}, which may still be using ${owned.key === key ? "it" : showKey(owned.key)}`,
-    ". You cannot undo this.",
+    ". ",
+    isKept && owned?.key !== key ? wayBack : "You cannot undo this.",
   ];
 }

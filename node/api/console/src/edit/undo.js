@@ -9,6 +9,7 @@ import { showKey } from "../lib/key.js";
 import { ask } from "../ui/dialog.js";
 import { track } from "../ui/outcomes.js";
 import { diffCard } from "./diff-view.js";
+import { reasonField } from "./reason.js";
 
 /** @typedef {{ space: Space, key: Key, index: number, replaced: Bytes }} Save */
 
@@ -32,10 +33,11 @@ export async function askToUndo(store, entry, signal) {
   if (!save) return false;
   const { space, key } = save;
   const content = diffCard("Back to the previous value", key, bytesOf(entry), save.replaced);
-  if (!(await ask({ title: `Undo your last save of ${showKey(key)}?`, space, content, yes: "Undo" }, signal)))
+  const reason = reasonField(store);
+  if (!(await ask({ title: `Undo your last save of ${showKey(key)}?`, space, content, reason, yes: "Undo" }, signal)))
     return false;
   const task = { space, key, doing: "Undoing the save of", done: "Undid the save of" };
-  await track(task, store.put(key, save.replaced, save.index), signal);
+  await track(task, store.put(key, save.replaced, save.index, reason.query()), signal);
   saves = saves.filter((other) => other !== save);
   return true;
 }

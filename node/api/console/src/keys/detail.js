@@ -1,11 +1,13 @@
 // The chosen key: it is shown first, and edited only on request.
 
 import { statusListeners } from "../api/cluster.js";
+import { askToCopy } from "../edit/copy.js";
 import { dropDraft, findDraft, isEditable, startDraft } from "../edit/drafts.js";
 import { Editor } from "../edit/editor.js";
 import { askToRelease } from "../edit/release.js";
 import { askToRemove } from "../edit/remove.js";
 import { askToUndo, findSave } from "../edit/undo.js";
+import { HistoryTabs } from "../history/tabs.js";
 import { href } from "../route.js";
 import { askToExport } from "../transfer/export.js";
 import { askToImport } from "../transfer/import.js";
@@ -28,6 +30,8 @@ export class Detail {
   #release = button("Release", () => this.#act(askToRelease, this.#holder, "Released"), { hidden: true });
   #export = button("Export", () => askToExport(this.#store, this.key, this.#signal), { hidden: true });
   #import = button("Import", () => askToImport(this.#store, this.key, this.#signal), { hidden: true });
+  #copy = button("Copy to…", () => askToCopy(this.#store, "copy", this.key, this.#signal), { hidden: true });
+  #move = button("Move to…", () => askToCopy(this.#store, "move", this.key, this.#signal), { hidden: true });
   #failure = new Notice();
   /** @type {Set<Key>} The children whose secrets are shown. */
   #revealed = new Set();
@@ -43,6 +47,7 @@ export class Detail {
   #editor;
   #readSoon = () => {};
   #value;
+  #tabs;
   #compare;
   #store;
   #signal;
@@ -58,13 +63,15 @@ export class Detail {
     this.#store = store;
     this.#signal = signal;
     this.#value = new ValueView(store.space, () => this.#render());
+    this.#tabs = new HistoryTabs(store, key, signal);
     this.#compare = h(
       "a",
       { class: "button", href: href({ page: "compare", space: store.space, key }), hidden: true },
       "Compare",
     );
     const notice = new Notice();
-    const buttons = [this.#undo, this.#edit, this.#compare, this.#export, this.#import, this.#release, this.#remove];
+    const transfers = [this.#compare, this.#export, this.#import, this.#copy, this.#move];
+    const buttons = [this.#undo, this.#edit, ...transfers, this.#release, this.#remove];
     const actions = h("div", { class: "bar" }, this.#saved, buttons);
     const header = h("header", { class: "bar" }, breadcrumbs(store, key), actions);
     this.element = h(
@@ -75,6 +82,7 @@ export class Detail {
       this.#failure.element,
       this.#facts,
       this.#note,
+      this.#tabs.element,
       this.#body,
     );
     onReveal(this.#contents, (mask) => {
@@ -101,15 +109,17 @@ export class Detail {
     // What the user has typed is there even if no node answers.
     if (findDraft(store.space, key)) this.#render();
     this.#readSoon = follow(store, key, update, { signal, report });
-    // The depth and the usage of a keyspace come with the status, which may arrive after the key.
-    const onStatus = () => this.#entry && this.#render();
+    // The depth, the usage and the history of a keyspace come with the status, which may arrive after the key.
+    const onStatus = () => this.#hasRead && this.#render();
     statusListeners.add(onStatus);
     signal.addEventListener("abort", () => statusListeners.delete(onStatus));
   }
 
-  /** @param {string | undefined} view */
-  setView(view) {
+  /** @param {string | undefined} view @param {string | undefined} tab */
+  setView(view, tab) {
     this.#value.setView(view);
+    this.#tabs.chosen = tab;
+    if (this.#hasRead) this.#render();
   }
 
   #render() {
@@ -142,6 +152,9 @@ export class Detail {
     this.#undo.hidden = !(canChange && findSave(this.#store.space, entry));
     this.#release.hidden = !(canChange && this.#holder);
     this.#remove.hidden = !(canChange && (entry.kind === "value" || entry.kind === "dir"));
+    const isPermanent = entry && !entry.isImplicit && !entry.owner && ["value", "dir"].includes(entry.kind);
+    this.#copy.hidden = !(isPermanent && this.key && this.#store.writable.length > 0);
+    this.#move.hidden = !(isPermanent && canChange);
     patch(this.#edit, this.#value.isMasked ? "Reveal and edit" : "Edit");
   }
 
@@ -168,14 +181,14 @@ export class Detail {
 
   /** @param {Listing | null} entry */
   #updateBody(entry) {
+    const past = this.#tabs.update(entry, Boolean(this.#editor));
+    if (entry?.kind === "value") this.#value.setEntry(entry);
     if (this.#editor) {
       if (this.#hasRead) this.#editor.noteChange(entry);
       return this.#editor.element;
     }
-    if (entry?.kind === "value") {
-      this.#value.setEntry(entry);
-      return this.#value.element;
-    }
+    if (past) return past;
+    if (entry?.kind === "value") return this.#value.element;
     patch(this.#contents, contents(this.#store.space, this.key, entry, this.#revealed));
     return this.#contents;
   }

@@ -1,9 +1,10 @@
 // The path and the metadata of a key.
 
 /** @import { Entry, Store } from "../api/store.js" */
+/** @import { Keyspace } from "../api/types.js" */
 /** @import { Key } from "../lib/key.js" */
 /** @import { Content } from "../ui/dom.js" */
-import { dateTime, number } from "../lib/format.js";
+import { dateTime, duration, number, size } from "../lib/format.js";
 import { parentOf, pathTo, relativeTo, showKey } from "../lib/key.js";
 import { partitionOf, partitionRule, shortName, titleOf, usageOf } from "../lib/space.js";
 import { ownerLink } from "../locks/tables.js";
@@ -32,8 +33,7 @@ export function breadcrumbs(store, key) {
 export function facts({ space, keyspace, depth }, entry) {
   const { kind, owner, child_count, fencing_token } = entry;
   const partition = partitionOf(entry.key, depth);
-  const whole =
-    keyspace && !entry.key ? [fact("Usage", usageOf(keyspace)), fact("Shards", keyspace.shards.length)] : [];
+  const whole = keyspace && !entry.key ? keyspaceFacts(keyspace) : [];
   return [
     ...whole,
     fact("Kind", [KINDS[kind], owner && kind !== "lock_entry" && ", temporary"]),
@@ -46,6 +46,19 @@ export function facts({ space, keyspace, depth }, entry) {
     owner && fact("Owner", ownerLink(entry, space)),
     entry.owner_label && fact("Owner id", h("code", {}, owner)),
     fencing_token !== undefined && fact("Fencing token", fencing_token),
+  ];
+}
+
+/** @param {Keyspace} keyspace */
+function keyspaceFacts(keyspace) {
+  const { history, shards } = keyspace;
+  return [
+    fact("Usage", usageOf(keyspace)),
+    fact("Shards", shards.length),
+    fact(
+      "History",
+      history ? `${duration(history.age_ms).replace(/ 0\w$/, "")}, at most ${size(history.size_bytes)}` : "Off",
+    ),
   ];
 }
 

@@ -79,7 +79,7 @@ class KeysPage {
   show(route) {
     const key = route.key ?? "";
     if (this.#detail?.key !== key) this.#choose(key);
-    this.#detail?.setView(route.view);
+    this.#detail?.setView(route.view, route.show);
     this.#search.show(route);
     this.#tree.element.hidden = Boolean(route.search);
     if (!route.search) this.#tree.select(key);

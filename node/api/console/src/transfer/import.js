@@ -3,6 +3,7 @@
 /** @import { Query, Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
 import { readStatus } from "../api/cluster.js";
+import { reasonField } from "../edit/reason.js";
 import { plural, size } from "../lib/format.js";
 import { keyOfText, showKey } from "../lib/key.js";
 import { sleep } from "../lib/tasks.js";
@@ -17,13 +18,14 @@ import { preview, quotaWarning, summary } from "./preview.js";
 const FILE_BYTES_MAX = 5 << 20;
 const TYPING_PAUSE_MS = 250;
 const PARTIAL = "A part may have been imported; a new preview shows what is left.";
+const ALL_OR_NOTHING = "All of it may have been imported, or nothing; a new preview shows which.";
 
 /** @param {Store} store @param {Key} key @param {AbortSignal} signal */
 export function askToImport(store, key, signal) {
   const { space } = store;
   const dialog = createDialog(`Import into ${showKey(key) || "the root"}`, signal, { space });
   const { fields, read } = createFields();
-  const notice = new Notice();
+  const [notice, reason] = [new Notice(), reasonField(store)];
   const status = h("div", { role: "status" });
   const changes = h("div", { class: "stack" });
   const confirm = button("Import", apply, { class: "primary", disabled: true });
@@ -78,8 +80,11 @@ export function askToImport(store, key, signal) {
     patch(status, "Importing…");
     confirm.disabled = true;
     fields.disabled = true;
-    const task = { space, key, doing: "Importing into", done: "Imported into", ifCut: PARTIAL, explain };
-    const importing = store.importFile(key, shown.body, shown.query);
+    const ifCut = shown.query.atomic ? ALL_OR_NOTHING : PARTIAL;
+    /** @param {unknown} error */
+    const explain = (error) => `${sentence(error)} ${mayHaveHappened(error) ? ifCut : "Nothing was changed."}`;
+    const task = { space, key, doing: "Importing into", done: "Imported into", ifCut, explain };
+    const importing = store.importFile(key, shown.body, { ...shown.query, ...reason.query() });
     try {
       const result = await dialog.waitFor(
         track(task, importing, dialog.signal, (result) => ({ text: `${summary(result)}.` })),
@@ -87,6 +92,7 @@ export function askToImport(store, key, signal) {
       patch(status, `Imported: ${summary(result)}.`);
       patch(dialog.cancel, "Close");
       confirm.hidden = true;
+      reason.element.hidden = true;
     } catch (error) {
       if (dialog.signal.aborted) return;
       isPartial ||= mayHaveHappened(error);
@@ -102,11 +108,8 @@ export function askToImport(store, key, signal) {
     notice.clear();
     refresh();
   });
-  dialog.open([fields, notice.element, status, changes, dialog.buttons(confirm)]);
+  dialog.open([fields, notice.element, status, changes, reason.element, dialog.buttons(confirm)]);
 }
-
-/** @param {unknown} error */
-const explain = (error) => `${sentence(error)} ${mayHaveHappened(error) ? PARTIAL : "Nothing was changed."}`;
 
 /** Browsers report no change if the same file is chosen again. So the field keeps a file without a path. */
 function fileField() {
@@ -125,7 +128,8 @@ function createFields() {
   const [separator, prefix] = [textInput({ placeholder: "Automatic" }), textInput({ placeholder: "None" })];
   const part = h("input", { type: "number", min: 1, placeholder: "All" });
   const profile = textInput({ placeholder: "As in the file" });
-  const [ifAbsent, prune] = [h("input", { type: "checkbox" }), h("input", { type: "checkbox" })];
+  const checkbox = () => h("input", { type: "checkbox" });
+  const [ifAbsent, prune, atomic] = [checkbox(), checkbox(), checkbox()];
   const fields = h(
     "fieldset",
     { class: "stack import" },
@@ -144,6 +148,7 @@ function createFields() {
       { class: "options" },
       h("label", {}, ifAbsent, "Keep existing values"),
       h("label", {}, prune, "Prune: remove keys that the file lacks"),
+      h("label", {}, atomic, "In one step: all or nothing"),
     ),
   );
   function read() {
@@ -157,6 +162,7 @@ function createFields() {
       document: part.value,
       if_absent: ifAbsent.checked,
       prune: prune.checked,
+      atomic: atomic.checked,
     };
     return { file, query };
   }

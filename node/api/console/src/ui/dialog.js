@@ -1,6 +1,7 @@
 // Modal dialogs. The browser traps the focus, closes them on Escape, and restores the focus.
 
 /** @import { Content } from "./dom.js" */
+/** @import { ReasonField } from "../edit/reason.js" */
 /** @import { Space } from "../lib/space.js" */
 import { titleOf } from "../lib/space.js";
 import { button, h } from "./dom.js";
@@ -71,12 +72,23 @@ export function createDialog(title, view, { space, cancelLabel = "Cancel", hasTe
 }
 
 /**
- * Returns whether the user agrees. If that `isRisky`, Enter declines.
- * @param {{ title: string, space?: Space, content: Content, yes: string, no?: string, isRisky?: boolean }} question
+ * @typedef {object} Question
+ * @property {string} title
+ * @property {Space} [space]
+ * @property {Content} content
+ * @property {ReasonField} [reason]
+ * @property {string} yes
+ * @property {string} [no]
+ * @property {boolean} [isRisky] Enter then declines.
+ */
+
+/**
+ * Returns whether the user agrees.
+ * @param {Question} question
  * @param {AbortSignal} view
  * @returns {Promise<boolean>}
  */
-export function ask({ title, space, content, yes, no, isRisky }, view) {
+export function ask({ title, space, content, reason, yes, no, isRisky }, view) {
   const dialog = createDialog(title, view, { space, cancelLabel: no });
   return new Promise((resolve) => {
     function agree() {
@@ -86,9 +98,17 @@ export function ask({ title, space, content, yes, no, isRisky }, view) {
     const confirm = button(yes, agree, { class: isRisky ? "danger" : "primary" });
     // A key that is still down from opening the dialog is no answer.
     confirm.addEventListener("keydown", (event) => event.repeat && event.preventDefault());
-    (isRisky ? dialog.cancel : confirm).autofocus = true;
+    /** @param {KeyboardEvent} event */
+    function onReasonKey(event) {
+      if (event.key !== "Enter" || event.isComposing) return;
+      event.preventDefault();
+      if (!event.repeat && !isRisky) agree();
+    }
+    reason?.input.addEventListener("keydown", onReasonKey, { signal: dialog.signal });
+    const first = reason && !reason.element.hidden ? reason.input : confirm;
+    (isRisky ? dialog.cancel : first).autofocus = true;
     dialog.signal.addEventListener("abort", () => resolve(false));
-    dialog.open([content, dialog.buttons(confirm)].flat());
+    dialog.open([content, reason?.element, dialog.buttons(confirm)].flat());
   });
 }
 

@@ -1,0 +1,200 @@
+// The history, reasons, and the changes in one step: restore, move and copy.
+
+/** @import { Page } from "playwright-core" */
+import assert from "node:assert/strict";
+import {
+  answer,
+  button,
+  checkAccessibility,
+  chooseFile,
+  edit,
+  open,
+  region,
+  sees,
+  seesValue,
+  test,
+} from "./browser.js";
+import { change, get, origin, put, putAll } from "./cluster.js";
+
+const MARKUP = "<img src=x> 1+1";
+
+/** @param {Page} page @param {string} key */
+const openKey = (page, key) => open(page, `/keys/@settings/${key}`);
+
+/** Waits until the console knows that the keyspace keeps a history. @param {Page} page @param {string} key */
+async function openPresent(page, key) {
+  await openKey(page, key);
+  await sees(page.getByRole("heading", { level: 1 }), key);
+  await button(page, "History").waitFor();
+}
+
+/** @param {Page} page @param {string} text */
+const giveReason = (page, text) => page.getByLabel("Reason", { exact: true }).fill(text);
+
+/** @param {string} key */
+const lastChange = async (key) => (await change("GET", `history/${key}?limit=1`)).changes[0];
+
+test("the history shows who has changed what and why, with secrets masked", async (page) => {
+  const history = region(page, "History");
+  await put("app.yaml", "pool: 5\npassword: hunter1");
+  await put("app.password", "hunter2");
+  await put("app.password", "hunter3");
+  await put("app.erased", "first");
+  await put("app.erased", "second");
+  await change("POST", "forget/app.erased");
+  await openPresent(page, "app.yaml");
+  await button(page, "Reveal and edit").click();
+  await page.getByLabel("New value").fill("pool: 50\npassword: other");
+  await button(page, "Review and save").click();
+  await page.keyboard.type(MARKUP);
+  await page.keyboard.press("Enter");
+  await sees(page.getByRole("status"), "Saved");
+
+  await openKey(page, "app?show=history");
+  await sees(history, /from 127.0.0.1.*<img src=x> 1\+1.*changedyamlpool: 5.*pool: 50.*The history begins at 2/);
+  await button(history, "yaml").first().click();
+  await sees(region(page, "yaml"), /−pool: 5.*\+pool: 50/);
+  const erased = history.getByRole("row").filter({ hasText: /erased from the historysecond/ });
+  assert.deepEqual([await erased.count(), await button(erased, "Restore").count()], [1, 0]);
+  assert.doesNotMatch(await page.content(), /hunter|<img src="x"/);
+  await checkAccessibility(page);
+  await page.getByLabel("Until").fill("2001-01-01T00:00");
+  await sees(history, "no such changes");
+});
+
+test("a restore writes its preview, and nothing that has changed since", async (page) => {
+  const dialog = page.getByRole("dialog");
+  await putAll(["shop.same", "shop.url", "shop.gone"]);
+  await change("PUT", "keys/shop.url?reason=the+bad+one", "bad");
+  await change("DELETE", "keys/shop.gone");
+  await openKey(page, "shop?show=history");
+  await button(page.getByRole("row").filter({ hasText: "the bad one" }), "Restore directory").focus();
+  await page.keyboard.down("Enter");
+  await sees(dialog, /Keyspace settings.*1 created, 1 changed, 0 removed.*shop.urlbadv/);
+  // The key is still down, and repeats.
+  await page.keyboard.down("Enter");
+  await page.keyboard.up("Enter");
+  await giveReason(page, "back");
+  await checkAccessibility(page);
+  await put("shop.unseen", "v");
+  await answer(page, "Restore");
+  await sees(dialog, /changed since the preview.*Nothing was changed.*1 removed/);
+  assert.deepEqual([await get("shop.url"), await get("shop.unseen")], ["bad", "v"]);
+  await answer(page, "Restore");
+  await sees(dialog, "Restored in one step");
+  assert.deepEqual([await get("shop.url"), await get("shop.gone"), await get("shop.unseen")], ["v", "v", undefined]);
+  await answer(page, "Close");
+  await sees(region(page, "History"), /back.*removedunseen/);
+});
+
+test("a removed key is found beyond the first page, and restored", async (page) => {
+  const removed = region(page, "Removed keys");
+  await put("old.needle", "precious");
+  await putAll(Array.from({ length: 150 }, (_, at) => `old.hay.${at}`));
+  await openPresent(page, "old.needle");
+  await button(page, "Remove").click();
+  await sees(page.getByRole("dialog"), "You can restore it");
+  await giveReason(page, "unused");
+  await answer(page, "Remove");
+  await sees(region(page, "Children"), "hay");
+  await change("DELETE", "keys/old.hay?recursive");
+  await button(page, "Removed keys").click();
+  await sees(removed, "100 changes so far");
+  await button(page, "Show older changes").click();
+  await sees(removed, /precious.*152 changes\./);
+  await page.getByLabel("Filter the changes").fill("UNUSED");
+  await sees(removed, "1 match among 152 changes");
+  await button(removed, "Restore").click();
+  await answer(page, "Restore");
+  await sees(page.getByRole("dialog"), "Restored in one step");
+  assert.deepEqual([await get("old.needle"), await get("old.hay")], ["precious", undefined]);
+});
+
+test("a removal warns if the history cannot hold it, or there is none", async (page) => {
+  for (const name of ["a", "b"]) await put(`large.${name}`, "x".repeat(800_000));
+  await openPresent(page, "large");
+  await button(page, "Remove").click();
+  await sees(page.getByRole("dialog"), /cannot undo this.*too large for the history/);
+  await fetch(`${origin}/v1/keyspaces/config/keys/plain`, { method: "PUT", body: "v" });
+  await open(page, "/keys/@config/plain");
+  await seesValue(page, "v");
+  await button(page, "Remove").click();
+  await sees(page.getByRole("dialog"), "cannot undo this");
+  assert.ok(await page.getByLabel("Reason", { exact: true }).isHidden());
+});
+
+test("a copy keeps secrets masked, and a move whose answer is lost reports its success", async (page) => {
+  const [dialog, target] = [page.getByRole("dialog"), page.getByLabel("New key")];
+  await put("secrets.db", "hunter4");
+  await put("taken.other", "v");
+  await openPresent(page, "secrets");
+  await button(page, "Copy to…").click();
+  await target.fill("taken");
+  await sees(dialog, '"taken" exists');
+  assert.ok(await button(dialog, "Copy").isDisabled());
+  await page.getByLabel("If it exists").selectOption("replace");
+  await sees(dialog, "1 created, 0 changed, 1 removed");
+  assert.doesNotMatch(await dialog.innerText(), /hunter/);
+  await target.press("Enter");
+  await checkAccessibility(page);
+  assert.equal(await get("taken.other"), "v");
+  await answer(page, "Copy");
+  await answer(page, "Close");
+  await sees(page.getByRole("heading", { level: 1 }), "taken");
+
+  await button(page, "Move to…").click();
+  await target.fill("moved");
+  await giveReason(page, "renamed");
+  let attempts = 0;
+  await page.route(/\/move\/.*plan=/, async (route) => {
+    if (attempts++ > 0) return route.fallback();
+    await route.fetch();
+    await open(page, "/cluster");
+    return route.abort();
+  });
+  await answer(page, "Move");
+  await sees(page.locator(".outcomes"), "Moved taken in keyspace settings");
+  assert.deepEqual(
+    [attempts, await get("moved.db"), await get("taken"), (await lastChange("moved.db")).reason],
+    [2, "hunter4", undefined, "renamed"],
+  );
+});
+
+test("an import, a new key and an undo take a reason", async (page) => {
+  await openPresent(page, "release");
+  await button(page, "Import").click();
+  await chooseFile(page, "a.json", '{"a": 1, "b": 2}');
+  await page.getByLabel("In one step").check();
+  await giveReason(page, "version 2");
+  const [request] = await Promise.all([page.waitForRequest(/\/import\/.*plan=/), answer(page, "Import")]);
+  await answer(page, "Close");
+  assert.match(request.url(), /&atomic&/);
+  assert.equal((await lastChange("release.b")).reason, "version 2");
+
+  await button(page, "New key").click();
+  await page.getByLabel("Key", { exact: true }).fill("release.c");
+  await page.getByRole("dialog").getByRole("textbox", { name: "Value" }).fill("3");
+  await giveReason(page, "forgotten");
+  await answer(page, "Create");
+  await seesValue(page, "3");
+  assert.equal((await lastChange("release.c")).reason, "forgotten");
+  await edit(page, "4");
+  await button(page, "Review and save").click();
+  await answer(page, "Save");
+  await button(page, "Undo save").click();
+  await giveReason(page, "a typo");
+  await answer(page, "Undo");
+  await sees(page.getByRole("status"), "Undone");
+  assert.equal((await lastChange("release.c")).reason, "a typo");
+});
+
+test("above the partitions, a restore covers one of them", async (page) => {
+  const url = (/** @type {string} */ key) => `${origin}/v1/keyspaces/carts/keys/cart.${key}`;
+  await fetch(`${url("alice.book")}?parents`, { method: "PUT", body: "1" });
+  await fetch(`${url("bob.book")}?parents`, { method: "PUT", body: "1" });
+  await open(page, "/keys/@carts?show=history");
+  await button(page, "Restore partition").last().click();
+  await answer(page, "Restore");
+  await sees(page.getByRole("dialog"), "Restored in one step");
+  assert.deepEqual([(await fetch(url("alice"))).status, (await fetch(url("bob"))).status], [404, 200]);
+});
