@@ -5,6 +5,7 @@ pub(crate) mod admin;
 mod bursts;
 mod filling;
 mod greedy;
+mod history;
 mod imports;
 pub(crate) mod keyspaces;
 mod leases;
@@ -20,7 +21,7 @@ mod steady;
 mod watches;
 
 use crate::nemesis::Disturbed;
-use crate::plan::{Load, Setup, WORK_END, pick_group, spread};
+use crate::plan::{Addition, Load, Setup, WORK_END, pick_group, spread};
 use crate::time::{self, Ms};
 use crate::trace::{self, CLIENTS, ProcessId};
 use anyhow::Context;
@@ -63,6 +64,7 @@ pub(crate) struct Records {
     leases: RefCell<Vec<leases::Lease>>,
     locks: RefCell<locks::Locks>,
     accounts: RefCell<accounts::Accounts>,
+    history: RefCell<history::History>,
 }
 
 impl Records {
@@ -85,6 +87,7 @@ impl Records {
             leases: RefCell::default(),
             locks: RefCell::default(),
             accounts: RefCell::default(),
+            history: RefCell::default(),
         })
     }
 
@@ -236,6 +239,9 @@ pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
     if program.setup().has_passing_keyspace {
         spawn_local(keyspaces::work(program.clone()));
     }
+    if program.setup().has(Addition::History) {
+        history::start(&program);
+    }
     if program.setup().has_leases {
         spawn_local(locks::work(program.clone()));
         // Only long TTLs outlast outages.
@@ -259,4 +265,7 @@ pub(crate) async fn read_all(program: Program) {
     locks::take_once(&program).await;
     imports::count_ballast(&program).await;
     probes::grow_all(&program).await;
+    if program.setup().has(Addition::History) {
+        history::read_all(&program).await;
+    }
 }

@@ -17,7 +17,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 /// The wall clock at the start: some time in 2027.
-const WALL_CLOCK_MS: Ms = 1_800_000_000_000;
+pub(crate) const WALL_CLOCK_MS: Ms = 1_800_000_000_000;
 
 thread_local! {
     static CLOCK_ERRORS: RefCell<[i64; ADMIN + 1]> = RefCell::default();
@@ -31,6 +31,11 @@ pub(crate) fn install() {
 /// Sets the wall clock of a machine ahead by so many ms.
 pub(crate) fn set_clock_error(process: ProcessId, error: i64) {
     CLOCK_ERRORS.with_borrow_mut(|errors| errors[process] = error);
+}
+
+/// Whether the wall clocks of all nodes have always shown the true time.
+pub(crate) fn are_clocks_exact() -> bool {
+    CLOCK_ERRORS.with_borrow(|errors| errors[1..=trace::NODES_MAX].iter().all(|error| *error == 0))
 }
 
 struct Host;

@@ -2,9 +2,9 @@
 
 use super::replicas::Replicas;
 use crate::cluster::Machine;
-use crate::plan::Setup;
+use crate::plan::{Addition, Setup};
 use crate::trace::{ProcessId, require};
-use dtkv_client::v1::{Keyspace, KeyspaceActivity};
+use dtkv_client::v1::{GroupStatus, Keyspace, KeyspaceActivity};
 
 const ANSWERS_BYTES_MIN: u64 = 16 << 20;
 /// An answer is counted only once it exists.
@@ -14,6 +14,9 @@ pub(super) fn check(node: ProcessId, machine: &Machine, setup: &Setup, replicas:
     machine.inspect(|(service, store, ..)| {
         for keyspace in store.catalog().all().filter(|keyspace| keyspace.quota_bytes > 0) {
             check_stored(node, keyspace, replicas);
+        }
+        for status in setup.shards().filter_map(|id| replicas.get(id, node)) {
+            check_history(node, status, setup);
         }
         service.activities().iter().for_each(|activity| check_passing(node, activity, setup));
     });
@@ -30,6 +33,18 @@ fn check_stored(node: ProcessId, keyspace: &Keyspace, replicas: &Replicas) {
         answers <= 2 * ANSWERS_BYTES_MIN.max(*quota_bytes),
         "the answers of a keyspace are bounded",
         "{name} has {answers} bytes on n{node}"
+    );
+}
+
+/// A shard may exceed its share while it still has the changes of the other half of a split.
+fn check_history(node: ProcessId, status: &GroupStatus, setup: &Setup) {
+    let Some((history, shard)) = status.history.zip(status.shard.as_ref()) else { return };
+    let level = if setup.has(Addition::Splits) { 0 } else { shard.level };
+    require!(
+        history.used_bytes <= history.limits.unwrap_or_default().size_bytes >> level,
+        "a history keeps to its size",
+        "g{} on n{node} has {history:?}",
+        status.group_id
     );
 }
 

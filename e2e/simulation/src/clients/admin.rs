@@ -108,6 +108,9 @@ impl Program {
         if self.setup().has(crate::plan::Addition::Splits) {
             tokio::task::spawn_local(super::splits::run(self.clone()));
         }
+        if self.setup().has(crate::plan::Addition::History) {
+            tokio::task::spawn_local(super::history::administer(self.clone()));
+        }
         if let Some(group) = self.setup().filled_group() {
             self.records.is_filling.set(true);
             tokio::task::spawn_local(filling::run(self.clone(), group));

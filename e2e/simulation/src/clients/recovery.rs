@@ -1,24 +1,21 @@
 //! Backs a group up, takes its quorum and revives it, destroys and restores it, again and again, with the code of
 //! `dtkv backup` and `dtkv group revive`. Commands are killed at random, and repeated.
 
+pub(super) mod revival;
+
 use super::admin::{CLUSTER, node_address};
+use super::history::Recovered;
 use super::{Program, insist};
-use crate::plan::{FAULTS_FREEZE, spread};
-use crate::time::{self, Ms};
+use crate::plan::{Addition, spread};
+use crate::time;
 use crate::trace::{self, ProcessId, reach, require};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use dtkv_backup::{Backup, Key, Location, Progress, create, restore};
 use dtkv_client::admin::Admin;
-use dtkv_client::admin::revival::Survivor;
-use dtkv_client::v1::GroupStatus;
 use dtkv_client::{Group, ListOptions};
-use dtkv_node_base::planted::{self, Mistake};
-use rand::seq::SliceRandom;
+use revival::{Loss, Revived};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-
-/// Other groups suffer while nodes are lost, so a revival that other faults hold up is given up.
-const LOST_MAX: Ms = 40_000;
 
 /// The acknowledged writes, each to a key of its own, with their indexes.
 type Written = BTreeMap<String, u64>;
@@ -43,8 +40,14 @@ pub(super) async fn work(program: Program) {
         highest: Cell::default(),
     };
     program.records.admin.borrow_mut().is_recovering = true;
-    while time::now() < FAULTS_FREEZE - LOST_MAX {
-        recovery.round().await;
+    // A small node may never have room for a shard.
+    let has_keyspace = program.setup().has(Addition::History) && !program.setup().has_small_node;
+    let keyspace = if has_keyspace { Some(Recovered::create(&program).await) } else { None };
+    while revival::has_time() {
+        match keyspace.as_ref().filter(|_| rand::random_bool(0.75)) {
+            Some(keyspace) => Box::pin(keyspace.round()).await,
+            None => recovery.round().await,
+        }
         time::sleep(spread(&mut rand::rng(), 1_000, 30_000)).await;
     }
     program.records.admin.borrow_mut().is_recovering = false;
@@ -56,10 +59,7 @@ impl Recovery {
         let (backup, ()) = tokio::join!(insist("the backup", async || self.back_up().await), self.write());
         self.write().await;
         let written = self.written.borrow().clone();
-        if rand::random() && time::now() < FAULTS_FREEZE - LOST_MAX {
-            let _ = tokio::time::timeout(time::ms(LOST_MAX), self.lose_and_revive()).await;
-            self.lose(&[]);
-        }
+        self.loss().at_times(self.lose_and_revive()).await;
         let replicas = Some(rand::random_range(3..=self.program.setup().configs.len().min(5)));
         let options = restore::Options {
             groups: [(self.group.id(), self.group.id())].into(),
@@ -129,16 +129,12 @@ impl Recovery {
         Ok(backup)
     }
 
-    async fn replicas(&self) -> Result<Vec<GroupStatus>> {
-        let groups = self.admin.groups().await?.groups.into_iter();
-        Ok(groups
-            .filter(|group| group.group_id == self.group.id())
-            .flat_map(|group| group.replicas)
-            .collect())
+    fn loss(&self) -> Loss<'_> {
+        Loss::new(&self.program, &self.admin, self.group.id())
     }
 
     async fn restore(&self, backup: &Backup, options: &restore::Options) -> Result<()> {
-        for old in self.replicas().await? {
+        for old in self.loss().replicas().await? {
             if old.origin.is_none_or(|origin| !origin.backup.contains(&backup.manifest.id)) {
                 self.admin
                     .node(old.node_id)
@@ -156,50 +152,8 @@ impl Recovery {
         Ok(())
     }
 
-    fn lose(&self, nodes: &[u64]) {
-        trace::event(&format!("the lost nodes are {nodes:?}"));
-        self.program.records.admin.borrow_mut().lost = nodes.to_vec();
-    }
-
     async fn lose_and_revive(&self) {
-        let leader = async || Ok(self.admin.group_status(self.group.id(), true).await?);
-        let mut voters = insist("the status", leader).await.voters;
-        voters.shuffle(&mut rand::rng());
-        let (survivors, lost) = voters.split_at(voters.len() / 2);
-        // A survivor may miss the last writes.
-        self.lose(&survivors[..rand::random_range(0..2)]);
-        self.write().await;
-        let old = insist("the status", leader).await;
-        self.lose(lost);
-        let newest = Cell::new(None);
-        let source = Cell::new(0);
-        let revive = async || {
-            let mut proposal = self.admin.propose_revival(lost, &[self.group.id()]).await?;
-            if let Some(revival) = proposal.revivals.first_mut() {
-                let all = revival.others.iter().chain([&revival.source]).copied();
-                newest.set(all.max_by_key(|replica| (replica.last_term, replica.last_index)));
-                if let Some(other) =
-                    revival.others.last_mut().filter(|_| planted::has(Mistake::ShorterLogRevived))
-                {
-                    std::mem::swap(&mut revival.source, other);
-                }
-                source.set(revival.source.node_id);
-            }
-            self.admin.revive(&proposal).await?;
-            newest.get().context("nothing is proposed")
-        };
-        let Survivor { last_term, last_index, uncommitted, .. } = insist("the revival", revive).await;
-        let mut generations =
-            insist("the survey", async || self.replicas().await).await.into_iter().map(|it| it.generation);
-        let first = generations.next();
-        require!(
-            first != Some(old.generation) && generations.all(|other| Some(other) == first),
-            "a revival leaves one new generation",
-            "after the revival on n{}",
-            source.get()
-        );
-        // The end of a log from an earlier term may have been replaced.
-        let kept = if last_term >= old.term { last_index } else { last_index - uncommitted };
+        let Revived { kept, last_index, survivors } = self.loss().revive(self.write()).await;
         if self.check("a revival loses exactly what it names", kept, last_index).await {
             trace::reach(reach::REVIVAL_LOST_WRITES);
         }

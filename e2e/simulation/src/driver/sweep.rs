@@ -90,8 +90,8 @@ pub fn run(like: &Job, seeds: Range<u64>, time: Option<Duration>, keeps_going: b
     })?;
     let mut totals = totals.into_inner();
     let count = |path| totals.reached.get(path).copied().unwrap_or(0);
-    reach::all().for_each(|path| println!("{:>9}  {path}", count(path)));
-    let missed: Vec<&str> = reach::all().filter(|path| count(path) == 0).collect();
+    reach::all(&like.additions).for_each(|path| println!("{:>9}  {path}", count(path)));
+    let missed: Vec<&str> = reach::all(&like.additions).filter(|path| count(path) == 0).collect();
     println!("the longest wait for a write although a majority could work: {}", show(totals.longest_wait));
     println!("the sum of the hashes of all traces: {:016x}", totals.hash);
     totals.print(uptime() - began);

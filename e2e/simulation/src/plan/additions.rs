@@ -45,6 +45,8 @@ pub enum Addition {
     Greedy,
     /// A keyspace that grows from one shard to eight, with faults at each step of a split
     Splits,
+    /// A keyspace with a history, whose limits change, and whose past is read, rolled back and forgotten
+    History,
 }
 
 impl Addition {
@@ -70,6 +72,7 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
             Addition::SmallDisks => shrink_disks(setup, rng),
             Addition::Greedy => fit_greedy(setup),
             Addition::Splits => let_grow(setup),
+            Addition::History => keep_history(setup, rng),
             Addition::NoDial => {}
         }
     }
@@ -144,6 +147,15 @@ fn let_grow(setup: &mut Setup) {
     setup.unborn.set(GROWN_SHARDS - 1);
 }
 
+/// Replaces all groups but one with a keyspace, unless there is one.
+fn keep_history(setup: &mut Setup, rng: &mut SmallRng) {
+    setup.holds_format = false;
+    if setup.keyspace.is_none() {
+        setup.layout.truncate(1);
+        setup.keyspace = Some(lasting_keyspace(pick(rng, &[1, 2, 2, 4])));
+    }
+}
+
 /// When the split that creates this shard is asked for, at the earliest.
 pub(crate) fn split_time(shard: u32) -> Ms {
     Ms::from(shard) * SPLIT_INTERVAL
@@ -175,7 +187,9 @@ pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
         return;
     }
     let mut rng = SmallRng::seed_from_u64(setup.seed ^ STREAM);
-    let kept = pick(&mut rng, &[0.05, 0.2, 1.0]);
+    // Few rules of the history need them.
+    let parts = if setup.additions == [Addition::History] { [0.2, 1.0, 1.0] } else { [0.05, 0.2, 1.0] };
+    let kept = pick(&mut rng, &parts);
     let in_splits = faults_in_splits(setup, faults);
     faults.retain(|_| rng.random_bool(kept));
     faults.extend(in_splits);

@@ -1,0 +1,165 @@
+//! All states of a directory that has one writer, and which of its values a history may or must lack.
+
+use super::Shared;
+use super::limits::{Limits, SLACK};
+use crate::time::{self, Ms};
+use bytes::Bytes;
+use dtkv_client::history::SIZE_BYTES_MIN;
+use dtkv_client::v1::key_state::Gap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+/// Every history keeps such a value: half of the share that one of eight shards has of the smallest size.
+pub(super) const KEPT_VALUE_BYTES: usize = SIZE_BYTES_MIN as usize / 16;
+
+/// Values, and None for directories. Keys have only letters and digits, so they sort by segment.
+pub(super) type State = BTreeMap<String, Option<Bytes>>;
+
+/// Whether the key is `dir`, or is below it.
+pub(super) fn covers(dir: &str, key: &str) -> bool {
+    key.strip_prefix(dir).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// The keys that differ, sorted.
+pub(super) fn differences(one: &State, other: &State) -> BTreeSet<String> {
+    one.keys().chain(other.keys()).filter(|key| one.get(*key) != other.get(*key)).cloned().collect()
+}
+
+#[derive(Clone)]
+pub(super) struct Write {
+    /// No other write has it.
+    pub reason: String,
+    /// The state afterwards.
+    pub state: Rc<State>,
+    pub changed: BTreeSet<String>,
+    pub began: Ms,
+    /// Like the index, it is the highest number until the write is acknowledged.
+    pub ended: Ms,
+    pub index: u64,
+}
+
+/// A call that erases the earlier values at and below a key.
+#[derive(Clone)]
+pub(super) struct Forget {
+    pub key: String,
+    /// Values that were replaced up to this index are gone; 0 until it is acknowledged.
+    pub certain_through: u64,
+    /// Values that were replaced later are not.
+    pub possible_through: u64,
+}
+
+pub(super) struct Diary {
+    pub root: String,
+    pub limits: Shared<Limits>,
+    /// The acknowledged writes.
+    pub writes: Vec<Write>,
+    /// Those after them, which may or may not have happened.
+    pub unsure: Vec<Write>,
+    pub forgets: Vec<Forget>,
+    /// Whether a restore or a revival has lost moments between its writes.
+    pub has_lapses: bool,
+    attempts: u32,
+}
+
+impl Diary {
+    pub fn new(root: String, limits: Shared<Limits>) -> Shared<Diary> {
+        let (writes, unsure, forgets) = (Vec::new(), Vec::new(), Vec::new());
+        Rc::new(RefCell::new(Diary { root, limits, writes, unsure, forgets, has_lapses: false, attempts: 0 }))
+    }
+
+    /// A write with an unknown outcome may happen at any time, so none can follow it.
+    pub fn is_open(&self) -> bool {
+        self.unsure.is_empty()
+    }
+
+    pub fn last_index(&self) -> u64 {
+        self.writes.last().map_or(0, |write| write.index)
+    }
+
+    pub fn writes_through(&self, index: u64) -> &[Write] {
+        &self.writes[..self.writes.partition_point(|write| write.index <= index)]
+    }
+
+    pub fn state_at(&self, index: u64) -> Rc<State> {
+        self.writes_through(index).last().map(|write| write.state.clone()).unwrap_or_default()
+    }
+
+    pub fn present(&self) -> Rc<State> {
+        self.state_at(u64::MAX)
+    }
+
+    /// An index with the state of this time; None if a write was under way.
+    pub fn index_at(&self, at: Ms) -> Option<u64> {
+        let mut begun = self.writes.iter().chain(&self.unsure).filter(|write| write.began <= at + SLACK);
+        match begun.next_back() {
+            Some(last) => (last.ended.saturating_add(SLACK) < at).then_some(last.index),
+            None => Some(0),
+        }
+    }
+
+    /// Notes a write that is about to be sent, and returns its reason.
+    pub fn begin(&mut self, state: State) -> String {
+        self.attempts += 1;
+        let (reason, changed) =
+            (format!("write {} of {}", self.attempts, self.root), differences(&self.present(), &state));
+        let (state, began) = (Rc::new(state), time::now());
+        self.unsure.push(Write {
+            reason: reason.clone(),
+            state,
+            changed,
+            began,
+            ended: Ms::MAX,
+            index: u64::MAX,
+        });
+        reason
+    }
+
+    pub fn acknowledge(&mut self, index: u64) {
+        let write = self.unsure.pop().expect("it has begun");
+        self.writes.push(Write { ended: time::now(), index, ..write });
+    }
+
+    /// The index of the write that has replaced what a key was at an index.
+    fn replaced_at(&self, key: &str, index: u64) -> Option<u64> {
+        let mut later = self.writes[self.writes_through(index).len()..].iter().chain(&self.unsure);
+        later.find(|write| write.changed.contains(key)).map(|write| write.index)
+    }
+
+    /// Whether one of these calls has erased the value that a key had at an index.
+    pub fn is_erased(&self, key: &str, index: u64, forgets: &[Forget]) -> bool {
+        let through = forgets.iter().filter(|it| covers(&it.key, key)).map(|it| it.certain_through).max();
+        through.is_some_and(|through| self.replaced_at(key, index).is_some_and(|at| at <= through))
+    }
+
+    /// Whether there is such a cause for the history to lack the value that a key had at an index.
+    pub fn may_lack(&self, key: &str, index: u64, gap: Gap) -> bool {
+        let state = self.state_at(index);
+        let Some((Some(value), replaced_at)) = state.get(key).zip(self.replaced_at(key, index)) else {
+            return false;
+        };
+        match gap {
+            Gap::None => false,
+            Gap::Forgotten => {
+                self.forgets.iter().any(|it| covers(&it.key, key) && replaced_at <= it.possible_through)
+            }
+            Gap::TooLarge => value.len() > KEPT_VALUE_BYTES && self.limits.borrow().may_have_been_small(0),
+        }
+    }
+
+    /// Likewise for any cause, and any value at or below a key.
+    pub fn may_lack_any(&self, dir: &str, index: u64) -> bool {
+        let may_lack =
+            |key: &String| [Gap::Forgotten, Gap::TooLarge].iter().any(|gap| self.may_lack(key, index, *gap));
+        self.state_at(index).keys().filter(|key| covers(dir, key)).any(may_lack)
+    }
+
+    /// Continues after a restore or a revival, which has kept these writes and at least the first so many forgets.
+    pub fn rewind(&mut self, writes: &[Write], forgets: usize) {
+        self.writes = writes.to_vec();
+        self.has_lapses = true;
+        for forget in &mut self.forgets[forgets..] {
+            forget.certain_through = 0;
+        }
+    }
+}
