@@ -83,17 +83,37 @@ project_go() {
 }
 
 project_java() {
-  local version
+  local version library
   version=$(sed -n 's|^  <version>\(.*\)</version>|\1|p' "$2/dist/pom.xml")
+  library=$2/dist/dtkv-client-$version
+  jar --list --file "$library-sources.jar" | grep -x dev/dtkv/Store.java >/dev/null
+  jar --list --file "$library-javadoc.jar" | grep 'dev/dtkv/Store.html$' >/dev/null
+  rm -rf "$cache/maven/dev/dtkv"
+  install_jar "$2/dist/pom.xml" "$library.jar"
+  install_jar "$2/dist/spring-boot/pom.xml" "$2/dist/spring-boot/dtkv-spring-boot-$version.jar"
+
   mkdir -p src/main/java/example
   cp "$1"/client/examples/java/src/main/java/example/{Counter,Service}.java src/main/java/example
   cp "$1/client/examples/java/pom.xml" .
-  rm -rf "$cache/maven/dev/dtkv"
-  mvn --batch-mode --quiet --file "$2/dist/pom.xml" install:install-file \
-    -Dfile="$2/dist/dtkv-client-$version.jar" -DpomFile="$2/dist/pom.xml"
   mvn --batch-mode --quiet compile dependency:copy-dependencies -DoutputDirectory=lib
   jar --create --file lib/shop.jar -C target/classes .
   ln -s "$cache/run/java/jre" .
+
+  cp -R "$1/client/examples/java/spring-boot" spring
+  mvn --batch-mode --quiet --file spring compile dependency:copy-dependencies -DoutputDirectory=lib
+  # Spring needs more modules than the small runtime has.
+  ln -s "$(realpath "$(command -v java)")" spring/java
+
+  # The driver with the oldest jars, laid out like a bundle.
+  mkdir -p oldest/java
+  cp "$1/client/java/src/test/oldest/pom.xml" oldest/java
+  mvn --batch-mode --quiet --file oldest/java dependency:copy-dependencies -DoutputDirectory=lib
+  cp "$2/lib/programs.jar" oldest/java/lib
+  ln -s "$cache/run/java/jre" oldest/java
+}
+
+install_jar() {
+  mvn --batch-mode --quiet --file "$1" install:install-file -DpomFile="$1" -Dfile="$2"
 }
 
 project_python() {
@@ -102,6 +122,10 @@ project_python() {
   bin/pip install --no-compile --constraint tested-versions.txt "$2"/dist/*.whl
   mkdir app
   cp "$1"/client/examples/python/{counter,service}.py app
+  cp -R "$1/client/python/tests/surroundings" .
+  cp -R "$1/client/examples/python/testing" surroundings
+  bin/pip install --no-compile --target surroundings/servers -r surroundings/servers.txt
+  bin/pip install --no-compile --no-warn-conflicts --target surroundings/oldest -r surroundings/oldest.txt
 }
 
 build() {

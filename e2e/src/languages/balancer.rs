@@ -31,6 +31,7 @@ struct State {
     connections: usize,
     silent_below: usize,
     request_bytes: usize,
+    opening_delay: Duration,
 }
 
 /// Passes each new connection to the next node, whether it is running or not.
@@ -67,6 +68,11 @@ impl Balancer {
     pub fn silence_open_connections(&self) {
         let mut state = self.state.lock();
         state.silent_below = state.connections;
+    }
+
+    /// New connections deliver nothing for this time, like a handshake over a long way.
+    pub fn delay_new_connections(&self, delay: Duration) {
+        self.state.lock().opening_delay = delay;
     }
 
     /// Passes new connections to other nodes.
@@ -109,6 +115,8 @@ struct Connection {
 
 impl Connection {
     async fn serve(self, mut client: TcpStream, node: String) -> Result<()> {
+        let delay = self.state.lock().opening_delay;
+        tokio::time::sleep(delay).await;
         let mut node = TcpStream::connect(node).await?;
         client.set_nodelay(true)?;
         node.set_nodelay(true)?;

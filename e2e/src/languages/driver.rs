@@ -8,10 +8,12 @@
 //! | on | operations |
 //! |---|---|
 //! | nothing | `path`; `connect`, which makes a store |
-//! | a store | `get`, `put`, `remove`, `mkdir`, `cas`, `list`, `batch_get`, `batch_put`, `batch_remove`, `txn`, `leader` |
+//! | a store | `get`, `put`, `remove`, `mkdir`, `cas`, `list`, `batch_get`, `batch_put`, `batch_remove`, `txn`, `leader`, `history` |
+//! | a store made with `count_calls` | `calls`, the number that an interceptor has seen |
 //! | a store, to make an object | `register`, `lock`, `elect`, `observe`, `watch`, `cache` |
 //! | a registration, lock or leadership | `lost`, which waits for the loss |
-//! | a cache | `cached` |
+//! | a registration or leadership | `set` |
+//! | a cache | `cached`; if it was made with `report`, each change is an event that counts its keys and values |
 //! | any object | `close` |
 //!
 //! In requests and expected results, `~` stands for the [directory of the language](Driver::key).

@@ -107,6 +107,13 @@ async fn large_values(app: &App, cluster: &Cluster) -> Result<()> {
     store.close().await
 }
 
+async fn a_key_above_the_partitions(app: &App) -> Result<()> {
+    let store = app.connect(json!({ "keyspace": PARTS })).await?;
+    let items = json!({ "items": [["~.e.x", "1"], ["~", "2"], ["~.f.x", "3"]] });
+    store.check("batch_put", items, json!({ "codes": ["SUCCESS", "ABOVE_PARTITION", "SUCCESS"] })).await?;
+    store.close().await
+}
+
 async fn permanent_failures(app: &App) -> Result<()> {
     let put = |key| json!({ "op": "put", "key": key, "value": "1" });
     let across = json!({ "if": [], "then": [put("~.a"), put("~.b")], "else": [] });
@@ -176,6 +183,7 @@ async fn reads_writes_and_errors_are_the_same_in_every_language() -> Result<()> 
             batches_and_pages(&store).await?;
             store.close().await?;
         }
+        a_key_above_the_partitions(app).await?;
         permanent_failures(app).await?;
         lost_responses(app, &cluster).await
     })

@@ -2,16 +2,17 @@
 
 use super::scenario::{self, App, each, rules, wait_stored};
 use super::watches::{wait_cached, wait_seen};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::{Name, Role};
-use dtkv_credentials::token;
+use dtkv_credentials::{Files, token};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, Keys};
 use dtkv_e2e::languages::{Network, Object, PATIENCE, grpcurl_as};
+use futures::future::try_join_all;
 use serde_json::json;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 fn role() -> Role {
     Role::Client("shop".to_owned())
@@ -76,6 +77,38 @@ async fn nodes_of_another_ca_are_not_trusted(apps: &[App], cluster: &Cluster, to
     .map(drop)
 }
 
+/// Clients keep their previous files while the new ones are damaged or do not fit together, also for new connections.
+async fn damage_files(apps: &[App], cluster: &Cluster) -> Result<()> {
+    let keys = cluster.keys();
+    let (good, next) = (keys.files(role(), SystemTime::now())?, keys.files(role(), SystemTime::now())?);
+    let cut = Files { ca: good.ca.as_ref().map(|pem| pem[..pem.len() / 2].to_owned()), ..good.clone() };
+    let half_renewed = Files { certificate: next.certificate, ..good.clone() };
+    let credentials = keys.store("damaged", &good)?;
+    let put = json!({ "key": "~.damaged", "value": "1" });
+    let stores = each(apps, async |app| {
+        let store = app.connect(json!({ "group": 1, "credentials": credentials })).await?;
+        store.call("put", put.clone()).await?;
+        Ok(store)
+    })
+    .await?;
+    for files in [cut, half_renewed] {
+        keys.store("damaged", &files)?;
+        // Some libraries read their files at most once a second.
+        tokio::time::sleep(Duration::from_millis(1_100)).await;
+        try_join_all(apps.iter().zip(&stores).map(async |(app, store)| {
+            let broken = app.balancer.broken();
+            app.balancer.set(Network::Down);
+            let pending = store.send("put", put.clone()).await?;
+            let has_tried = async || Ok(app.balancer.broken() > broken || !pending.is_running());
+            wait_until("a broken connection", PATIENCE, has_tried).await?;
+            app.balancer.set(Network::Healthy);
+            pending.success().await.with_context(|| app.driver.describe())
+        }))
+        .await?;
+    }
+    try_join_all(stores.iter().map(Object::close)).await.map(drop)
+}
+
 /// The retry of a write is refused, but its first attempt has happened.
 async fn withdraw_rights(apps: &[App], stores: &[&Object<'_>], cluster: &Cluster, token: &str) -> Result<()> {
     let group = cluster.client().group(1).with_timeout(PATIENCE);
@@ -116,6 +149,8 @@ async fn credentials_are_replaced_without_a_restart() -> Result<()> {
     }
     grpcurl_is_kept_to_its_prefix(&cluster).await?;
     nodes_of_another_ca_are_not_trusted(&apps, &cluster, &token).await?;
+
+    damage_files(&apps, &cluster).await?;
 
     let credentials = cluster.keys().issue("certified", role())?;
     let certified = each(&apps, async |app| {

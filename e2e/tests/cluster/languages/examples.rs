@@ -62,7 +62,8 @@ async fn register(language: Language, cluster: &Cluster, environment: &[(&str, &
 }
 
 async fn fail(language: Language, address: &str) -> Result<()> {
-    let missing = [("DTKV_ADDRESS", address), ("DTKV_GROUP", "999")];
+    let endpoints = format!("http://{address}/, ");
+    let missing = [("DTKV_ENDPOINTS", endpoints.as_str()), ("DTKV_GROUP", "999")];
     let output = language.start(&bundles()?, "register key web:80", &missing)?.exit().await?;
     let is_reported = ["GROUP_NOT_FOUND", "did not happen"].iter().all(|it| output.stderr.contains(it));
     ensure!(output.code == Some(1) && is_reported, "{language}: {output:?}");

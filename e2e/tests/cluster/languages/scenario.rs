@@ -30,8 +30,13 @@ pub fn rules(who: &[&str], token: &str) -> String {
 
 /// Starts nodes with group 1 and both keyspaces. The credentials `shop` have a token for them.
 pub async fn cluster(part: &str, nodes: u64) -> Result<Cluster> {
+    cluster_with(part, ClusterOptions::new(nodes, 1)).await
+}
+
+/// Like [`cluster`], with further settings.
+pub async fn cluster_with(part: &str, options: ClusterOptions) -> Result<Cluster> {
     // Libraries notice a dead stream after two of these intervals.
-    let options = ClusterOptions::new(nodes, 1).with_rules().with("watch.progress_interval_ms", 2_000);
+    let options = options.with_rules().with("watch.progress_interval_ms", 2_000);
     let replicas = options.replicas;
     let cluster = Cluster::start(&format!("languages-{part}"), "the test sets rules", options).await?;
     for keyspace in [NewKeyspace::new(TREE), NewKeyspace::new(PARTS).partition_depth(3).shards(2)] {
