@@ -66,13 +66,20 @@ mod cluster {
         mod forwarding_faults;
         mod smoke;
     }
+    /// The history of keyspaces, and changes in one step.
+    mod history {
+        mod commands;
+        mod settings;
+    }
     /// The HTTP API.
     mod http {
         mod contract;
         pub mod curl;
         mod faults;
+        mod history;
         mod keys;
         mod locks;
+        mod nodejs;
         mod owners;
         mod protection;
         pub mod proxy;
@@ -98,12 +105,18 @@ mod cluster {
     }
     /// The libraries for Go, Python and Java, their examples, and grpcurl. `e2e/tools/languages.sh` installs them.
     mod languages {
+        mod caches;
         mod calls;
         mod credentials;
         mod examples;
         mod faults;
+        mod features;
+        mod go;
         mod grpcurl;
+        mod java;
         mod owners;
+        mod python;
+        mod reach;
         mod scenario;
         mod splits;
         mod watches;
