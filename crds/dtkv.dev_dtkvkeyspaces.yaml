@@ -31,6 +31,11 @@ spec:
       jsonPath: .status.usage
       name: Usage
       type: string
+    - description: Age and size of the history
+      jsonPath: .status.history.usage
+      name: History
+      priority: 1
+      type: string
     - description: Whether the cluster refuses clients without rights
       jsonPath: .status.enforced
       name: Enforced
@@ -115,6 +120,34 @@ spec:
                   it afterwards creates an empty one.
                 maxLength: 253
                 type: string
+              history:
+                description: >-
+                  Keeps who has changed what, and the earlier values. Lower limits erase changes,
+                  and REMOVING THE FIELD ERASES THE HISTORY. An object that never had the field
+                  leaves the history of an adopted or restored keyspace as it is.
+                properties:
+                  age:
+                    description: How long changes are kept, in days, hours, minutes or seconds, like 90d or 12h.
+                    maxLength: 16
+                    type: string
+                  size:
+                    description: >-
+                      Limit for its size, from 64Ki to 1Gi. Defaults to 64Mi. It is outside the
+                      quota, and at most a quarter of it.
+                    maxLength: 32
+                    x-kubernetes-int-or-string: true
+                required:
+                - age
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .age
+                  message: >-
+                    spec.history.age must be a number from 1 to 9999 and one of d, h, m and s, like
+                    90d
+                  rule: self.age.matches('^[1-9][0-9]{0,3}[dhms]$')
+                - fieldPath: .size
+                  message: spec.history.size must be a quantity from 64Ki to 1Gi, like 256Mi
+                  rule: "!has(self.size) || (isQuantity(string(self.size)) && quantity(string(self.size)).compareTo(quantity('64Ki')) >= 0 && quantity(string(self.size)).compareTo(quantity('1Gi')) <= 0)"
               maxShards:
                 description: >-
                   Lets the operator split shards that are too large or too busy, until there are
@@ -235,6 +268,47 @@ spec:
               growth:
                 description: Why the keyspace is splitting or has last split, or why it does not.
                 type: string
+              history:
+                description: The history, if the keyspace keeps one.
+                properties:
+                  age:
+                    description: The age that is in force.
+                    type: string
+                  cutShort:
+                    description: >-
+                      Whether the size ends the history before half of its age. Raise
+                      spec.history.size, and spec.quota if it limits that.
+                    type: boolean
+                  horizon:
+                    description: >-
+                      The earliest moment that can be read. It is updated when it has moved by 3 % of
+                      the time since then.
+                    format: date-time
+                    type: string
+                  sizeBytes:
+                    description: The size that is in force, after the default and the quota.
+                    format: int64
+                    type: integer
+                  specified:
+                    description: >-
+                      Whether spec.history has set the limits. Only then does an object without that
+                      field turn the history off.
+                    type: boolean
+                  usage:
+                    description: The age, the usage and the size as text.
+                    type: string
+                  usedBytes:
+                    description: Size in all shards. It is updated when it has changed by 3 %.
+                    format: int64
+                    type: integer
+                required:
+                - age
+                - cutShort
+                - sizeBytes
+                - specified
+                - usage
+                - usedBytes
+                type: object
               keyspace:
                 description: Name of the keyspace in the store.
                 type: string

@@ -7,6 +7,7 @@ spec:
   partitionDepth: 2
   maxShards: 64    # one shard now, and more when they are needed
   quota: 1Gi
+  history: {age: 7d}    # who has changed what, and a way back
   access:
     - {serviceAccount: default, verbs: [read, write]}
 ---

@@ -3,6 +3,7 @@
 use crate::condition::Condition;
 use crate::{names, rules};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::core::Rule;
 use kube::{CustomResource, KubeSchema, ResourceExt};
 use schemars::JsonSchema;
@@ -44,6 +45,13 @@ use serde::{Deserialize, Serialize};
         type_ = "string",
         json_path = ".status.usage",
         description = "Size of the data, and the quota"
+    ),
+    printcolumn(
+        name = "History",
+        type_ = "string",
+        json_path = ".status.history.usage",
+        priority = 1,
+        description = "Age and size of the history"
     ),
     printcolumn(
         name = "Enforced",
@@ -97,6 +105,10 @@ pub struct DtKvKeyspaceSpec {
     #[schemars(extend("maxLength" = 32))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quantity>,
+    /// Keeps who has changed what, and the earlier values. Lower limits erase changes, and REMOVING THE FIELD ERASES THE
+    /// HISTORY. An object that never had the field leaves the history of an adopted or restored keyspace as it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<KeyspaceHistory>,
     /// Rights of ServiceAccounts in this namespace.
     #[schemars(length(max = 32))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -136,6 +148,44 @@ pub struct KeyspaceClusterRef {
     #[schemars(length(max = 63), pattern(LABEL))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
+}
+
+/// How much of its past a keyspace keeps. Old changes give way at either limit.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[x_kube(validation = history_age_fits(), validation = history_size_fits())]
+#[non_exhaustive]
+pub struct KeyspaceHistory {
+    /// How long changes are kept, in days, hours, minutes or seconds, like 90d or 12h.
+    #[schemars(length(max = 16))]
+    pub age: String,
+    /// Limit for its size, from 64Ki to 1Gi. Defaults to 64Mi. It is outside the quota, and at most a quarter of it.
+    #[schemars(extend("maxLength" = 32))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size: Option<Quantity>,
+}
+
+/// The history that a keyspace keeps.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct KeyspaceHistoryStatus {
+    /// The age that is in force.
+    pub age: String,
+    /// The size that is in force, after the default and the quota.
+    #[schemars(with = "i64")]
+    pub size_bytes: u64,
+    /// Size in all shards. It is updated when it has changed by 3 %.
+    #[schemars(with = "i64")]
+    pub used_bytes: u64,
+    /// The age, the usage and the size as text.
+    pub usage: String,
+    /// The earliest moment that can be read. It is updated when it has moved by 3 % of the time since then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub horizon: Option<Time>,
+    /// Whether the size ends the history before half of its age. Raise spec.history.size, and spec.quota if it limits that.
+    pub cut_short: bool,
+    /// Whether spec.history has set the limits. Only then does an object without that field turn the history off.
+    pub specified: bool,
 }
 
 /// What one ServiceAccount may do in a keyspace.
@@ -187,6 +237,9 @@ pub struct DtKvKeyspaceStatus {
     /// Both as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<String>,
+    /// The history, if the keyspace keeps one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<KeyspaceHistoryStatus>,
     /// Number of shards.
     #[schemars(with = "Option<i32>")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -277,4 +330,20 @@ fn quota_is_a_size() -> Rule {
     )
     .message("spec.quota must be a quantity of at least 1Ki, like 8Gi")
     .field_path(".quota")
+}
+
+fn history_age_fits() -> Rule {
+    Rule::new("self.age.matches('^[1-9][0-9]{0,3}[dhms]$')")
+        .message("spec.history.age must be a number from 1 to 9999 and one of d, h, m and s, like 90d")
+        .field_path(".age")
+}
+
+fn history_size_fits() -> Rule {
+    Rule::new(
+        "!has(self.size) || (isQuantity(string(self.size)) && \
+         quantity(string(self.size)).compareTo(quantity('64Ki')) >= 0 && \
+         quantity(string(self.size)).compareTo(quantity('1Gi')) <= 0)",
+    )
+    .message("spec.history.size must be a quantity from 64Ki to 1Gi, like 256Mi")
+    .field_path(".size")
 }

@@ -23,3 +23,12 @@ cases:
 - {name: a maximum without a depth, new: {spec: {maxShards: 2}}, refused: requires spec.partitionDepth}
 - {name: a maximum below the shards, new: {spec: {partitionDepth: 1, shards: 4, maxShards: 2}}, refused: at least spec.shards}
 - {name: another cluster, old: {}, new: {spec: {clusterRef: {namespace: other}}}, refused: clusterRef cannot be changed}
+- {name: a history, old: {}, new: {spec: {history: {age: 90d}}}}
+- {name: the least history, new: {spec: {history: {age: 1s, size: 65536}}}}
+- {name: the most history, new: {spec: {history: {age: 9999d, size: 1Gi}}}}
+- {name: no more history, old: {spec: {history: {age: 90d}}}, new: {spec: {history: null}}}
+- {name: a history without an age, new: {spec: {history: {size: 1Mi}}}, refused: age}
+- {name: an age of nothing, new: {spec: {history: {age: 0d}}}, refused: like 90d}
+- {name: an age without a unit, new: {spec: {history: {age: "90"}}}, refused: like 90d}
+- {name: too small a history, new: {spec: {history: {age: 1d, size: 63Ki}}}, refused: from 64Ki to 1Gi}
+- {name: too large a history, new: {spec: {history: {age: 1d, size: 1025Mi}}}, refused: from 64Ki to 1Gi}

@@ -2,6 +2,9 @@
 
 use dtkv_checker::ports::free_ports;
 use dtkv_client::Client;
+use dtkv_client::admin::Catalog;
+use dtkv_client::history::HistoryOptions;
+use dtkv_client::v1::Keyspace;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::process::Stdio;
@@ -72,9 +75,17 @@ async fn a_cluster_without_numbered_groups_serves_its_keyspace_and_keeps_it() {
     assert_eq!(dev.output.contains("not optimized"), cfg!(debug_assertions), "{}", dev.output);
     assert!(dev.client.admin().groups().await.expect("an answer").groups.is_empty());
     dev.client.keyspace("config").put("hello", "world").await.expect("written");
+    // The entry of an earlier release.
+    let catalog = Catalog::open(&dev.client.admin()).await.expect("a catalog");
+    let earlier = catalog.entry("config").cloned().map(|entry| Keyspace { history: None, ..entry });
+    catalog.swap(catalog.entry("config"), earlier.as_ref()).await.expect("written");
+    catalog.publish().await;
     dev.stop().await;
 
     let dev = Dev::start(data.path(), port).await;
+    assert!(dev.client.admin().keyspaces(true).await.expect("a list").keyspaces[0].keeps_history());
+    let history = dev.client.keyspace("config").history("hello", HistoryOptions::default()).await;
+    assert_eq!(history.expect("a history").changes.len(), 1);
     assert!(dev.output.contains(", restarted\n"), "{}", dev.output);
     let node = dev.client.keyspace("config").get("hello").await.expect("an answer").expect("the key");
     assert_eq!(node.value.as_deref(), Some(&b"world"[..]));

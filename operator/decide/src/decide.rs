@@ -56,7 +56,7 @@ const OPERATIONS: &[Operation] = &[
 
     (create_catalog::run,                ALL,                              Always),
     (destroy_keyspaces::run,             &[Leaderless, Normal],            Always),
-    (set_quotas::run,                    &[Leaderless, Normal],            Always),
+    (set_limits::run,                    &[Leaderless, Normal],            Always),
     (split_shards::run,                  &[Normal],                        Always),
     (add_keyspaces::run,                 &[Leaderless, Normal],            Always),
     (create_shards::run,                 &[Leaderless, Normal],            Always),

@@ -118,6 +118,7 @@ pub enum Invariant {
     /// A group is revived only as a user has approved, from its newest replica. The others stay until it serves.
     I18,
     /// A shard that may have keys is destroyed only as a user has asked, and its name stays until no node has a replica.
+    /// A history changes only as its object specifies.
     I19,
     /// There is one catalog, and no empty catalog or keyspace takes the place of an existing one or of a backup.
     I20,

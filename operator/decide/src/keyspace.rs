@@ -3,7 +3,7 @@
 use crate::observed::{Cluster, Group, GroupId};
 use dtkv_client::keyspace::{CATALOG_GROUP, numbers_of};
 use dtkv_client::v1::keyspace::State;
-use dtkv_client::v1::{Keyspace, ListKeyspacesResponse};
+use dtkv_client::v1::{HistoryLimits, Keyspace, ListKeyspacesResponse};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The catalog, as the operator observes it.
@@ -76,6 +76,8 @@ pub struct Wanted {
     pub is_allowance_spent: bool,
     /// 0 = no limit.
     pub quota_bytes: u64,
+    /// None leaves the history as it is; an age of 0 turns it off.
+    pub history: Option<HistoryLimits>,
     /// `spec.destroy` names it.
     pub destroy: bool,
 }
@@ -106,10 +108,14 @@ impl Change {
     /// The name of its step.
     pub(crate) fn verb(&self) -> &'static str {
         let quota = |entry: &Option<Keyspace>| entry.as_ref().map(|entry| entry.quota_bytes);
+        let history = |entry: &Option<Keyspace>| entry.as_ref().map(|entry| entry.history);
         match (self.before.as_ref().map(Keyspace::state), self.after.as_ref().map(Keyspace::state)) {
             (_, None) => "FreeKeyspace",
             (_, Some(State::Creating)) => "AddKeyspace",
             (_, Some(State::Destroying)) => "CloseKeyspace",
+            (Some(State::Ready), Some(State::Ready)) if history(&self.before) != history(&self.after) => {
+                "SetHistory"
+            }
             (Some(State::Ready), Some(State::Ready)) if quota(&self.before) == quota(&self.after) => {
                 "SetGrowth"
             }

@@ -2,6 +2,7 @@
 
 mod admit;
 mod config_map;
+mod history;
 pub mod report;
 mod status;
 pub mod strays;
@@ -10,6 +11,7 @@ use super::specification::validate::{is_at_least, is_version_at_least};
 use crate::api::{Cursor, Lean, Namespaced};
 use crate::failure::{Failure, is_not_found};
 use dtkv_client::v1::GroupStatus;
+use dtkv_client::v1::keyspace::State;
 use dtkv_crds::{Allowance, DtKvCluster, DtKvKeyspace, condition};
 use dtkv_operator_decide::decision::{Condition, Truth};
 use dtkv_operator_decide::draft::list;
@@ -42,6 +44,9 @@ pub struct Keyspaces {
     lacks_definition: bool,
     /// Bytes by group id.
     sizes: admit::Sizes,
+    histories: history::Histories,
+    /// A shard is about to apply new limits of its history, which its object waits for.
+    pub awaits_history: bool,
     /// Why an object does not get what it specifies, by the name of its keyspace.
     refused: BTreeMap<String, Finding>,
 }
@@ -79,6 +84,9 @@ impl Keyspaces {
         replicas: &[GroupStatus],
     ) -> BTreeMap<String, Wanted> {
         self.sizes = admit::Sizes::of(replicas);
+        self.histories = history::Histories::of(replicas);
+        let mut ready = catalog.entries().filter(|entry| entry.state() == State::Ready);
+        self.awaits_history = ready.any(|entry| self.histories.lag_behind(entry));
         let admitted = admit::admit(&self.objects, allowances, catalog, &self.sizes);
         self.refused = admitted.refused;
         admitted.wanted

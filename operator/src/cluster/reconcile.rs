@@ -310,7 +310,7 @@ impl Reconcile<'_> {
             self.context.metrics.failed(failure.reason());
         }
         let is_loading = Report::new(security, self.context, objects).is_loading();
-        let next = match (outcome.done, is_busy || is_loading) {
+        let next = match (outcome.done, is_busy || is_loading || objects.keyspaces.awaits_history) {
             (1.., _) => STEPPED,
             (0, true) => BUSY,
             (0, false) => IDLE.mul_f64(rand::random_range(0.9..1.1)),

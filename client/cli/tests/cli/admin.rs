@@ -290,3 +290,36 @@ fn a_destroy_that_misses_a_node_says_what_it_has_destroyed() {
     let ran = user.run(&format!("group destroy 1 --confirm {CLUSTER_ID}"));
     assert!(ran.code == 4 && ran.err.contains("1 replica of group 1 destroyed"), "{ran:?}");
 }
+
+#[test]
+fn a_history_is_refused_while_a_node_runs_an_earlier_release() {
+    use dtkv_client::v1::{GroupStatus, Keyspace, ListKeyspacesResponse, keyspace::State};
+    let user = User::new();
+    let entry = Keyspace {
+        name: "config".into(),
+        number: 1,
+        shards: 1,
+        state: State::Ready.into(),
+        ..Keyspace::default()
+    };
+    let catalog = GroupStatus {
+        group_id: dtkv_client::keyspace::CATALOG_GROUP,
+        node_id: 1,
+        of_keyspaces: true,
+        voters: vec![1],
+        config_index: 1,
+        ..GroupStatus::default()
+    };
+    let mut settings = user.fake.settings();
+    (settings.identity.knows_catalog, settings.identity.disk_format_version) = (true, 8);
+    settings.catalog = Some(Ok(ListKeyspacesResponse { keyspaces: vec![entry], last_number: 1, hidden: 0 }));
+    settings.leftovers = vec![catalog];
+    drop(settings);
+    for command in ["set config", "create other"] {
+        user.fails(
+            &format!("keyspace {command} --history 1d"),
+            1,
+            "for a history, upgrade all nodes to 0.25.0",
+        );
+    }
+}

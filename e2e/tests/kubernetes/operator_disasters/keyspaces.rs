@@ -172,9 +172,20 @@ impl Teams {
         self.store.wait_settled().await?;
         self.each_reads_only_its_own().await?;
         self.bank.verify_log(WRITER, &of_bank).await?;
+        self.history_is_restored_and_turned_off().await?;
         self.one_is_limited_and_destroyed().await?;
         self.shop.more_writes(5).await?;
         self.shop.verify_log(WRITER, &acknowledged).await
+    }
+
+    async fn history_is_restored_and_turned_off(&self) -> Result<()> {
+        let changes = async || dtkv(&self.bank, WRITER, "history cart.alice.book").await;
+        promise!(changes().await?.contains("Emma"), "the first write is not in the history");
+        let age = |it: &DtKvKeyspace| Some(it.status.as_ref()?.history.as_ref()?.age.clone());
+        self.bank.namespace.wait_for("carts", LONG, |it| age(it).as_deref() == Some("7d")).await?;
+        edit(&self.bank, json!({"history": null}), "Serving").await?;
+        self.bank.namespace.wait_for("carts", LONG, |it| age(it).is_none()).await?;
+        poll_slowly("the history is off", LONG, async || refused(changes().await, "history").map(Some)).await
     }
 
     async fn one_is_limited_and_destroyed(&self) -> Result<()> {

@@ -42,6 +42,10 @@ pub fn destroyed_on_request(cluster: &Cluster, _: &[Step], step: &Step) -> Resul
             (_, Some(after)) if after.state() == State::Destroying => {
                 says(cluster.is_condemned(&after.name), "no user has asked for it")
             }
+            (Some(before), Some(after)) if before.history != after.history => {
+                let wanted = cluster.keyspaces.get(&after.name).and_then(|wanted| wanted.history);
+                says(wanted.is_some() && wanted == after.history, "no user has asked for this history")
+            }
             _ => Ok(()),
         },
         _ => Ok(()),

@@ -4,5 +4,5 @@ pub mod add_keyspaces;
 pub mod create_catalog;
 pub mod create_shards;
 pub mod destroy_keyspaces;
-pub mod set_quotas;
+pub mod set_limits;
 pub mod split_shards;

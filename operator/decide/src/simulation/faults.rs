@@ -193,7 +193,10 @@ impl World {
             Event::Recreate => _ = self.recreate(),
             Event::Reimport => self.reimport(),
             Event::Away(nodes, time) => self.take_away(nodes, self.now + 4 * u64::from(time)),
-            Event::Keyspace(name, size) => self.want(keyspace(name), 1 << (size % 3), size.into()),
+            Event::Keyspace(name, size) => {
+                self.want(keyspace(name), 1 << (size % 3), size.into());
+                self.want_history(keyspace(name), u64::from(size % 4).checked_sub(1).map(|age| age * 1_000));
+            }
             Event::DestroyKeyspace(name) => self.condemn(keyspace(name)),
             Event::AbandonKeyspace(name) => drop(self.keyspaces.wanted.remove(keyspace(name))),
             Event::CatalogUnreadable(time) => self.keyspaces.unreadable = until(time),

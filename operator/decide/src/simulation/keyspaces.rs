@@ -7,7 +7,7 @@ use super::world::{Truth, World};
 use crate::keyspace::{Catalog, Change, Wanted};
 use crate::observed::{GroupId, NodeId, Origin, Seconds};
 use dtkv_client::keyspace::CATALOG_GROUP;
-use dtkv_client::v1::{Keyspace, ListKeyspacesResponse, keyspace::State};
+use dtkv_client::v1::{HistoryLimits, Keyspace, ListKeyspacesResponse, keyspace::State};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default)]
@@ -32,6 +32,12 @@ impl World {
         self.keyspaces
             .wanted
             .insert(name.into(), Wanted { partition_depth: 1, shards, quota_bytes, ..Wanted::default() });
+    }
+
+    /// None: the object does not specify the history. 0: it no longer does.
+    pub fn want_history(&mut self, name: &str, age_ms: Option<u64>) {
+        let history = age_ms.map(|age_ms| HistoryLimits { age_ms, size_bytes: 0 });
+        self.keyspaces.wanted.entry(name.into()).or_default().history = history;
     }
 
     pub fn condemn(&mut self, name: &str) {
@@ -141,6 +147,7 @@ impl World {
             partition_depth: 1,
             shards,
             state: State::Ready.into(),
+            history: Some(HistoryLimits { age_ms: 7_000, size_bytes: 0 }),
             ..Keyspace::default()
         };
         if !self.groups.contains_key(&CATALOG_GROUP) {
@@ -163,6 +170,8 @@ impl World {
         for (name, wanted) in &self.keyspaces.wanted {
             let quota = self.keyspaces.entries.get(name).map(|entry| entry.quota_bytes);
             assert_eq!(quota, (!wanted.destroy).then_some(wanted.quota_bytes), "the quota of {name}");
+            let history = self.keyspaces.entries.get(name).map(|entry| entry.history);
+            assert!(history.is_none_or(|it| wanted.history.or(it) == it), "the history of {name}");
         }
         let shards: BTreeSet<GroupId> =
             self.keyspaces.entries.values().flat_map(Keyspace::group_ids).collect();

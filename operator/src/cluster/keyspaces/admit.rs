@@ -7,7 +7,7 @@
 mod tests;
 
 use super::status::LOST;
-use super::{Finding, size};
+use super::{Finding, history, size};
 use dtkv_client::keyspace::{CLUSTER_SHARDS_MAX, KEYSPACES_MAX, check_name, check_shape};
 use dtkv_client::v1::keyspace::State;
 use dtkv_client::v1::{GroupStatus, Keyspace};
@@ -132,6 +132,7 @@ fn wish(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
         shards,
         quota_bytes,
         max_shards,
+        history: history::wish(object)?,
         is_allowance_spent: false,
         destroy: object.asks_to_destroy(),
     })

@@ -12,6 +12,7 @@ use dtkv_crds::{DtKvKeyspace, condition, names};
 use dtkv_operator_decide::keyspace::Catalog;
 use dtkv_operator_decide::observed::{Cluster, Seconds};
 use futures::{StreamExt, stream};
+use jiff::Timestamp;
 use kube::ResourceExt;
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
@@ -75,6 +76,8 @@ impl Report<'_> {
                 let shown = wanted.used_bytes.filter(|_| !updates_usage);
                 let used = shown.unwrap_or_else(|| self.objects.keyspaces.sizes.used(entry));
                 status::set_figures(&mut wanted, entry, used, self.serving(entry));
+                let histories = &self.objects.keyspaces.histories;
+                wanted.history = histories.status(object, entry, updates_usage, Timestamp::now());
             }
             None if self.knows_catalog() && object.asks_to_destroy() => status::clear_figures(&mut wanted),
             None if self.knows_catalog() => wanted.serving_shards = wanted.shards.and(Some(0)),
@@ -115,6 +118,12 @@ impl Report<'_> {
             .sum()
     }
 
+    /// Whether the catalog or a shard lacks the limits of the object. Pods wait for them, so that every write is recorded.
+    fn lacks_history(&self, entry: &Keyspace) -> bool {
+        let wanted = self.observed.keyspaces.get(&entry.name).and_then(|wanted| wanted.history);
+        wanted.is_some() && (wanted != entry.history || self.objects.keyspaces.histories.lag_behind(entry))
+    }
+
     fn check_store(&self, object: &DtKvKeyspace) -> Result<(), Finding> {
         let keyspace = object.keyspace();
         let (entry, wait) = (self.observed.catalog.entry(&keyspace), self.waits.get(&keyspace));
@@ -147,6 +156,7 @@ impl Report<'_> {
                 {
                     waiting("ChangingQuota")
                 }
+                0 if self.lacks_history(entry) => waiting("ChangingHistory"),
                 0 if entry.shards < object.spec.shards => {
                     let reason = if entry.split().is_some() { "Splitting" } else { "SplitPending" };
                     entry.growth_note().map_or_else(|| waiting(reason), |note| (reason, note))

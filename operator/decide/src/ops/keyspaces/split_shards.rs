@@ -3,7 +3,7 @@
 use crate::decision::OperationKind::Keyspaces;
 use crate::draft::Draft;
 use crate::ops::OperationState;
-use crate::ops::shared::catalog::{CHANGES_AT_ONCE, change};
+use crate::ops::shared::catalog::{CHANGES_AT_ONCE, change, with_limits};
 use crate::ops::shared::growth::{candidates, judge, situation};
 use dtkv_client::v1::Keyspace;
 use dtkv_planner::growth::Verdict;
@@ -11,10 +11,11 @@ use dtkv_planner::growth::Verdict;
 pub fn run(draft: &mut Draft) -> OperationState {
     let (cluster, most) = (draft.cluster(), draft.steps.len() + CHANGES_AT_ONCE);
     let mut known = None;
-    // A new quota is being written, and a second change of the entry would fail.
-    for (entry, wanted) in
-        candidates(cluster).filter(|(entry, wanted)| entry.quota_bytes == wanted.quota_bytes)
-    {
+    for (entry, wanted) in candidates(cluster) {
+        // New limits are being written, and a second change of the entry would fail.
+        if with_limits(draft.facts, entry, wanted) != *entry {
+            continue;
+        }
         let situation = known.get_or_insert_with(|| situation(draft));
         if let Some(why) = situation.outdated_node() {
             draft.keyspaces.insert(entry.name.clone(), why);

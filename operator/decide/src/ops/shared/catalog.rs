@@ -5,6 +5,7 @@ use crate::facts::Facts;
 use crate::keyspace::{Change, Wanted};
 use crate::observed::{Cluster, GroupId, Node, NodeId};
 use crate::step::Step;
+use dtkv_client::admin::HISTORY_DATA_FORMAT;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::first_index::beginning_at;
 use dtkv_client::placement::{GroupPlacement, keyspace_layout_hash};
@@ -41,6 +42,16 @@ pub fn change(draft: &mut Draft, before: Option<&Keyspace>, after: Option<Keyspa
     let leader = draft.cluster().groups.get(&CATALOG_GROUP).and_then(|group| group.leader.as_ref());
     let change = Box::new(Change { before: before.cloned(), after });
     leader.is_some_and(|leader| draft.take(Step::ChangeCatalog { node: leader.node, change }))
+}
+
+/// The entry with the quota of its object, and with its history once the nodes can keep one. Those of an earlier release
+/// would leave the limits out of their copies of the entry.
+pub fn with_limits(facts: &Facts, entry: &Keyspace, wanted: &Wanted) -> Keyspace {
+    let joined = facts.nodes.iter().filter(|(_, node)| node.joined);
+    let mut stores = joined.filter_map(|(id, _)| facts.cluster.nodes[id].store.answer());
+    let history =
+        wanted.history.filter(|_| stores.all(|store| store.usage.data_format >= HISTORY_DATA_FORMAT));
+    Keyspace { quota_bytes: wanted.quota_bytes, history: history.or(entry.history), ..entry.clone() }
 }
 
 /// Whether a node is to have replicas.

@@ -183,6 +183,7 @@ fn a_keyspace_of_the_backup_is_restored_and_grows() {
         live_through(&mut world, &mut operator, &faults);
         ends_as_wanted(&mut world, &mut operator);
         assert_eq!(world.keyspaces.entries["restored"].number, 1);
+        assert!(world.keyspaces.entries["restored"].keeps_history());
     }
 }
 
@@ -205,4 +206,33 @@ fn a_cluster_takes_no_shard_beyond_its_limit() {
     (0..64).for_each(|number| world.want(&format!("k{number:02}"), 64, 0));
     assert_says(&mut world, &mut operator, "k63", "4096 shards");
     assert_eq!(world.keyspaces.entries.len(), 64);
+}
+
+#[test]
+fn a_history_changes_only_as_its_object_specifies() {
+    let (mut world, mut operator) = with_carts(3, 2);
+    for (quota, specified, kept) in
+        [(0, None, None), (5, Some(9_000), Some(9_000)), (7, None, Some(9_000)), (7, Some(0), Some(0))]
+    {
+        world.want("carts", 2, quota);
+        world.want_history("carts", specified);
+        ends_as_wanted(&mut world, &mut operator);
+        assert_eq!(world.keyspaces.entries["carts"].history.map(|history| history.age_ms), kept);
+    }
+}
+
+#[test]
+fn a_history_waits_for_the_data_format_of_every_node_and_a_quota_does_not() {
+    let (mut world, operator) = with_carts(3, 1);
+    world.want("carts", 1, 7);
+    world.want_history("carts", Some(9_000));
+    let mut seen = world.observe(operator.epoch, &Default::default());
+    let Reach::Answered(store) = &mut seen.nodes.get_mut(&3).unwrap().store else { panic!() };
+    store.usage.data_format = 8;
+    let decision = crate::decide::decide(&seen);
+    let [crate::step::Step::ChangeCatalog { change, .. }] = &decision.steps[..] else {
+        panic!("{decision:?}")
+    };
+    assert_eq!(change.after.as_ref().map(|entry| (entry.quota_bytes, entry.history)), Some((7, None)));
+    assert!(decision.keyspaces["carts"].contains("spec.version"), "{decision:?}");
 }

@@ -1,0 +1,26 @@
+//! Gives ready keyspaces the quotas and the histories of their objects. The leaders of the shards apply them.
+
+use crate::draft::Draft;
+use crate::ops::OperationState;
+use crate::ops::shared::catalog::{CHANGES_AT_ONCE, change, with_limits};
+use dtkv_client::v1::keyspace::State;
+
+pub fn run(draft: &mut Draft) -> OperationState {
+    let (cluster, mut changes) = (draft.cluster(), 0);
+    for entry in cluster.catalog.in_state(State::Ready) {
+        let Some(wanted) = cluster.keyspaces.get(&entry.name).filter(|wanted| !wanted.destroy) else {
+            continue;
+        };
+        let after = with_limits(draft.facts, entry, wanted);
+        if wanted.history.is_some_and(|history| after.history != Some(history)) {
+            let nodes =
+                "all nodes to confirm that they can keep a history; that needs spec.version 0.25.0 or later";
+            draft.keyspace_waits(&entry.name, nodes);
+        }
+        if after != *entry && changes < CHANGES_AT_ONCE {
+            change(draft, Some(entry), Some(after));
+            changes += 1;
+        }
+    }
+    OperationState::Idle
+}

@@ -1,0 +1,99 @@
+//! What `spec.history` asks for, and what the status shows of a history. Pure.
+//!
+//! An object without the field leaves the history alone, so that adopting or restoring a keyspace erases nothing. Only
+//! `status.history.specified` records that it had the field, and has lost it.
+
+#[cfg(test)]
+mod tests;
+
+use super::{Finding, size};
+use dtkv_client::admin::HistoryView;
+use dtkv_client::text::parse_duration;
+use dtkv_client::v1::{GroupStatus, HistoryLimits, HistoryStatus, Keyspace, Role};
+use dtkv_crds::{DtKvKeyspace, KeyspaceHistory, KeyspaceHistoryStatus};
+use dtkv_operator_decide::observed::GroupId;
+use dtkv_operator_decide::quantity;
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use std::collections::BTreeMap;
+
+/// The limits that an object asks for; None if the history is to stay as it is.
+pub fn wish(object: &DtKvKeyspace) -> Result<Option<HistoryLimits>, Finding> {
+    match &object.spec.history {
+        Some(history) => limits(history).map(Some).ok_or_else(|| {
+            ("Invalid", "spec.history needs an age like 90d, and its size is from 64Ki to 1Gi".to_owned())
+        }),
+        None => Ok(shown(object).filter(|shown| shown.specified).map(|_| HistoryLimits::default())),
+    }
+}
+
+fn limits(history: &KeyspaceHistory) -> Option<HistoryLimits> {
+    let age_ms = parse_duration(&history.age).ok()?.as_millis().try_into().ok()?;
+    let size_bytes = match &history.size {
+        Some(size) => quantity::bytes(&size.0).filter(|bytes| *bytes > 0)?,
+        None => 0,
+    };
+    Some(HistoryLimits { age_ms, size_bytes }).filter(|limits| limits.is_on() && limits.check().is_ok())
+}
+
+fn shown(object: &DtKvKeyspace) -> Option<&KeyspaceHistoryStatus> {
+    object.status.as_ref()?.history.as_ref()
+}
+
+/// What the leaders of shards report; None for one that keeps no history.
+#[derive(Default)]
+pub struct Histories(BTreeMap<GroupId, Option<HistoryStatus>>);
+
+impl Histories {
+    pub fn of(replicas: &[GroupStatus]) -> Histories {
+        let mut leaders =
+            Vec::from_iter(replicas.iter().filter(|it| it.of_keyspaces && it.role() == Role::Leader));
+        leaders.sort_by_key(|leader| leader.term);
+        Histories(leaders.into_iter().map(|leader| (leader.group_id, leader.history)).collect())
+    }
+
+    /// Whether a shard with a leader has yet to apply the limits of its entry.
+    pub fn lag_behind(&self, entry: &Keyspace) -> bool {
+        let Some(limits) = entry.history_in_effect() else { return false };
+        let wanted = Some(limits).filter(HistoryLimits::is_on);
+        self.0.range(entry.group_ids()).any(|(_, history)| history.and_then(|it| it.limits) != wanted)
+    }
+
+    /// The next status. Small changes of the figures are left out, so that it is not written all the time, and so are all
+    /// without `updates_usage`.
+    pub fn status(
+        &self,
+        object: &DtKvKeyspace,
+        entry: &Keyspace,
+        updates_usage: bool,
+        now: Timestamp,
+    ) -> Option<KeyspaceHistoryStatus> {
+        let shards = Vec::from_iter(self.0.range(entry.group_ids()).filter_map(|(_, history)| *history));
+        let view = HistoryView::new(entry, &shards)?;
+        let mut status = shown(object).cloned().unwrap_or_default();
+        let is_whole = shards.len() == entry.shards as usize;
+        if is_whole && (updates_usage || status.horizon.is_none()) {
+            set_figures(&mut status, &view, now);
+        }
+        (status.age, status.size_bytes) = (view.age(), view.size_bytes);
+        let cause = if view.is_limited_by_quota { " (a quarter of the quota)" } else { "" };
+        status.usage =
+            format!("{}, {} of {}{cause}", status.age, size(status.used_bytes), size(view.size_bytes));
+        status.specified |=
+            object.spec.history.as_ref().and_then(limits).is_some_and(|it| entry.history == Some(it));
+        Some(status)
+    }
+}
+
+fn set_figures(status: &mut KeyspaceHistoryStatus, view: &HistoryView, now: Timestamp) {
+    if status.used_bytes.abs_diff(view.used_bytes) > status.used_bytes / 32 {
+        status.used_bytes = view.used_bytes;
+    }
+    // A status has whole seconds, and the one before the horizon cannot be read.
+    let horizon = view.horizon_ms.div_ceil(1_000) as i64;
+    let is_close =
+        |shown: &Time| shown.0.as_second().abs_diff(horizon) <= now.as_second().abs_diff(horizon) / 32;
+    status.horizon =
+        status.horizon.take().filter(is_close).or(Timestamp::from_second(horizon).ok().map(Time));
+    status.cut_short = view.is_cut_short;
+}
