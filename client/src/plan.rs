@@ -67,7 +67,8 @@ impl Group {
     ///
     /// # Errors
     /// Refused with `CasMismatch` if a key has changed since the plan was made; make another one then. Refused with
-    /// `CrossPartition`, or invalid, if [`Plan::step`] fails. See also [`Group`](Group#errors).
+    /// `UnderTempDir` if it would change a key below a temporary directory. Refused with `CrossPartition`, or invalid, if
+    /// [`Plan::step`] fails. See also [`Group`](Group#errors).
     pub async fn apply(&self, plan: &Plan) -> Result<u64, Error> {
         self.apply_edits(plan.step()?).await
     }
@@ -144,6 +145,10 @@ fn index_of(response: &v1::ApplyResponse) -> Result<u64, Error> {
     let message = match response.code() {
         Code::Success => return Ok(response.index),
         Code::WrongShard => return Err(Error::wrong_shard()),
+        code @ Code::UnderTempDir => {
+            let message = format!("{key} is below a temporary directory or a lock; choose permanent keys");
+            return Err(Error::refused_with(code, &message));
+        }
         Code::CasMismatch => format!("{key} has changed since it was read; look at the changes again"),
         Code::HasChildren => format!("{key} has got new keys since it was read; look at the changes again"),
         code if response.key.is_empty() => return Err(Error::refused(code)),

@@ -68,6 +68,7 @@ mod cluster {
     }
     /// The history of keyspaces, and changes in one step.
     mod history {
+        mod calls;
         mod commands;
         mod settings;
     }

@@ -20,6 +20,10 @@ pub const SIZE_BYTES_MAX: u64 = 1 << 30;
 pub const QUOTA_PART: u64 = 4;
 /// The history keeps the contents of the directories that one call removes up to this many nodes.
 pub const REMOVED_NODES_MAX: usize = 25_000;
+/// The earlier values of one call may take this part of a shard's history. More would push out all other changes.
+pub const CALL_PART: u64 = 2;
+/// About what a change takes in the history besides its key and value.
+pub const CHANGE_BYTES: usize = 8;
 /// Maximum number of changes, nodes or edits in a page.
 pub const PAGE_ITEMS_MAX: usize = 10_000;
 /// Longest reason, in bytes.

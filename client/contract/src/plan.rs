@@ -13,12 +13,13 @@ mod tests;
 pub use copy::{CopyOptions, Existing};
 
 use crate::Node;
+use crate::history::{CALL_PART, CHANGE_BYTES};
 use crate::key::{by_segment, parent, shown};
 use crate::keyspace::partition;
 use crate::v1::key_state::Kind;
-use crate::v1::{Code, Edit, KeyState};
+use crate::v1::{Code, Edit, KeyState, Keyspace};
 use bytes::Bytes;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use xxhash_rust::xxh3::Xxh3;
 
 /// Maximum number of keys that one step creates or overwrites.
@@ -116,6 +117,26 @@ impl Plan {
     /// The keys that stay as they are because of a temporary node or a lock at, above or below them.
     pub fn left_alone(&self) -> &[Bytes] {
         &self.left_alone
+    }
+
+    /// A warning for people if the keyspace keeps a history that is too small for what this plan changes.
+    pub fn history_warning(&self, keyspace: &Keyspace) -> Option<String> {
+        let size_bytes = keyspace.history_in_effect().filter(|limits| limits.is_on())?.size_bytes;
+        let mut by_shard = BTreeMap::<u32, usize>::new();
+        for edit in self.changes() {
+            let value_bytes = edit.before.as_ref().map_or(0, |before| before.value.len());
+            let shard = keyspace.shard_of(&edit.key).unwrap_or_default();
+            *by_shard.entry(shard).or_default() += CHANGE_BYTES + edit.key.len() + value_bytes;
+        }
+        by_shard.into_iter().find_map(|(shard, bytes)| {
+            let room = (size_bytes >> keyspace.level(shard)) / CALL_PART;
+            (bytes as u64 > room).then(|| {
+                format!(
+                    "The history may not hold this change, so it may be impossible to roll back: it needs {bytes} bytes \
+                     in one shard, and one step gets {room}. A larger history size gives it more."
+                )
+            })
+        })
     }
 
     /// The edits for the call `Apply`.

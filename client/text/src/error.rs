@@ -265,6 +265,7 @@ impl fmt::Display for Error {
                         | Reason::Unauthenticated
                         | Reason::QuotaExceeded
                         | Reason::KeyspaceNotFound
+                        | Reason::NoHistory
                 ) =>
             {
                 "it did not happen"

@@ -9,6 +9,9 @@ pub struct Broken(pub String);
 /// Returns the error [`Broken`] if the condition is false. Otherwise like `anyhow::ensure`.
 #[macro_export]
 macro_rules! promise {
+    ($condition:expr $(,)?) => {
+        $crate::promise!($condition, "this is false: {}", stringify!($condition))
+    };
     ($condition:expr, $($what:tt)+) => {
         if !$condition {
             return Err($crate::promise::Broken(format!($($what)+)).into());

@@ -19,6 +19,7 @@ pub(crate) use stored::{Drained, interrupted};
 
 use block::{Block, Change};
 use bytes::Bytes;
+use dtkv_contract::history::CALL_PART;
 use dtkv_contract::key::covers;
 use dtkv_contract::v1::{HistoryLimits, HistoryStatus, Shard};
 use dtkv_node_base::peer_v1::{Authorship, Forget, JournalHead, NewLimits, Point};
@@ -31,10 +32,8 @@ use stored::Stored;
 const BLOCK_BYTES: u64 = 32 << 10;
 /// ... or at this part of the size or the age of the journal, which is trimmed by whole blocks.
 const BLOCK_PART: u64 = 16;
-/// One value or removed directory may take this part of the size. More would push out all other changes.
-const CHANGE_PART: u64 = 2;
-/// One entry drops at most this many blocks.
-const TRIMMED_AT_ONCE: usize = 512;
+/// One entry drops at most this many blocks more than it adds.
+const TRIMMED_AT_ONCE: u64 = 512;
 /// Beyond this many lapses, the horizon moves past the oldest.
 const LAPSES_MAX: usize = 64;
 
@@ -49,6 +48,10 @@ pub struct Journal {
     added_bytes: u64,
     /// This shard's part of the size, during the current entry.
     share_bytes: u64,
+    /// The number that the next block had when the current entry began.
+    first_new_block: u64,
+    /// The room for more values of the current operation.
+    op_bytes_left: u64,
     /// The author of the current operation, and those of the rest of the entry, the next one last.
     author: Bytes,
     later_authors: Vec<Authorship>,
@@ -113,7 +116,8 @@ impl Journal {
         self.head.horizon.unwrap_or_default()
     }
 
-    fn latest(&self) -> Point {
+    /// The last entry that it has seen. No later change has an earlier time.
+    pub fn latest(&self) -> Point {
         self.head.latest.unwrap_or_default()
     }
 
@@ -122,9 +126,9 @@ impl Journal {
         self.head.size_bytes >> level
     }
 
-    /// The most that one value or removed directory may take in such a shard.
-    pub(crate) fn change_bytes_max(&self, level: u32) -> u64 {
-        self.share_at(level) / CHANGE_PART
+    /// The most that the values of one call may take in such a shard.
+    pub(crate) fn call_bytes_max(&self, level: u32) -> u64 {
+        self.share_at(level) / CALL_PART
     }
 
     /// Turning it on starts a new history, even if blocks of an earlier one are left.
@@ -165,9 +169,17 @@ impl Journal {
         let latest = Point { index: at.index, time_ms: at.time_ms.max(self.latest().time_ms) };
         self.head.latest = Some(latest);
         self.share_bytes = self.share_at(level);
+        self.first_new_block = self.head.next_block;
+        self.begin_op();
         if let Some(lapse) = self.head.lapses.last_mut() {
             lapse.to.get_or_insert(Point { index: at.index.saturating_sub(1), ..latest });
         }
+    }
+
+    /// Begins an operation of the entry. A batch or a transaction is one.
+    #[inline]
+    pub(crate) fn begin_op(&mut self) {
+        self.op_bytes_left = self.share_bytes / CALL_PART;
     }
 
     /// Ends the entry, and drops the blocks that are past a limit.
@@ -176,7 +188,8 @@ impl Journal {
         self.author = Bytes::new();
         self.later_authors.clear();
         let now_ms = self.latest().time_ms;
-        for _ in 0..TRIMMED_AT_ONCE {
+        let added = self.head.next_block.saturating_sub(self.first_new_block);
+        for _ in 0..TRIMMED_AT_ONCE + added {
             let Some((&number, oldest)) = self.blocks.first_key_value() else { break };
             let (last, is_outdated) = (oldest.last(), self.is_outdated(oldest, now_ms));
             if !is_outdated && self.bytes <= self.share_bytes {
@@ -219,10 +232,12 @@ impl Journal {
     #[inline]
     pub(crate) fn record(&mut self, key: &[u8], before: Before<'_>, is_removal: bool) {
         let before = match before {
-            Before::Value(value) if value.len() as u64 > self.share_bytes / CHANGE_PART => {
-                Before::OversizedValue
+            Before::Value(value) if value.len() as u64 > self.op_bytes_left => Before::OversizedValue,
+            Before::Value(value) => {
+                self.op_bytes_left -= value.len() as u64;
+                before
             }
-            before => before,
+            _ => before,
         };
         let (at, author) = (self.latest(), std::mem::take(&mut self.author));
         let change = Change { at, author: &author, key, before, is_removal };

@@ -33,6 +33,8 @@ pub struct Outcome<'a> {
     /// Only if it was written in one step.
     pub index: Option<u64>,
     pub in_batches: bool,
+    /// That the history is too small for it.
+    pub warning: Option<String>,
     #[serde(flatten)]
     edits: Edits<'a>,
     left_alone: Vec<JsonBytes<'a>>,
@@ -48,7 +50,11 @@ impl<'a> Step<'a> {
     ) -> Result<Outcome<'a>, CommandError> {
         let Step { args, plan, .. } = self;
         let in_batches = self.needs_batches()?;
+        let warning = self.group.keyspace().await?.and_then(|keyspace| plan.history_warning(&keyspace));
         self.show()?;
+        if let Some(warning) = &warning {
+            output::log(&format!("warning: {warning}"));
+        }
         let mut index = None;
         if !args.dry_run && !plan.is_empty() {
             self.approve(in_batches, again).await?;
@@ -56,7 +62,15 @@ impl<'a> Step<'a> {
         }
         let edits = Edits::new(plan.changes(), args.dry_run);
         let left_alone = plan.left_alone().iter().map(|key| JsonBytes(key)).collect();
-        Ok(Outcome { dry_run: args.dry_run, index, in_batches, edits, left_alone, title: self.title })
+        Ok(Outcome {
+            dry_run: args.dry_run,
+            index,
+            in_batches,
+            warning,
+            edits,
+            left_alone,
+            title: self.title,
+        })
     }
 
     fn needs_batches(&self) -> Result<bool, CommandError> {

@@ -93,6 +93,30 @@ fn across_partitions_a_copy_is_one_step_and_a_move_removes_last() {
 }
 
 #[test]
+fn a_move_across_partitions_writes_even_an_equal_target_before_it_removes() {
+    let moving = CopyOptions::new("a.x", "b.x").moving(true).if_existing(Existing::Merge);
+    let plan = |depth| copy(&moving, "a.x=1", "b.x=1", depth).unwrap();
+    assert_eq!(describe(&plan(0).step().unwrap()), "Remove a.x");
+    assert!(matches!(plan(1).step(), Err(Refusal::Keys(Code::CrossPartition, _))));
+    assert_eq!(
+        Vec::from_iter(plan(1).batches().iter().map(|batch| describe(batch))),
+        ["Put b.x", "Remove a.x"]
+    );
+}
+
+#[test]
+fn a_plan_warns_if_it_takes_over_half_of_a_shards_history() {
+    let source = format!("a.x={}", "v".repeat(20 << 10));
+    let plan = copy(&CopyOptions::new("a.x", "a.y").moving(true), &source, "", 1).unwrap();
+    let warns = |age_ms, shards| {
+        let history = Some(crate::v1::HistoryLimits { age_ms, size_bytes: 64 << 10 });
+        plan.history_warning(&Keyspace { history, shards, partition_depth: 1, ..Keyspace::default() })
+            .is_some()
+    };
+    assert_eq!([warns(1_000, 1), warns(1_000, 2), warns(0, 2)], [false, true, false]);
+}
+
+#[test]
 fn past_a_limit_only_batches_work() {
     let plan = |count: usize, bytes: usize| {
         let after = Some(KeyState::new(Some(vec![1; bytes].into())));

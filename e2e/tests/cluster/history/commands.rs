@@ -136,6 +136,19 @@ async fn the_past_is_read_compared_and_restored() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_step_or_a_split_that_is_too_much_for_the_history_warns_first() -> Result<()> {
+    let (cluster, shell) = person("small", "--history 1d --history-size 64KiB --partition-depth 1").await?;
+    shell.run("dtkv put -p a.url 1").await?;
+    let then = last_time(&shell).await?;
+    shell.run("for n in $(seq 100); do echo put a.k$n $(printf '%01000d' 7); done | dtkv batch").await?;
+    let done = shell.run(&format!("dtkv rollback a --to {then} --yes 2>&1")).await?;
+    promise!(done.contains("warning: The history may not hold") && !done.contains("To undo it"), "{done}");
+    prints(&shell, "dtkv history a.url", "+ a.url").await?;
+    shell.fails("dtkv keyspace set $DTKV_KEYSPACE --shards 4", 2, "divide its history").await?;
+    finish(cluster, shell).await
+}
+
+#[tokio::test]
 async fn copies_moves_and_imports_take_one_step_without_a_history() -> Result<()> {
     let (cluster, shell) = person("steps", "").await?;
     shell.fails("dtkv history a", 1, "keeps no history; turn it on").await?;

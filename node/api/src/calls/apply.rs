@@ -5,9 +5,11 @@ use crate::calls::unary::{not_a_result, owned};
 use crate::service::Service;
 use bytes::Bytes;
 use dtkv_contract::check::check_rules;
+use dtkv_contract::key::parent;
+use dtkv_contract::packed::txn::{Compare, Relation, Target, Txn};
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::plan::pack::Step;
-use dtkv_contract::v1::{ApplyRequest, ApplyResponse, Code, Edit};
+use dtkv_contract::v1::{ApplyRequest, ApplyResponse, Code, Consistency, Edit, key_state};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_machine::tree::Tree;
@@ -32,7 +34,10 @@ impl Service {
                 ..Default::default()
             });
         }
-        let value = step.pack();
+        let look = |tree: &Tree, _| first_below_temporary(tree, &request.edits);
+        let (misplaced, ..) = group.read_tree(Consistency::Linearizable, deadline, look).await?;
+        // The write is sent even then, so that a retry gets the answer of its first attempt.
+        let value = misplaced.as_deref().map_or_else(|| step.pack(), pack_failing);
         write.op.value = &value;
         // It may have more items than the transaction of a client.
         write.is_checked = true;
@@ -40,7 +45,10 @@ impl Service {
         let Ok(PackedResult::Txn(result)) = packed::results(&answer.results).next(Kind::Txn) else {
             return Err(not_a_result().unknown());
         };
-        let (code, key) = if result.code == Code::Success && !result.succeeded {
+        let has_failed_compare = result.code == Code::Success && !result.succeeded;
+        let (code, key) = if has_failed_compare && misplaced.is_some() {
+            (Code::UnderTempDir, misplaced)
+        } else if has_failed_compare {
             let changed = group.look(|tree| first_changed(tree, &request.edits));
             (Code::CasMismatch, changed.ok().and_then(|(key, _)| key))
         } else {
@@ -54,6 +62,29 @@ impl Service {
             lowest_sequence: self.lowest_sequence(request.group_id, write.scope, &answer.results),
         })
     }
+}
+
+/// What is written below a temporary directory would vanish with it, and is not in the history.
+fn first_below_temporary<'a>(tree: &Tree, edits: &'a [Edit]) -> Option<Bytes> {
+    if tree.ttl_count() == 0 {
+        return None;
+    }
+    let mut checked = &b""[..];
+    let is_below_temporary = |edit: &&'a Edit| {
+        let dir = parent(&edit.key);
+        std::mem::replace(&mut checked, dir) != dir
+            && tree.key_state(dir).kind() == key_state::Kind::Temporary
+    };
+    edits.iter().filter(|edit| edit.after.is_some()).find(is_below_temporary).map(|edit| edit.key.clone())
+}
+
+/// A transaction on a key that writes nothing, because its compare is false.
+fn pack_failing(key: &[u8]) -> Vec<u8> {
+    let operand = &u64::MAX.to_le_bytes();
+    let compares = vec![Compare { target: Target::CreateIndex, relation: Relation::Equal, key, operand }];
+    let mut value = Vec::new();
+    Txn { compares, then_ops: b"", else_ops: b"" }.pack(&mut value);
+    value
 }
 
 /// A transaction does not report which of its compares has failed.

@@ -42,10 +42,16 @@ struct Reading<'a> {
 impl Reading<'_> {
     /// Reads the tree once it is fresh enough, and checks that it has reached the moments.
     async fn take<T>(&mut self, moments: &[Moment], read: impl Fn(&Tree) -> T) -> Result<T, Failure> {
-        let taken;
-        (taken, self.index, self.lag_ms) =
-            self.group.read_tree(self.consistency, self.deadline, |tree, _| read(tree)).await?;
-        moments.iter().try_for_each(|moment| refusals::check_reached(*moment, self.index))?;
+        let (taken, latest);
+        let read = |tree: &Tree, _| (read(tree), tree.journal().is_on().then(|| tree.journal().latest()));
+        ((taken, latest), self.index, self.lag_ms) =
+            self.group.read_tree(self.consistency, self.deadline, read).await?;
+        for moment in moments {
+            refusals::check_reached(*moment, self.index)?;
+            if let Some(latest) = latest.filter(|_| self.consistency == Consistency::Stale) {
+                refusals::check_caught_up(*moment, latest, self.lag_ms)?;
+            }
+        }
         Ok(taken)
     }
 

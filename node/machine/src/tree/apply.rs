@@ -106,6 +106,7 @@ impl Tree {
     pub fn apply_op(&mut self, at: ApplyContext, op: &Op<'_>, results: &mut Vec<u8>) {
         let caller = op.session.map(|(client, _)| client);
         self.recordable_nodes = REMOVED_NODES_MAX;
+        self.journal.begin_op();
         if let Err(refused) = self.check_partition(op).and_then(|()| self.check_options(op)) {
             return pack_refusal(op.kind, refused, results);
         }

@@ -5,13 +5,10 @@ use super::node::{Body, NewNode, Node};
 use super::slab::Slot;
 use super::{ApplyContext, Tree};
 use crate::journal::{Before, Journal, Value};
-use dtkv_contract::history::REMOVED_NODES_MAX;
+use dtkv_contract::history::{CHANGE_BYTES, REMOVED_NODES_MAX};
 use dtkv_node_base::peer_v1::Point;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::work;
-
-/// About what a change takes in the journal besides its key and value.
-const CHANGE_BYTES: usize = 8;
 
 impl ApplyContext {
     pub(crate) fn point(self) -> Point {
@@ -97,7 +94,7 @@ impl Tree {
     /// The permanent nodes below a permanent one; None if they are too many or too large. All replicas must agree, so this
     /// cannot use [`Tree::below`].
     fn removed_with(&self, slot: Slot, nodes_left: &mut usize) -> Option<Vec<Slot>> {
-        let mut bytes_left = self.journal.change_bytes_max(self.journal_level());
+        let mut bytes_left = self.journal.call_bytes_max(self.journal_level());
         let (mut below, mut next, mut visited) = (Vec::new(), Some(slot), 0);
         while let Some(dir) = next {
             *nodes_left = nodes_left.checked_sub(self.slab[dir].child_count())?;

@@ -14,7 +14,7 @@ use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
 use dtkv_client::admin::health::{self, Reports};
 use dtkv_client::admin::{Admin, GiveUp, HistoryView, KeyspaceView, NewKeyspace};
-use dtkv_client::keyspace::{CATALOG_GROUP, check_name};
+use dtkv_client::keyspace::{CATALOG_GROUP, SHARDS_MAX, check_name};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::keyspace::State;
 use dtkv_client::v1::{HistoryLimits, Keyspace};
@@ -68,7 +68,7 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
             partition_depth: None,
         } => {
             let options = history::Options { age_ms: history, size_bytes: history_size };
-            let history = confirmed_history(context, &name, quota, options, yes).await?;
+            let history = confirmed_history(context, &name, quota, shards, options, yes).await?;
             set(context, &name, quota, history, shards, max_shards).await?
         }
         KeyspaceCommand::Set { .. } => return Err(CommandError::usage(FIXED)),
@@ -105,15 +105,16 @@ async fn create(context: &Context, new: NewKeyspace) -> Outcome {
     Ok(Confirmation::new(text, json))
 }
 
-/// The limits of the history to set, if any. Asks if they or the quota erase changes.
+/// The limits of the history to set, if any. Asks if they, the quota or more shards erase changes.
 async fn confirmed_history(
     context: &Context,
     name: &str,
     quota: Option<u64>,
+    shards: Option<u32>,
     options: history::Options,
     yes: bool,
 ) -> Result<Option<HistoryLimits>, CommandError> {
-    if quota.is_none() && options == history::Options::default() {
+    if quota.is_none() && shards.is_none() && options == history::Options::default() {
         return Ok(None);
     }
     check_name(name).map_err(CommandError::usage)?;
@@ -121,7 +122,8 @@ async fn confirmed_history(
     let before = entries.into_iter().find(|entry| entry.name == name).ok_or_else(|| missing(name))?;
     let limits = history::limits(options, before.history)?;
     let quota_bytes = quota.unwrap_or(before.quota_bytes);
-    let after = Keyspace { quota_bytes, history: limits.or(before.history), ..before };
+    let shards = shards.filter(|shards| *shards <= SHARDS_MAX).unwrap_or(0).max(before.shards);
+    let after = Keyspace { quota_bytes, shards, history: limits.or(before.history), ..before };
     if !yes
         && after.history.is_some()
         && let Some(loss) = history::loss(&find(context, name).await?, &after, limits.is_some())

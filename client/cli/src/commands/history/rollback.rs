@@ -41,7 +41,7 @@ pub async fn run(context: &Context, args: RollbackArgs) -> Result<Exit, CommandE
     let way_back = WayBack::find(&group, key, &plan, args.in_batches).await?;
     let step = Step { context, group: &group, args: &args, title: title.clone(), plan: &plan };
     let outcome = step.run(make_plan()).await?;
-    let undo = way_back.command(&outcome).filter(|_| !args.dry_run);
+    let undo = way_back.command(&outcome).filter(|_| !args.dry_run && outcome.warning.is_none());
     context.print(&Rollback { key: shown, to, undo, outcome })?;
     Ok(Exit::Done)
 }

@@ -38,7 +38,7 @@
  * @typedef {KeyEdit & { index: number, time_ms: number, author?: KeyNode["owner_label"], reason?: string }} KeyChange
  * @typedef {{ changes: KeyChange[], next?: string, horizon: { time_ms: number }, removal_too_large?: boolean }} ChangePage
  * @typedef {Record<"created" | "changed" | "removed" | "kept", number>} PlanCounts
- * @typedef {PlanCounts & { changes: KeyEdit[], left_alone: KeyName[], plan: string }} PlanResult
+ * @typedef {PlanCounts & { changes: KeyEdit[], left_alone: KeyName[], warning?: string, plan: string }} PlanResult
  */
 
 /**

@@ -75,7 +75,8 @@ export function askToApply(store, action, signal) {
       isEmpty ? "There is nothing to change." : `${summary(result)}.`,
       !isInDoubt && " Nothing is written yet.",
     );
-    fill(changes, keptNote(result), !isEmpty && changesCard(action, query, result));
+    const warning = result.warning && banner("warning", result.warning);
+    fill(changes, warning, keptNote(result), !isEmpty && changesCard(action, query, result));
     confirm.disabled = isEmpty;
   }
 

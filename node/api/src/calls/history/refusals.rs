@@ -28,6 +28,20 @@ pub(super) fn check_reached(moment: Moment, applied: u64) -> Result<(), Failure>
     Err(Failure::invalid(message).in_field("moment"))
 }
 
+/// Checks that a replica that answers a stale read has all changes up to a time.
+pub(super) fn check_caught_up(moment: Moment, latest: Point, lag_ms: Option<u64>) -> Result<(), Failure> {
+    let Some(At::TimeMs(time_ms)) = moment.at else { return Ok(()) };
+    let is_complete = |lag_ms: u64| time_ms.saturating_add(lag_ms) <= clock::wall_ms();
+    if time_ms < latest.time_ms || lag_ms.is_some_and(is_complete) {
+        return Ok(());
+    }
+    let message = format!(
+        "this replica may lack changes before {}; try again, choose an earlier moment, or read linearizably",
+        utc(time_ms)
+    );
+    Err(Failure::new(Reason::GroupNotReady, message))
+}
+
 pub(super) fn explain(group: &Group, unreadable: &Unreadable) -> Failure {
     let Some(name) = group.shard().map(|defined| &defined.keyspace) else {
         let message = format!("{} is a numbered group, and only keyspaces keep a history", group.id());
@@ -58,4 +72,20 @@ fn shown(Point { index, time_ms }: Point) -> String {
 
 fn utc(time_ms: u64) -> Timestamp {
     i64::try_from(time_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stale_replica_answers_only_for_times_that_it_has_passed() {
+        let now_ms = clock::wall_ms();
+        let latest = Point { index: 7, time_ms: now_ms - 600_000 };
+        let answers = |ago_ms: u64, lag_ms| {
+            check_caught_up(Moment { at: Some(At::TimeMs(now_ms - ago_ms)) }, latest, lag_ms).is_ok()
+        };
+        assert!(answers(600_001, None) && answers(200_000, Some(100)));
+        assert!(!answers(600_000, None) && !answers(200_000, Some(500_000)));
+    }
 }

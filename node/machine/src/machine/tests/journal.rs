@@ -175,6 +175,36 @@ fn a_removal_that_is_too_large_is_quick_and_costs_only_its_own_past() {
     assert_eq!((value_at(&machine, "other", 1), value_at(&machine, "big.7", 2)), (Ok(None), Ok(None)));
 }
 
+/// Puts the keys `big.0` and so on, in one batch or as operations of their own.
+fn put_many(machine: &mut Machine, index: u64, count: usize, value: &[u8], is_batch: bool) {
+    let keys = Vec::from_iter((0..count).map(|number| format!("big.{number}")));
+    let put = |key| Op { create_parents: true, ..Op::new(Kind::Put, String::as_bytes(key), value) };
+    let (puts, mut items) = (Vec::from_iter(keys.iter().map(put)), Vec::new());
+    puts.iter().for_each(|put| put.pack(&mut items));
+    let batch = [Op::new(Kind::Batch, b"", &items)];
+    apply(machine, index, &frame(None, if is_batch { &batch } else { &puts }));
+}
+
+#[test]
+fn one_large_batch_costs_only_its_own_past() {
+    let mut machine = recording(LONG_MS, 64 << 10);
+    put(&mut machine, 2, "other", b"1");
+    put_many(&mut machine, 3, 100, &[1; 1_000], true);
+    put_many(&mut machine, 4, 100, &[2; 1_000], true);
+    assert_eq!(value_at(&machine, "other", 1), Ok(None));
+    assert_eq!(value_at(&machine, "big.0", 3), Ok(Some(vec![1; 1_000].into())));
+    assert!(is_gap_of(value_at(&machine, "big.99", 3), "big.99"));
+}
+
+#[test]
+fn an_entry_of_many_blocks_leaves_it_within_its_size() {
+    let mut machine = recording(LONG_MS, 64 << 10);
+    for index in 2..4 {
+        put_many(&mut machine, index, 1_000, &[1; 4 << 10], false);
+        assert!(machine.tree.journal().bytes() <= 64 << 10);
+    }
+}
+
 #[test]
 fn the_next_generation_refuses_the_moments_that_it_has_lost() {
     let mut old = recording(LONG_MS, 1 << 20);

@@ -40,12 +40,19 @@ pub fn loss(view: &KeyspaceView, after: &Keyspace, sets_history: bool) -> Option
     let overflows =
         view.groups.iter().any(|it| it.history_used_bytes > next.size_bytes >> after.level(it.shard));
     let is_smaller = next.size_bytes < present.size_bytes && (sets_history || overflows || view.is_partial);
-    (is_smaller || next.age_ms < present.age_ms).then(|| {
-        format!(
+    if is_smaller || next.age_ms < present.age_ms {
+        return Some(format!(
             "This lowers the history of {name} from {} to {}. It has {} now; older changes are erased for good.",
             present.limits(),
             next.limits(),
             size(present.used_bytes)
+        ));
+    }
+    (overflows && after.shards > view.shards).then(|| {
+        format!(
+            "The shards of {name} divide its history of {} among them, so a busy one may erase its older changes for \
+             good. A larger --history-size keeps them.",
+            size(next.size_bytes)
         )
     })
 }

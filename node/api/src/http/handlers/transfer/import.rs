@@ -123,13 +123,15 @@ async fn prepare_step(transfer: &mut Transfer<'_>) -> Result<(ImportResult, Vec<
     let (depth, values) = (transfer.partition_depth().await?, shown_values(transfer.exchange));
     let mut readings = Readings::default();
     loop {
-        let comparison = compare(transfer).await?;
+        let (comparison, keyspace) = (compare(transfer).await?, transfer.exchange.find_keyspace().await?);
         let work = move || {
             let refused = |error| {
                 ProblemDetails::from(error).with_hint(Some("An import that is not atomic writes key by key"))
             };
             let plan = comparison.plan.atomic(&comparison.nodes, depth).map_err(refused)?;
-            Ok((comparison.report(values)?.0, plan.digest(), step::edits_of(&plan)?))
+            let (mut result, _) = comparison.report(values)?;
+            result.notes.extend(keyspace.and_then(|keyspace| plan.history_warning(&keyspace)));
+            Ok((result, plan.digest(), step::edits_of(&plan)?))
         };
         let (result, digest, edits) = transfer.compute(work).await?;
         if readings.are_steady(digest)? {

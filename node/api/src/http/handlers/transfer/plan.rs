@@ -34,6 +34,9 @@ pub struct PlanResult {
     changes: Vec<KeyEdit>,
     /// The first 100 of those that are kept.
     left_alone: Vec<KeyName>,
+    /// For people: that the history is too small for these changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
     /// Identifies these changes, for the parameter of this name.
     plan: String,
     /// Of the write. Absent for a dry run, and if there was nothing to change.
@@ -105,8 +108,12 @@ async fn prepare(
             Task::Copy(options) => plan_copy(transfer, options.clone()).await?,
         };
         let (source, values) = (transfer.exchange.key.clone(), shown_values(transfer.exchange));
-        let (result, edits) =
-            transfer.compute(move || Ok((report(&plan, &source, values), step::edits_of(&plan)?))).await?;
+        let keyspace = transfer.exchange.find_keyspace().await?;
+        let work = move || {
+            let warning = keyspace.and_then(|keyspace| plan.history_warning(&keyspace));
+            Ok((PlanResult { warning, ..report(&plan, &source, values) }, step::edits_of(&plan)?))
+        };
+        let (result, edits) = transfer.compute(work).await?;
         if readings.are_steady(result.plan.clone())? {
             return check_plan(transfer.exchange, &result.plan).map(|()| (result, edits));
         }

@@ -86,6 +86,10 @@ pub async fn write(exchange: &Exchange, edits: Vec<v1::Edit>) -> Result<Option<u
         let detail = "another client has written since the keys were read; check the changes again";
         return Err(ProblemDetails::from(Code::CasMismatch).because(detail).at(&done.key));
     }
+    if done.code() == Code::UnderTempDir {
+        let detail = "the key is below a temporary directory or a lock; choose permanent keys";
+        return Err(ProblemDetails::from(done.code()).because(detail).at(&done.key));
+    }
     accepted(done.code(), &done.key).map(|()| Some(done.index))
 }
 
