@@ -3,7 +3,7 @@
 mod dial;
 mod renewal;
 
-use crate::connection::{ClusterId, Connection};
+use crate::connection::{ClusterId, Connection, Hooks};
 use crate::credentials::Keyring;
 use crate::error::Error;
 use crate::v1::admin_client::AdminClient;
@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -30,6 +31,9 @@ const TRANSFER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The answer to a frame of reads can contain many large values.
 const REPLY_BYTES_MAX: usize = 1 << 30;
 
+/// So often, a client that has met only empty nodes connects anew.
+const REDIALS_MAX: u32 = 5;
+
 /// `host:port` of a node's client listener.
 pub(crate) type Address = Arc<str>;
 
@@ -42,6 +46,7 @@ pub(crate) struct Reach {
     pub is_tls: bool,
     /// See [`Connection::label`].
     pub label: Arc<http::HeaderMap>,
+    pub hooks: Arc<Hooks>,
 }
 
 /// The connections of one client.
@@ -50,6 +55,7 @@ pub(crate) struct Channels {
     cluster: ClusterId,
     connect_timeout: Duration,
     reach: Reach,
+    redials: AtomicU32,
 }
 
 struct Open {
@@ -63,7 +69,7 @@ struct Open {
 
 impl Channels {
     pub fn new(cluster: ClusterId, connect_timeout: Duration, reach: Reach) -> Channels {
-        Channels { open: Mutex::default(), cluster, connect_timeout, reach }
+        Channels { open: Mutex::default(), cluster, connect_timeout, reach, redials: AtomicU32::new(0) }
     }
 
     /// The connection to an address. It connects with the first request, and again after a failure.
@@ -123,6 +129,20 @@ impl Channels {
         self.cluster.is_met()
     }
 
+    /// Drops the connections to names while no node of a cluster has answered, because a name may stand for other nodes
+    /// too. Returns whether that is worth another attempt.
+    pub fn redial(&self) -> bool {
+        let is_name = |address: &Address| host(address).parse::<IpAddr>().is_err();
+        let mut open = self.open.lock();
+        let may_help = !self.has_met_cluster()
+            && open.keys().any(is_name)
+            && self.redials.fetch_add(1, Ordering::Relaxed) < REDIALS_MAX;
+        if may_help {
+            open.retain(|address, _| !is_name(address));
+        }
+        may_help
+    }
+
     pub fn credentials(&self) -> Arc<Credentials> {
         self.reach.keyring.current()
     }
@@ -140,6 +160,7 @@ impl Channels {
                 cluster,
                 keyring,
                 label: self.reach.label.clone(),
+                hooks: self.reach.hooks.clone(),
                 replaced: CancellationToken::new(),
             },
             since: Instant::now(),
@@ -172,10 +193,14 @@ impl Channels {
         } else if self.reach.keyring.current().authorization().is_some() {
             self.check_private(address)?;
         }
-        Ok(endpoint
+        let endpoint = endpoint
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_frame_size(HTTP2_FRAME_BYTES_MAX))
+            .max_frame_size(HTTP2_FRAME_BYTES_MAX);
+        Ok(match &self.reach.hooks.channel {
+            Some(configure) => configure(endpoint),
+            None => endpoint,
+        })
     }
 }
 

@@ -1,10 +1,12 @@
 //! The client and its options.
 
+mod environment;
 pub(crate) mod links;
 
 use crate::admin::Admin;
 use crate::channel::{Address, Reach, is_tls, parse_address};
-use crate::credentials::{Keyring, Source};
+use crate::connection::Hooks;
+use crate::credentials::{Keyring, Origin, Secrets, Source};
 use crate::dispatch::numbering::Identity;
 use crate::dispatch::{Handle, Options, Shared};
 use crate::error::Error;
@@ -20,6 +22,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
+use tonic::metadata::MetadataMap;
+use tonic::transport::Endpoint;
 
 /// A connection to a DtKV cluster.
 ///
@@ -97,6 +101,7 @@ pub struct ClientBuilder {
     options: Options,
     maps_id: bool,
     label: String,
+    hooks: Hooks,
 }
 
 impl Default for ClientBuilder {
@@ -104,6 +109,7 @@ impl Default for ClientBuilder {
         ClientBuilder {
             maps_id: true,
             label: String::new(),
+            hooks: Hooks::default(),
             options: Options {
                 request_timeout: Duration::from_secs(5),
                 connect_timeout: Duration::from_secs(5),
@@ -249,11 +255,44 @@ impl ClientBuilder {
     /// without a failed call.
     #[must_use]
     pub fn credentials(mut self, directory: impl Into<PathBuf>) -> ClientBuilder {
-        self.options.credentials = Source::Directory(directory.into());
+        self.options.credentials = Source::Changing(Origin::Directory(directory.into()));
         self
     }
 
-    /// How often the directory of credentials is read again: every 10 s by default, at most every 10 ms.
+    /// Takes the credentials from a function instead of a directory, for example from a vault. It is called when the client
+    /// connects, and then on another thread at the [interval](ClientBuilder::credentials_interval). If it fails later, the
+    /// client keeps the credentials that it has.
+    #[must_use]
+    pub fn secrets(
+        mut self,
+        read: impl Fn() -> Result<Secrets, Box<dyn std::error::Error + Send + Sync>> + Send + Sync + 'static,
+    ) -> ClientBuilder {
+        self.options.credentials = Source::Changing(Origin::Program(Arc::new(read)));
+        self
+    }
+
+    /// Adds a function that gets the path and the metadata of each gRPC call, for example to add a header for a proxy. Most
+    /// operations share one long call to each node, so it does not see those one by one.
+    #[must_use]
+    pub fn interceptor(
+        mut self,
+        intercept: impl Fn(&str, &mut MetadataMap) + Send + Sync + 'static,
+    ) -> ClientBuilder {
+        self.hooks.interceptors.push(Arc::new(intercept));
+        self
+    }
+
+    /// Sets options of tonic's channels, such as their windows. The client keeps its own sockets, TLS and pings.
+    #[must_use]
+    pub fn channel(
+        mut self,
+        configure: impl Fn(Endpoint) -> Endpoint + Send + Sync + 'static,
+    ) -> ClientBuilder {
+        self.hooks.channel = Some(Arc::new(configure));
+        self
+    }
+
+    /// How often the credentials are read again: every 10 s by default, at most every 10 ms.
     #[must_use]
     pub fn credentials_interval(mut self, interval: Duration) -> ClientBuilder {
         self.options.credentials_interval = interval.max(Duration::from_millis(10));
@@ -320,7 +359,8 @@ impl ClientBuilder {
         {
             self.options.identity.client_id = owner::bind(&identity, self.options.identity.client_id);
         }
-        let reach = Reach { address_map, keyring, is_tls, label: Arc::new(label::metadata(&self.label)) };
+        let (label, hooks) = (Arc::new(label::metadata(&self.label)), Arc::new(self.hooks));
+        let reach = Reach { address_map, keyring, is_tls, label, hooks };
         Ok(Client { handle: Handle::start(self.options, addresses, reach) })
     }
 }

@@ -14,7 +14,8 @@ use std::task::{Context, Poll};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
-use tonic::transport::{Channel, Error};
+use tonic::metadata::MetadataMap;
+use tonic::transport::{Channel, Endpoint, Error};
 use tower::Service;
 
 /// The cluster of all connections of a client: the one that the user has set, or that of the first response.
@@ -71,6 +72,31 @@ fn refusal(theirs: &HeaderValue, ours: &HeaderValue) -> Status {
     )
 }
 
+type Interceptor = Arc<dyn Fn(&str, &mut MetadataMap) + Send + Sync>;
+
+/// What a program does to each request and each channel.
+#[derive(Clone, Default)]
+pub(crate) struct Hooks {
+    pub interceptors: Vec<Interceptor>,
+    pub channel: Option<Arc<dyn Fn(Endpoint) -> Endpoint + Send + Sync>>,
+}
+
+impl Hooks {
+    fn intercept(&self, request: &mut Request<Body>) {
+        for interceptor in &self.interceptors {
+            let mut metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
+            interceptor(request.uri().path(), &mut metadata);
+            *request.headers_mut() = metadata.into_headers();
+        }
+    }
+}
+
+impl std::fmt::Debug for Hooks {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Hooks").finish_non_exhaustive()
+    }
+}
+
 /// A connection that adds the client's cluster id to every request. The node decides whether it accepts the id, because
 /// a restored cluster can serve the clients of its predecessor.
 #[derive(Clone)]
@@ -80,6 +106,7 @@ pub(crate) struct Connection {
     pub keyring: Arc<Keyring>,
     /// The metadata for the label of what this client owns.
     pub label: Arc<http::HeaderMap>,
+    pub hooks: Arc<Hooks>,
     /// Cancelled when a newer connection has replaced this one. Streams then move there.
     pub replaced: CancellationToken,
 }
@@ -94,6 +121,8 @@ impl Service<Request<Body>> for Connection {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        // First, so that an interceptor neither sees the token nor changes what the client relies on.
+        self.hooks.intercept(&mut request);
         // This client finds leaders itself, except on a detour. It says so, because a proxy may replace its user agent.
         request.headers_mut().entry(FORWARD).or_insert(HeaderValue::from_static(FORWARD_OFF));
         request.headers_mut().insert(ERRORS, HeaderValue::from_static(ERRORS_STATUS));

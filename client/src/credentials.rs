@@ -3,44 +3,114 @@
 use crate::error::Error;
 use dtkv_credentials::{Credentials, Files, Problem};
 use parking_lot::RwLock;
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tower::BoxError;
 
 /// Names the directory if the program does not.
 const VARIABLE: &str = "DTKV_CREDENTIALS";
 /// Used if it exists and no other is named, so that a pod needs only a volume.
 const DEFAULT_DIRECTORY: &str = "/var/run/secrets/dtkv";
 
+/// What a directory of credentials would contain, for [`ClientBuilder::secrets`](crate::ClientBuilder::secrets). Its
+/// `Debug` output names only the parts that it has.
+#[derive(Clone, Debug, Default)]
+pub struct Secrets(Files);
+
+impl Secrets {
+    /// Sets the authorities that nodes are checked against, in PEM. The client then speaks TLS.
+    #[must_use]
+    pub fn ca(self, pem: &str) -> Secrets {
+        Secrets(Files { ca: Some(ascii(pem)), ..self.0 })
+    }
+
+    /// Sets the client's certificate and its private key, both in PEM.
+    #[must_use]
+    pub fn certificate(self, pem: &str, key: &str) -> Secrets {
+        Secrets(Files { certificate: Some(ascii(pem)), key: Some(ascii(key)), ..self.0 })
+    }
+
+    /// Sets the token.
+    #[must_use]
+    pub fn token(self, token: &str) -> Secrets {
+        Secrets(Files { token: Some(ascii(token)), ..self.0 })
+    }
+}
+
+/// Drops a byte-order mark, as for files.
+fn ascii(text: &str) -> String {
+    text.chars().filter(char::is_ascii).collect()
+}
+
+/// Where credentials that can change are read.
+#[derive(Clone)]
+pub(crate) enum Origin {
+    Directory(PathBuf),
+    Program(Arc<dyn Fn() -> Result<Secrets, BoxError> + Send + Sync>),
+}
+
+impl Origin {
+    fn read(&self) -> Result<Files, Problem> {
+        let (files, lack) = match self {
+            Origin::Directory(directory) => {
+                (Files::read(directory)?, "the directory has none of ca.crt, tls.crt, tls.key and token")
+            }
+            Origin::Program(secrets) => {
+                let Secrets(files) = secrets().map_err(|error| Problem(error.to_string()))?;
+                (files, "they have no CA, certificate or token")
+            }
+        };
+        if files == Files::default() {
+            return Err(Problem(lack.to_owned()));
+        }
+        Ok(files)
+    }
+
+    fn unusable(&self, problem: &Problem) -> Error {
+        Error::unusable_credentials(format!("the credentials in {self:?} cannot be used: {problem}"))
+    }
+}
+
+impl fmt::Debug for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Origin::Directory(directory) => write!(f, "{}", directory.display()),
+            Origin::Program(_) => f.write_str("memory"),
+        }
+    }
+}
+
 /// Where credentials come from.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Source {
     #[default]
     Environment,
-    Directory(PathBuf),
+    Changing(Origin),
     Fixed(Arc<Credentials>),
 }
 
 /// The newest good credentials.
 #[derive(Default)]
 pub(crate) struct Keyring {
-    directory: Option<PathBuf>,
+    origin: Option<Origin>,
     current: RwLock<Arc<Credentials>>,
 }
 
 impl Keyring {
     pub fn open(source: &Source) -> Result<Keyring, Error> {
-        let directory = match source {
-            Source::Fixed(fixed) => return Ok(Keyring { directory: None, current: fixed.clone().into() }),
-            Source::Directory(directory) => directory.clone(),
+        let origin = match source {
+            Source::Fixed(fixed) => return Ok(Keyring { origin: None, current: fixed.clone().into() }),
+            Source::Changing(origin) => origin.clone(),
             Source::Environment => match std::env::var_os(VARIABLE).filter(|value| !value.is_empty()) {
-                Some(directory) => directory.into(),
-                None if Path::new(DEFAULT_DIRECTORY).is_dir() => DEFAULT_DIRECTORY.into(),
+                Some(directory) => Origin::Directory(directory.into()),
+                None if Path::new(DEFAULT_DIRECTORY).is_dir() => Origin::Directory(DEFAULT_DIRECTORY.into()),
                 None => return Ok(Keyring::default()),
             },
         };
-        let loaded = read(&directory).and_then(Credentials::for_client);
-        let loaded = loaded.map_err(|problem| unusable(&directory, &problem))?;
-        Ok(Keyring { directory: Some(directory), current: Arc::new(loaded).into() })
+        let loaded = origin.read().and_then(Credentials::for_client);
+        let loaded = loaded.map_err(|problem| origin.unusable(&problem))?;
+        Ok(Keyring { origin: Some(origin), current: Arc::new(loaded).into() })
     }
 
     pub fn current(&self) -> Arc<Credentials> {
@@ -48,13 +118,13 @@ impl Keyring {
     }
 
     pub fn can_change(&self) -> bool {
-        self.directory.is_some()
+        self.origin.is_some()
     }
 
-    /// Reads the directory again, which blocks. After an error, the credentials stay as they were.
+    /// Reads them again, which blocks. After an error, the credentials stay as they were.
     pub fn reload(&self) -> Result<(), Error> {
-        let Some(directory) = &self.directory else { return Ok(()) };
-        self.take(read(directory)).map_err(|problem| unusable(directory, &problem))
+        let Some(origin) = &self.origin else { return Ok(()) };
+        self.take(origin.read()).map_err(|problem| origin.unusable(&problem))
     }
 
     fn take(&self, files: Result<Files, Problem>) -> Result<(), Problem> {
@@ -76,21 +146,6 @@ impl Keyring {
     }
 }
 
-fn read(directory: &Path) -> Result<Files, Problem> {
-    let files = Files::read(directory)?;
-    if files == Files::default() {
-        return Err(Problem("the directory has none of ca.crt, tls.crt, tls.key and token".to_owned()));
-    }
-    Ok(files)
-}
-
-fn unusable(directory: &Path, problem: &Problem) -> Error {
-    Error::unusable_credentials(format!(
-        "the credentials in {} cannot be used: {problem}",
-        directory.display()
-    ))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -109,5 +164,24 @@ mod tests {
         let second = files(generate("a").unwrap());
         keyring.take(Ok(second.clone())).unwrap();
         assert_eq!(*keyring.current().files(), second);
+    }
+
+    #[test]
+    fn secrets_from_memory_are_renewed_and_outlive_a_failure() {
+        let token = Arc::new(RwLock::new(generate("a").ok()));
+        let stored = token.clone();
+        let read = move || -> Result<Secrets, BoxError> {
+            let token = stored.read().clone().ok_or("the vault is sealed")?;
+            Ok(Secrets::default().token(&format!("\u{feff}{token}")))
+        };
+        let keyring = Keyring::open(&Source::Changing(Origin::Program(Arc::new(read)))).unwrap();
+        let second = generate("a").ok();
+        token.write().clone_from(&second);
+        keyring.reload().unwrap();
+        *token.write() = None;
+        assert!(
+            keyring.reload().unwrap_err().message().contains("in memory cannot be used: the vault is sealed")
+        );
+        assert_eq!(keyring.current().files().token, second);
     }
 }

@@ -263,6 +263,7 @@ pub use answer::{
 #[doc(hidden)]
 pub use client::links::HttpLink;
 pub use client::{Client, ClientBuilder};
+pub use credentials::Secrets;
 pub use group::Group;
 pub use lock::{AutoRenewalLock, Leadership, Lock, LockState};
 pub use temp::keep_alive::{KeepAlive, KeepAliveStatus};

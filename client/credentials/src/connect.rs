@@ -2,8 +2,8 @@
 
 use crate::Socket;
 use crate::flaw::Flaw;
+use dtkv_host::network::open_tcp;
 use http::Uri;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 use tokio::io::AsyncBufReadExt;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tower::{BoxError, Service, ServiceExt};
+use tower::{BoxError, Service};
 
 /// What a node that requires TLS sends to callers in plaintext, in its GOAWAY.
 pub const WANTS_TLS: &str =
@@ -60,9 +60,7 @@ impl Connector {
     async fn connect(self, address: Uri) -> Result<TokioIo<TlsStream<Socket>>, BoxError> {
         let config = (self.config)().ok_or("there is no ca.crt to check the node's certificate with")?;
         let name = ServerName::try_from(self.name)?;
-        let mut tcp = HttpConnector::new();
-        tcp.set_nodelay(true);
-        let socket = tcp.oneshot(address).await?.into_inner();
+        let socket = open_tcp(address, None).await?;
         let mut stream =
             TlsConnector::from(config).connect(name, Socket::from(socket)).await.map_err(in_handshake)?;
         // In TLS 1.3, only the node's first data shows that it has accepted our certificate. Until then no request may

@@ -3,7 +3,9 @@
 use crate::{is_simulated, simulation};
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::{GaiResolver, Name};
 use hyper_util::rt::TokioIo;
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -127,14 +129,52 @@ pub async fn open_within(uri: Uri, timeout: Option<Duration>) -> Result<Box<dyn 
     if is_simulated() {
         return Ok(dial(uri).await?.into_inner());
     }
-    let mut tcp = HttpConnector::new();
+    Ok(Box::new(open_tcp(uri, timeout).await?))
+}
+
+/// Like [`open_within`], but never simulated.
+///
+/// # Errors
+/// When the address cannot be reached in time.
+pub async fn open_tcp(uri: Uri, timeout: Option<Duration>) -> Result<TcpStream, BoxError> {
+    let mut tcp = HttpConnector::new_with_resolver(service_fn(resolve));
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(timeout);
-    Ok(Box::new(tcp.oneshot(uri).await?.into_inner()))
+    Ok(tcp.oneshot(uri).await?.into_inner())
+}
+
+/// Begins at a random address, so that a node that accepts connections and then hangs does not get all of them.
+async fn resolve(name: Name) -> io::Result<std::vec::IntoIter<SocketAddr>> {
+    let mut addresses = Vec::from_iter(GaiResolver::new().oneshot(name).await?);
+    shuffle(&mut addresses);
+    Ok(addresses.into_iter())
+}
+
+/// The family that the system prefers stays in front.
+fn shuffle(addresses: &mut [SocketAddr]) {
+    let (prefers_ipv4, random) = (addresses.first().is_some_and(SocketAddr::is_ipv4), RandomState::new());
+    addresses.sort_by_key(|address| (address.is_ipv4() != prefers_ipv4, random.hash_one(address)));
 }
 
 async fn dial(uri: Uri) -> io::Result<TokioIo<Box<dyn Duplex>>> {
     let address = uri.authority().ok_or(io::ErrorKind::InvalidInput)?.as_str();
     let connecting = simulation().ok_or(io::ErrorKind::Unsupported)?.connect(address);
     connecting.await.map(TokioIo::new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_address_of_the_preferred_family_comes_first_at_times() {
+        let all = ["127.0.0.1:1", "[::1]:1", "127.0.0.2:1"].map(|text| text.parse::<SocketAddr>().unwrap());
+        let first = |_| {
+            let mut addresses = all;
+            shuffle(&mut addresses);
+            addresses[0]
+        };
+        assert_eq!(BTreeSet::from_iter((0..100).map(first)), BTreeSet::from([all[0], all[2]]));
+    }
 }

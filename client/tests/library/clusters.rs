@@ -1,4 +1,4 @@
-//! Nodes of another cluster that take over an address.
+//! Addresses that lead to nodes of another cluster, or of none.
 
 use crate::until;
 use dtkv_client::v1::failure::Reason;
@@ -6,6 +6,7 @@ use dtkv_client::{Change, Client, Consistency, Error, ErrorKind, ListOptions};
 use dtkv_fake_node::{FakeNode, World};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const HOLD: Duration = Duration::from_secs(60);
@@ -131,4 +132,39 @@ async fn endpoints_of_different_clusters_are_refused_unless_one_is_chosen() {
     assert_eq!(one[0].seen().len(), 1);
     assert_nothing_arrived(&other[0]);
     assert_mismatch(Client::builder().cluster_id("a").connect([other[0].address.as_str()]).await);
+}
+
+#[tokio::test]
+async fn a_name_that_first_leads_to_an_empty_node_is_tried_again() {
+    let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
+    let balancer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let name = format!("localhost:{}", balancer.local_addr().unwrap().port());
+    let targets = [&empty[0], &empty[0], &members[0]].map(|node| node.address.clone());
+    tokio::spawn(async move {
+        for target in targets {
+            let (mut caller, _) = balancer.accept().await.unwrap();
+            let mut node = tokio::net::TcpStream::connect(target).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut caller, &mut node).await });
+        }
+    });
+    let client = Client::connect([name]).await.unwrap();
+    client.group(1).put("a", "1").await.unwrap();
+}
+
+#[tokio::test]
+async fn an_interceptor_changes_the_metadata_of_calls_on_the_configured_channel() {
+    let (_, nodes) = cluster("a", 1);
+    let is_configured = Arc::new(AtomicBool::new(false));
+    let seen = is_configured.clone();
+    let builder = Client::builder().channel(move |endpoint| {
+        seen.store(true, Ordering::Relaxed);
+        endpoint
+    });
+    // The node refuses a client that names another cluster.
+    let builder = builder.interceptor(|path, metadata| {
+        assert!(path.starts_with("/dtkv.v1."), "{path}");
+        metadata.insert(dtkv_client::cluster_id::METADATA, "b".parse().unwrap());
+    });
+    let error = builder.connect([&nodes[0].address]).await.unwrap_err();
+    assert_eq!((error.reason(), is_configured.load(Ordering::Relaxed)), (Reason::ClusterMismatch, true));
 }

@@ -31,8 +31,10 @@ pub async fn create_cluster(managed: &Managed) -> Result<()> {
 pub async fn a_pod_needs_only_the_config_map(managed: &Managed) -> Result<()> {
     let namespace = &managed.namespace;
     let data = namespace.get::<ConfigMap>("config-dtkv").await?.data.unwrap_or_default();
-    for variable in ["DTKV_ENDPOINTS", "DTKV_KEYSPACE"] {
-        ensure!(README.contains(&format!("env::var({variable:?})")), "the program does not read {variable}");
+    for (variable, reader) in
+        [("DTKV_ENDPOINTS", "Client::from_env()"), ("DTKV_KEYSPACE", "var(\"DTKV_KEYSPACE\")")]
+    {
+        ensure!(README.contains(reader), "the program does not read {variable}");
         ensure!(data.contains_key(variable), "no {variable} in {data:?}");
     }
 
