@@ -22,6 +22,7 @@ const (
 	// The first attempt gets a third of the call's time, within these bounds.
 	attemptMin, attemptMax = 500 * time.Millisecond, 3 * time.Second
 	firstResponseTimeout   = 5 * time.Second
+	doublingsMax           = 3
 	requestBytesMax        = 5 << 20
 	// After a timeout, attempts get a second for so many bytes. That leaves room at 1 Mbit/s.
 	requestBytesPerSecond = 80_000
@@ -152,11 +153,17 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 	return e
 }
 
+// patience counts the streams in a row that have fallen silent. On a narrow link, a large response looks like silence,
+// so each of them doubles the time that the next one gets.
+type patience int
+
+func (p patience) stretch(limit time.Duration) time.Duration { return limit << min(p, doublingsMax) }
+
 // stream passes the responses of one stream to handle. It returns nil when handle returns false.
 func stream[R any, P interface {
 	*R
 	GetProgressIntervalMs() uint32
-}](ctx context.Context, r route, o op, method string, request any, handle func(P) bool) error {
+}](ctx context.Context, r route, o op, method string, request any, p *patience, handle func(P) bool) error {
 	ls := r.client.links
 	// The node does not get the caller's deadline, because it would report it as a failure.
 	l, streamCtx, err := ls.acquire(context.WithoutCancel(ctx), 1, r.headers())
@@ -166,7 +173,7 @@ func stream[R any, P interface {
 	defer ls.release(l, 1)
 	streamCtx, cancel := until(streamCtx, ctx)
 	defer cancel()
-	silence := time.AfterFunc(firstResponseTimeout, cancel)
+	silence := time.AfterFunc(p.stretch(firstResponseTimeout), cancel)
 	defer silence.Stop()
 	s, err := l.conn.NewStream(streamCtx, &grpc.StreamDesc{ServerStreams: true}, method)
 	if err == nil {
@@ -187,7 +194,7 @@ func stream[R any, P interface {
 		if !handle(response) {
 			return nil
 		}
-		silence.Reset(2*time.Duration(response.GetProgressIntervalMs())*time.Millisecond + time.Second)
+		silence.Reset(p.stretch(2*time.Duration(response.GetProgressIntervalMs())*time.Millisecond + time.Second))
 	}
 	if ctx.Err() != nil {
 		if !opened {
@@ -197,6 +204,7 @@ func stream[R any, P interface {
 	}
 	e := o.failure(err, l.name, false)
 	if streamCtx.Err() != nil {
+		*p++
 		e.Message = "no answer from " + l.name + " in time"
 	}
 	// Whatever ends a stream that has worked may concern only its node. If not, the next one fails at once.

@@ -24,6 +24,7 @@ type watcher struct {
 	store    *Store
 	key      string
 	position position
+	patience patience
 	missing  atomic.Value // []uint32
 
 	// Only caches set these.
@@ -71,7 +72,7 @@ func (w *watcher) run(ctx context.Context, deliver func(update) bool) error {
 					w.position = position{}
 					return false
 				}
-				failures, misses = 0, 0
+				failures, misses, w.patience = 0, 0, 0
 				wanted = deliver(u)
 				return wanted
 			})
@@ -169,7 +170,14 @@ func (w *watcher) follow(ctx context.Context, o op, handle func(update, *pb.Watc
 	if w.position.isAbove() {
 		r.allowsMissing = true
 		request := &pb.WatchKeyspaceRequest{Keys: keys, Cursor: w.position.keyspace}
-		return stream(ctx, r, o, pb.Kv_WatchKeyspace_FullMethodName, request, func(response *pb.WatchKeyspaceResponse) bool {
+		// This stream begins with an empty response, which does not show that the link carries more.
+		skipsFirst := w.patience > 0
+		return stream(ctx, r, o, pb.Kv_WatchKeyspace_FullMethodName, request, &w.patience, func(response *pb.WatchKeyspaceResponse) bool {
+			isSkipped := skipsFirst && len(response.Events) == 0 && response.End == nil
+			skipsFirst = false
+			if isSkipped {
+				return true
+			}
 			u := update{events: eventsOf(response.Events), shard: response.Shard, from: w.position}
 			w.position = position{keyspace: response.Cursor}
 			w.noteMissing(response.MissingShards)
@@ -177,7 +185,7 @@ func (w *watcher) follow(ctx context.Context, o op, handle func(update, *pb.Watc
 		})
 	}
 	request := &pb.WatchEventsRequest{GroupId: r.group, Keys: keys, Cursor: w.position.events}
-	return stream(ctx, r, o, pb.Kv_WatchEvents_FullMethodName, request, func(response *pb.WatchEventsResponse) bool {
+	return stream(ctx, r, o, pb.Kv_WatchEvents_FullMethodName, request, &w.patience, func(response *pb.WatchEventsResponse) bool {
 		u := update{events: eventsOf(response.Events), from: w.position}
 		w.position = position{events: response.Cursor}
 		w.noteMissing(nil)

@@ -285,6 +285,22 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
                 self.assertEqual((cache.connected, cache.problem, cache["a.b"]), (True, None, b"new"))
         self.assertEqual((seen, len(logs.output)), ([(False, "FORBIDDEN", b"old")], 1))
 
+    async def test_a_response_that_takes_longer_than_a_silent_stream_may_arrives(self) -> None:
+        async def slowly() -> pb.WatchEventsResponse:
+            await asyncio.sleep(0.5)
+            event = pb.WatchedEvent(key=b"a.b", value=b"new", kind=pb.EVENT_PUT)
+            return pb.WatchEventsResponse(events=[event])
+
+        async def shorten_the_limit() -> pb.ListResponse:
+            self.enterContext(mock.patch("dtkv._target.ATTEMPT_SECONDS", 0.2))
+            return pb.ListResponse()
+
+        self.answers = [shorten_the_limit, *[slowly] * 10]
+        async with self.store.watch("a") as watch:
+            await watch.next()
+            event = await watch.next()
+        self.assertEqual(getattr(event, "value", None), b"new")
+
     async def test_a_value_that_is_refused_is_not_registered_later(self) -> None:
         self.answers = [
             pb.WriteResponse(),

@@ -28,6 +28,7 @@ Streamed = TypeVar(
 )
 
 ATTEMPT_SECONDS_MIN, ATTEMPT_SECONDS, ATTEMPT_SECONDS_MAX = 0.5, 3.0, 48.0
+PATIENCE_MAX = 8
 # After a timeout, attempts get a second for so many bytes. That leaves room at 1 Mbit/s.
 REQUEST_BYTES_PER_SECOND = 80_000
 # A group forgets an idle client after an hour, and would then apply a retry again.
@@ -50,6 +51,13 @@ def checked_timeout(seconds: float) -> float:
     if not 0 < seconds <= TIMEOUT_SECONDS_MAX:
         raise ValueError(f"a timeout is above 0 and at most {TIMEOUT_SECONDS_MAX} seconds, not {seconds}")
     return seconds
+
+
+@dataclass
+class Patience:
+    """On a narrow link, a large response looks like silence. So the next stream waits twice as long."""
+
+    factor: int = 1
 
 
 @dataclass(frozen=True)
@@ -148,21 +156,24 @@ class Target:
         raise last.as_error(unknown) if last else DidNotHappen("TIMEOUT", "no time was left to send it", True)
 
     async def stream(
-        self, method: str, request: Message, kind: type[Streamed]
+        self, method: str, request: Message, kind: type[Streamed], patience: Patience | None = None
     ) -> AsyncGenerator[Streamed, None]:
         """Opens a watch once. It ends with `FailedAttempt`, also if the node falls silent."""
+        patience = patience or Patience()
         async with self.connection.attempt(ATTEMPT_SECONDS, is_watch=True) as link:
             metadata = (*self.connection.metadata(), *self._metadata(), ("dtkv-missing-shards", "allow"))
             silence = 2 * ATTEMPT_SECONDS
             responses = link.channel.stream(f"/dtkv.v1.Kv/{method}", request, kind, metadata)
             async with aclosing(responses):
                 while True:
+                    silence *= patience.factor
                     try:
                         async with asyncio.timeout(silence):
                             response, headers = await anext(responses)
                     except StopAsyncIteration:
                         raise RpcError("UNAVAILABLE", "the watch has ended early") from None
                     except TimeoutError:
+                        patience.factor = min(2 * patience.factor, PATIENCE_MAX)
                         raise RpcError("UNAVAILABLE", f"the watch was silent for {silence:g} s") from None
                     self.connection.follow_cluster(headers)
                     silence = max(2 * response.progress_interval_ms / 1000, ATTEMPT_SECONDS)

@@ -18,7 +18,7 @@ from dtkv._cursors import Cursor
 from dtkv._errors import DidNotHappen, Error, FailedAttempt
 from dtkv._listing import Listing, read_goal, read_listing
 from dtkv._resource import Resource, Scope
-from dtkv._target import Target, pauses
+from dtkv._target import Patience, Target, pauses
 from dtkv._values import Event, Leader, Resync, encode, to_event
 from dtkv.v1 import kv_pb2 as pb
 
@@ -51,6 +51,7 @@ class Follower(Resource):
         # Empty and None mean "from now on".
         self._cursor = b"" if start is None and target.keyspace else start
         self._backoff, self._misses = pauses(), 0
+        self._patience = Patience()
         self._problem: Error | None = _loading()
         self.missing_shards: tuple[int, ...] = ()
         """The shards whose changes are held up, while those of the others arrive."""
@@ -121,13 +122,20 @@ class Follower(Resource):
         responses: AsyncGenerator[pb.WatchKeyspaceResponse | pb.WatchEventsResponse, None]
         if isinstance(self._cursor, bytes):
             responses = self._target.stream(
-                "WatchKeyspace", pb.WatchKeyspaceRequest(**fields), pb.WatchKeyspaceResponse
+                "WatchKeyspace", pb.WatchKeyspaceRequest(**fields), pb.WatchKeyspaceResponse, self._patience
             )
         else:
             request = pb.WatchEventsRequest(group_id=self._target.group, **fields)
-            responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse)
+            responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse, self._patience)
+        # Above the partitions, the first response is empty, and does not show that the link carries more.
+        skips_first = self._is_ready and isinstance(self._cursor, bytes) and self._patience.factor > 1
         async with aclosing(responses):
             async for response in responses:
+                if skips_first:
+                    skips_first = False
+                    if not response.events and not response.HasField("end"):
+                        continue
+                self._patience.factor = 1
                 shard = 0
                 if isinstance(response, pb.WatchKeyspaceResponse):
                     shard = response.shard

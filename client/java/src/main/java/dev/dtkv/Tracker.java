@@ -19,6 +19,7 @@ final class Tracker implements AutoCloseable {
   private static final int PAGE_BYTES = 1 << 20;
   // More than a node counts for each entry of a page, besides its key and value.
   private static final int NODE_BYTES = 512;
+  private static final int PATIENCE_MAX = 8;
 
   final String key;
   private final AsyncStore store;
@@ -26,6 +27,9 @@ final class Tracker implements AutoCloseable {
   // Empty while a listing is needed.
   private Optional<Cursor> cursor = Optional.empty();
   private long silenceMax = 10_000;
+  // On a narrow link, a large response looks like silence. So after that, the next stream waits twice as long.
+  private int patience = 1;
+  private boolean skipsFirst;
   private long pause;
   private int failures;
   private int misses;
@@ -90,8 +94,15 @@ final class Tracker implements AutoCloseable {
 
   private Update.Events receive(long deadline) {
     var stream = open();
-    long until = Math.min(deadline, Tasks.now() + silenceMax);
+    long until = Math.min(deadline, Tasks.now() + patience * silenceMax);
     var update = stream.poll(until).orElseThrow(() -> abandon(stream, until == deadline));
+    if (skipsFirst) {
+      skipsFirst = false;
+      if (update.events().isEmpty() && update.cursor().isPresent()) {
+        return receive(deadline);
+      }
+    }
+    patience = 1;
     failures = 0;
     misses = 0;
     if (!update.missing().isEmpty() && !update.missing().equals(missing)) {
@@ -107,6 +118,9 @@ final class Tracker implements AutoCloseable {
     boolean isEvidence = !isClosed && (stream.attempt.ended.isDone() || !wasCutShort);
     var failure = stream.attempt.ended.getNow(
         Failure.newBuilder().setReason(Reason.TIMEOUT).setMessage("the stream is silent").build());
+    if (!wasCutShort && !stream.attempt.ended.isDone()) {
+      patience = Math.min(2 * patience, PATIENCE_MAX);
+    }
     closeFeed();
     if (isEvidence && (Attempt.isTransient(failure.getReason()) || Attempt.blamesNode(failure.getReason()))) {
       stream.attempt.leaveNode(failure);
@@ -188,6 +202,8 @@ final class Tracker implements AutoCloseable {
     }
     if (feed == null) {
       feed = cursor.orElseThrow().open(target, key);
+      // Above the partitions, a stream begins with an empty response, which does not show that the link carries more.
+      skipsFirst = patience > 1 && !(cursor.orElseThrow() instanceof Cursor.InPartition);
     }
     return feed;
   }
