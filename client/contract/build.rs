@@ -19,6 +19,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .message_attribute(".dtkv.v1.NodeHealth", "#[derive(Eq, Hash)]")
         .message_attribute(".dtkv.v1.NodeLoad", "#[derive(Eq, Hash)]")
         .compile_fds(descriptors)?;
-    println!("cargo:rerun-if-changed=proto");
+    // Not the committed descriptor beside them, which would rebuild every crate.
+    println!("cargo:rerun-if-changed=proto/dtkv");
     Ok(())
 }
