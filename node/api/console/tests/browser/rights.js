@@ -104,6 +104,7 @@ test("only a rule that names a keyspace opens it", async (page) => {
   await save(page);
   assert.equal(await page.getByRole("treeitem").count(), 1);
   await open(page, `token=${encodeURIComponent(setting("DTKV_ADMIN_TOKEN"))}`);
+  await sees(page.getByRole("banner"), "token:admin");
   await open(page, "/keys/@carts/cart.alice");
   await sees(region(page, "Chosen key"), "You may not read this key");
 });
