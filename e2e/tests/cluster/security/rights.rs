@@ -72,7 +72,7 @@ async fn forbidden(
     Ok([forbidden, all])
 }
 
-/// The path of every call of the contract, and whether it is a change through `Admin`. Nearly all of those have an epoch.
+/// The path of every call of the contract, and whether it needs the right to operate. Nearly all of those have an epoch.
 fn paths() -> Result<Vec<(String, bool)>> {
     let mut paths = Vec::new();
     for file in FileDescriptorSet::decode(DESCRIPTOR)?.file {
@@ -80,9 +80,15 @@ fn paths() -> Result<Vec<(String, bool)>> {
             let request =
                 file.message_type.iter().find(|m| method.input_type() == format!(".dtkv.v1.{}", m.name()));
             let has_epoch = request.context("a request")?.field.iter().any(|field| field.name() == "epoch");
-            let is_for_people =
-                ["RepairReplica", "RemoveSetAside", "RestoreGroup", "SetRestoreState", "RecordRestore"]
-                    .contains(&method.name());
+            let is_for_people = [
+                "RepairReplica",
+                "RemoveSetAside",
+                "RestoreGroup",
+                "SetRestoreState",
+                "RecordRestore",
+                "ForgetHistory",
+            ]
+            .contains(&method.name());
             paths
                 .push((format!("/dtkv.v1.{}/{}", service.name(), method.name()), has_epoch || is_for_people));
         }
@@ -104,8 +110,8 @@ async fn every_call_through_every_node_is_held_against_key_guard_and_owner() -> 
         let kv = &mut kv(&cluster, node, "cart").await?;
         let [none, all] = forbidden(kv, "cart.b", "cart.lock", "token:cart").await?;
         ensure!(none.is_empty(), "{none:?}");
-        // All but the packed streams and WatchKeyspace.
-        ensure!(all.len() + 3 == paths()?.iter().filter(|(path, _)| path.contains(".Kv/")).count());
+        // All but the packed streams, WatchKeyspace, and the six calls whose rights `history::calls` tests.
+        ensure!(all.len() + 9 == paths()?.iter().filter(|(path, _)| path.contains(".Kv/")).count());
         for (key, lock, owner, expected) in [
             ("carts", "cart.lock", "token:cart", [&all[..11], &all[14..]].concat()),
             ("cart.b", "lock", "token:cart", all[..10].to_vec()),
