@@ -14,7 +14,7 @@
     <dependency>
       <groupId>dev.dtkv</groupId>
       <artifactId>dtkv-client</artifactId>
-      <version>0.24.0</version>
+      <version>0.25.0</version>
     </dependency>
   </dependencies>
 
