@@ -2,6 +2,7 @@
 # The tools for the console in node/api/console. They live in ~/.cache/dtkv/console, so the clone needs no node_modules.
 #   e2e/tools/console.sh            installs what the tests named `console` need: Node.js, Chromium and the npm packages
 #   e2e/tools/console.sh --check    checks types, lints and formatting, and runs the unit tests; needs no Chromium
+#                                   It also checks the example for Node.js, and so does --format.
 #   e2e/tools/console.sh --format   formats the source and the tests
 #   e2e/tools/console.sh --load-time HOST:PORT   measures how fast the console of a plaintext node loads at 100 ms of latency
 . "$(dirname "$(realpath "$0")")/setup.sh"
@@ -9,6 +10,7 @@
 cache=$(tool_cache)/console
 tools=$cache/node_modules/.bin
 node_version_min=20
+example=$PWD/client/examples/nodejs
 
 install_programs() {
   local packages=()
@@ -38,6 +40,7 @@ check_types() (
   copy=$(mktemp -d "$cache/check-XXXXXX")
   trap 'rm -rf "$copy"' EXIT
   cp -r src tests tsconfig.json "$copy"
+  cp "$example"/*.mjs "$copy/tests"
   cd "$copy" && "$tools/tsc"
 )
 
@@ -48,10 +51,10 @@ case ${1:-} in
   "") ;;
   --check)
     check_types
-    "$tools/biome" ci --error-on-warnings
+    "$tools/biome" ci --error-on-warnings --config-path=. . "$example"
     node --test --test-reporter=spec tests/unit/*.test.js
     ;;
-  --format) "$tools/biome" check --write ;;
+  --format) "$tools/biome" check --write --config-path=. . "$example" ;;
   --load-time) node tests/load-time.js "${2:?give the client address of a node, like 127.0.0.1:9332}" ;;
   *) stop "e2e/tools/console.sh has no option $1" "the head of e2e/tools/console.sh lists the options" ;;
 esac
