@@ -37,6 +37,10 @@ impl Blob {
         Ok(Blob::new(serde_json::to_vec(value)?))
     }
 
+    fn path(&self) -> String {
+        format!("blobs/{}", self.digest.replace(':', "/"))
+    }
+
     fn descriptor(&self, media_type: &str) -> Value {
         json!({ "mediaType": media_type, "digest": self.digest, "size": self.bytes.len() })
     }
@@ -88,13 +92,16 @@ pub fn write_archive(image: &Image, compression: Compression, path: &Path) -> Re
     // The OCI specification defines the first annotation; containerd reads the full name from the second.
     entry["annotations"] = json!({ "org.opencontainers.image.ref.name": image.reference, "io.containerd.image.name": image.reference });
     let index = json!({ "schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": [entry] });
-    write(path, &index, &[&config, &layer, &manifest])
+    // Without the image store of containerd, `docker load` reads only this list.
+    let for_docker =
+        json!([{ "Config": config.path(), "RepoTags": [image.reference], "Layers": [layer.path()] }]);
+    write(path, &index, &for_docker, &[&config, &layer, &manifest])
         .with_context(|| format!("write {}", path.display()))?;
     Ok(manifest.digest)
 }
 
 /// Creates the file atomically: it appears under its name only when it is complete.
-fn write(path: &Path, index: &Value, blobs: &[&Blob]) -> Result<()> {
+fn write(path: &Path, index: &Value, for_docker: &Value, blobs: &[&Blob]) -> Result<()> {
     let directory = path.parent().context("no directory")?;
     std::fs::create_dir_all(directory)?;
     let file = tempfile::NamedTempFile::new_in(directory)?;
@@ -108,8 +115,9 @@ fn write(path: &Path, index: &Value, blobs: &[&Blob]) -> Result<()> {
     };
     add("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)?;
     add("index.json", &serde_json::to_vec(index)?)?;
+    add("manifest.json", &serde_json::to_vec(for_docker)?)?;
     for blob in blobs {
-        add(&format!("blobs/{}", blob.digest.replace(':', "/")), &blob.bytes)?;
+        add(&blob.path(), &blob.bytes)?;
     }
     let file = tar.into_inner()?.persist(path)?;
     file.set_permissions(Permissions::from_mode(0o644))?;
@@ -192,5 +200,19 @@ mod tests {
         assert_eq!(index["manifests"][0]["digest"], manifest_digest.as_str());
         assert_eq!(config["config"]["User"], "65532:65532");
         assert_eq!(config["rootfs"]["diff_ids"][0], digest(&layer).as_str());
+    }
+
+    #[test]
+    fn the_list_for_docker_names_the_image_and_its_blobs() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("a.tar");
+        write_archive(&image("x"), Compression::fast(), &path).expect("written");
+        let (_, manifest, _, _) = reading::open(&path);
+        let files = reading::files(std::fs::File::open(&path).expect("opened"));
+        let list: Value = serde_json::from_slice(&files["manifest.json"]).expect("json");
+        let digest_of = |name: &Value| digest(&files[name.as_str().expect("a name")]);
+        assert_eq!(list[0]["RepoTags"], json!(["localhost/dtkv/app:1"]));
+        assert_eq!(manifest["config"]["digest"], digest_of(&list[0]["Config"]));
+        assert_eq!(manifest["layers"][0]["digest"], digest_of(&list[0]["Layers"][0]));
     }
 }

@@ -14,3 +14,4 @@ mod sbom;
 pub use archive::{Image, digest, write_archive};
 pub use layer::{Entry, Layer};
 pub use recipe::{BUNDLES_IN_IMAGE, Kind, Recipe, tool_cache};
+pub use sbom::bill_of_programs;

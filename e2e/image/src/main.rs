@@ -2,10 +2,11 @@
 
 use anyhow::Result;
 use clap::Parser;
-use dtkv_image::{Kind, Recipe, tool_cache};
+use dtkv_image::{Kind, Recipe, bill_of_programs, tool_cache};
 use std::path::PathBuf;
 
-/// Build container images as OCI archives for `ctr images import`, `podman load`, `skopeo copy oci-archive:` and kind.
+/// Build container images as OCI archives for `ctr images import`, `docker load`, `podman load`,
+/// `skopeo copy oci-archive:` and kind.
 ///
 /// Builds are reproducible: the same programs and libraries result in the same digest. A CycloneDX bill of materials is
 /// written next to each archive and included in the image.
@@ -13,7 +14,7 @@ use std::path::PathBuf;
 #[command(name = "dtkv-image", version)]
 struct Arguments {
     /// Images to build
-    #[arg(required = true, value_enum)]
+    #[arg(required_unless_present = "bill_of", value_enum)]
     images: Vec<Kind>,
     /// Output directory
     #[arg(short, long, default_value = "images")]
@@ -33,10 +34,18 @@ struct Arguments {
     /// Write only the bills of materials, without shared libraries: for images whose base image lists its own
     #[arg(long)]
     bill_only: bool,
+    /// Build no image, and print the bill of materials of these programs: for archives and packages
+    #[arg(long, value_name = "PROGRAM", num_args = 1.., conflicts_with_all = ["images", "bill_only"])]
+    bill_of: Vec<String>,
 }
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    if !arguments.bill_of.is_empty() {
+        let programs: Vec<&str> = arguments.bill_of.iter().map(String::as_str).collect();
+        println!("{:#}", bill_of_programs(&arguments.tag, &programs)?);
+        return Ok(());
+    }
     let own_directory = || Ok(std::env::current_exe()?.parent().map(PathBuf::from).unwrap_or_default());
     let bin_dir = arguments.bin_dir.map_or_else(own_directory, anyhow::Ok)?;
     let recipe = Recipe {

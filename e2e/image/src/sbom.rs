@@ -29,6 +29,16 @@ pub fn bill(title: &str, version: &str, programs: &[&str], libraries: &[PathBuf]
     }))
 }
 
+/// Returns the bill of materials for programs that are installed without an image, and so without shared libraries.
+///
+/// # Errors
+/// When the workspace has no such program, or cargo fails.
+pub fn bill_of_programs(version: &str, programs: &[&str]) -> Result<Value> {
+    let mut bill = bill("dtkv", version, programs, &[])?;
+    bill["metadata"]["component"]["type"] = json!("application");
+    Ok(bill)
+}
+
 /// A crate that is linked into a program.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Crate {
@@ -192,6 +202,14 @@ mod tests {
         }
         let error = super::bill("x", "1", &["no-such"], &[]).expect_err("no such program");
         assert!(error.to_string().contains("no-such"), "{error}");
+    }
+
+    #[test]
+    fn a_bill_of_programs_names_the_crates_of_each() {
+        let bill = bill_of_programs("1", &["dtkv-node", "kubectl-dtkv"]).expect("a bill");
+        assert_eq!(bill["metadata"]["component"]["type"], "application");
+        let text = bill.to_string();
+        assert!(text.contains("pkg:cargo/rocksdb@") && text.contains("pkg:cargo/kube@"), "{text:.500}");
     }
 
     #[test]
