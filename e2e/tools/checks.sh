@@ -24,6 +24,10 @@ check_scripts() {
 
 check_workflows() { run_linter actionlint 1.7.12 .github/workflows/*.yml; }
 
+compose() { run_linter docker-compose 5.5.1 "$@"; }
+
+check_compose() { compose --file node/docs/compose.yaml config --quiet; }
+
 # Advisories are left out: their database changes daily, and is not in a package registry.
 check_dependencies() { run_linter cargo-deny 0.19.0 --locked --log-level error check bans licenses sources; }
 
