@@ -63,7 +63,7 @@ func (r *Registration) acquire(ctx context.Context) error {
 }
 
 // Set replaces the value, for example with "draining". After a loss, the client registers with the new value, also if
-// Set has failed because of an outage. It keeps the previous one only if the store refuses the new one.
+// Set has failed because of an outage, or with [ErrNotOwner]. It keeps the previous one after other refusals.
 func (r *Registration) Set(ctx context.Context, value []byte) error {
 	// Without an answer of the store, an invalid value would be kept, and then block every later registration.
 	if len(value) > valueBytesMax {

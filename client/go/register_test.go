@@ -49,11 +49,16 @@ func TestRegistrationReturnsWithTheLastValueThatWasNotRefused(t *testing.T) {
 	}
 
 	ctx, cancel := context.WithCancel(t.Context())
-	unanswered := set(ctx, "draining")
+	unanswered := set(ctx, "busy")
 	s.expect("Put", put)
 	cancel()
 	_, err = unanswered()
 	is(t, err, ErrOutcomeUnknown)
+	equal(t, string(*registration.value.Load()), "busy")
+	taken := set(t.Context(), "draining")
+	s.expect("Put", put).answer(&pb.WriteResponse{Code: pb.Code_NOT_OWNER})
+	_, err = taken()
+	is(t, err, ErrNotOwner)
 	refused := set(t.Context(), "larger")
 	s.expect("Put", put).fail(pb.Failure_QUOTA_EXCEEDED, false)
 	_, err = refused()

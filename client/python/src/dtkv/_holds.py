@@ -185,7 +185,7 @@ class Registration(Hold):
         return self.held
 
     async def set(self, value: str | bytes) -> None:
-        """Replaces the value. Unless the store has refused this one, it is also registered after a loss."""
+        """Replaces the value. A loss brings back this one, unless it was refused other than with `Taken`."""
         request = pb.PutRequest()
         request.CopyFrom(self._request)
         request.value = encode(value)

@@ -9,7 +9,7 @@ import dev.dtkv.v1.DropOwnerRequest;
 import dev.dtkv.v1.Failure.Reason;
 import dev.dtkv.v1.Guard;
 import dev.dtkv.v1.KvGrpc;
-import dev.dtkv.v1.PutRequest;
+import dev.dtkv.v1.OwnedResponse;
 import dev.dtkv.v1.Session;
 import dev.dtkv.v1.UpdateLeaseRequest;
 import dev.dtkv.v1.UpdateTtlRequest;
@@ -22,7 +22,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
-import java.util.function.BiFunction;
 import java.util.function.Function;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
@@ -32,7 +31,8 @@ import java.util.stream.Stream;
  * The client id of one registration, or of one request for a lock.
  *
  * <p>An id of its own makes threads exclude each other, and keeps late requests away from later grants. So its requests
- * are harmless to repeat, need no numbers, and take up no session in the store. Only new values are numbered.
+ * are harmless to repeat, need no numbers, and take up no session in the store. Only values and their removal
+ * are numbered.
  */
 final class Owner {
   final String key;
@@ -48,6 +48,7 @@ final class Owner {
   private CompletableFuture<?> claimed = completedFuture(null);
   private CompletableFuture<?> released;
   private Renewal renewal;
+  private volatile boolean hasNumbers;
 
   /** The TTL that a response confirms began no earlier than {@code sentAt}. */
   record Answer<R>(R response, long sentAt) {}
@@ -88,23 +89,23 @@ final class Owner {
 
   /** Puts a temporary value, and returns when its TTL began at the earliest. */
   CompletableFuture<Long> put(Op.Put put, Optional<Guard> guard) {
-    return put(put, guard, (call, request) -> call.writeRepeatable(KvGrpc.getPutMethod(), request.build()));
+    // A retry gets the answer of the first attempt, and does not start the TTL again.
+    return replace(put, guard).thenCompose(sentAt ->
+        Tasks.now() - sentAt <= ttl / 2 ? completedFuture(sentAt) : replace(put, guard).exceptionally(error -> sentAt));
   }
 
-  /** Like {@link #put(Op.Put, Optional)}, but with a number, so that a late copy cannot undo the next value. */
-  CompletableFuture<Long> replace(Op.Put put, Optional<Guard> guard) {
-    return put(put, guard, (call, request) -> call.write(sequences, KvGrpc.getPutMethod(),
-        numbered -> request.setSession(numbered).build(), WriteResponse::getCode, WriteResponse::getLowestSequence));
-  }
-
-  private CompletableFuture<Long> put(
-      Op.Put put, Optional<Guard> guard, BiFunction<Call, PutRequest.Builder, CompletableFuture<WriteResponse>> send) {
+  /** Writes a value once, with a number, so that a late copy cannot undo the next one. Returns when it began. */
+  synchronized CompletableFuture<Long> replace(Op.Put put, Optional<Guard> guard) {
     var request = settings.applyTo(put).getPut().toBuilder()
-        .setGroupId(target.group).setSession(session).setTtlMs(ttl).setCreateParents(true);
+        .setGroupId(target.group).setTtlMs(ttl).setCreateParents(true);
     guard.ifPresent(request::setGuard);
-    return claim(call -> send.apply(call, request), settings.timeout()).thenApply(answer -> {
+    hasNumbers = true;
+    long began = Tasks.now();
+    var sent = claim(call -> call.write(sequences, KvGrpc.getPutMethod(), own -> request.setSession(own).build(),
+        WriteResponse::getCode, WriteResponse::getLowestSequence), settings.timeout());
+    return sent.thenApply(answer -> {
       RefusedException.check(answer.response.getCode(), Keys.decode(request.getKey()), Code.SUCCESS_OVERWRITE);
-      return answer.sentAt;
+      return began;
     });
   }
 
@@ -147,10 +148,9 @@ final class Owner {
     if (released == null) {
       Optional.ofNullable(renewal).ifPresent(current -> current.end(isLoss));
       Stream.of(claim, renewing).filter(Objects::nonNull).forEach(Call::stop);
-      var request = DropOwnerRequest.newBuilder().setGroupId(target.group).setSession(session).build();
       // Waits for the claim that is under way, which could otherwise arrive later.
       released = claimed
-          .thenCompose(over -> call(Math.min(ttl, settings.timeout())).send(KvGrpc.getDropOwnerMethod(), request))
+          .thenCompose(over -> drop())
           .handle((response, error) -> {
             target.client.forget(this);
             if (error != null) {
@@ -160,6 +160,18 @@ final class Owner {
           });
     }
     return released;
+  }
+
+  /** With a number, it also makes the store refuse late copies of the values. */
+  private CompletableFuture<OwnedResponse> drop() {
+    var call = call(Math.min(ttl, settings.timeout()));
+    Function<Session, DropOwnerRequest> request =
+        own -> DropOwnerRequest.newBuilder().setGroupId(target.group).setSession(own).build();
+    if (!hasNumbers) {
+      return call.send(KvGrpc.getDropOwnerMethod(), request.apply(session));
+    }
+    return call.write(
+        sequences, KvGrpc.getDropOwnerMethod(), request, OwnedResponse::getCode, OwnedResponse::getLowestSequence);
   }
 
   /** Ends a failed acquisition. After an interrupt or a close, its node remains until the release succeeds. */

@@ -67,7 +67,7 @@ public final class Registration implements AutoCloseable {
 
   /**
    * Changes the value, for example to "draining". Registrations after a loss use the new one too, even if this call
-   * times out, but not if the store refuses it.
+   * times out or fails with {@code NOT_OWNER}, but not after other refusals.
    */
   public void set(String value) {
     var bytes = ByteString.copyFromUtf8(value);
@@ -84,12 +84,18 @@ public final class Registration implements AutoCloseable {
 
   private CompletableFuture<Long> replace(Op.Put next) {
     return owner.replace(next, owner.settings.guard()).whenComplete((sentAt, error) -> {
-      boolean isRefused =
-          Tasks.unwrap(error) instanceof DidNotHappenException failure && !Attempt.isTransient(failure.reason());
-      if (!isRefused) {
+      if (!isLasting(Tasks.unwrap(error))) {
         put = next;
       }
     });
+  }
+
+  /** Whether the store has refused a value itself, so that waiting would not help. */
+  private static boolean isLasting(Throwable error) {
+    if (error instanceof RefusedException refusal) {
+      return refusal.code() != Code.NOT_OWNER;
+    }
+    return error instanceof DidNotHappenException failure && !Attempt.isTransient(failure.reason());
   }
 
   /** False from a loss until the value is registered again, and after closing. */
