@@ -122,14 +122,15 @@ func (s *Store) Follow(ctx context.Context, key string) iter.Seq2[*Cache, error]
 func (c *Cache) apply(u update) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	isFirstLoad := c.copy.shown == nil
 	if c.copy.apply(u, c.watcher.position) {
 		close(c.changed)
 		c.changed = make(chan struct{})
 	}
-	if c.copy.staged == nil {
+	if c.copy.staged != nil {
+		c.behind = cmp.Or(c.behind, errReloading)
+	} else if isFirstLoad || !u.isEarly {
 		c.behind = nil
-	} else if c.behind == nil {
-		c.behind = errReloading
 	}
 }
 

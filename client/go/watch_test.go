@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
 )
@@ -35,6 +36,32 @@ func TestWatchNeverGoesBehindItsListing(t *testing.T) {
 	seen, err := watched()
 	is(t, err, ErrForbidden)
 	equal(t, seen, "RESYNC 10, PUT 13, RESYNC 20, ")
+}
+
+func TestResponseThatTakesLongerThanASilentStreamMayArrives(t *testing.T) {
+	s, cursor := newScript(t), cursorOf([4]uint64{0, 0, 11, 0})
+	load := background(func() (*Cache, error) { return s.Cache(t.Context(), "a") })
+	s.expect("List", &pb.ListRequest{}).answer(&pb.ListResponse{WatchCursor: cursor})
+	cache, err := load()
+	is(t, err, nil)
+	changed := cache.changed
+	// At first, a stream with this progress interval may be silent for a second.
+	for range doublingsMax + 1 {
+		watch := s.expect("WatchKeyspace", &pb.WatchKeyspaceRequest{})
+		is(t, watch.SendMsg(&pb.WatchKeyspaceResponse{Cursor: cursor, ProgressIntervalMs: 1}), nil)
+		select {
+		case <-watch.Context().Done():
+			continue
+		case <-time.After(1500 * time.Millisecond):
+		}
+		watch.answer(&pb.WatchKeyspaceResponse{Events: move, Cursor: cursor})
+		select {
+		case <-changed:
+			return
+		case <-time.After(time.Second):
+		}
+	}
+	t.Fatal("no stream has waited for the response")
 }
 
 func TestEachEventHasTheCursorAfterIt(t *testing.T) {

@@ -38,6 +38,7 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         self.connections = 0
         self.headers: list[tuple[str, str]] = []
         self.is_silent = asyncio.Event()
+        self.further_responses: asyncio.Queue[pb.WatchKeyspaceResponse] = asyncio.Queue()
         unary, stream = grpc.unary_unary_rpc_method_handler, grpc.unary_stream_rpc_method_handler
         names = (
             "Put",
@@ -52,6 +53,7 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         )
         calls: Any = {name: unary(self.answer, getattr(pb, f"{name}Request").FromString) for name in names}
         calls["WatchEvents"] = stream(self.watch, pb.WatchEventsRequest.FromString)
+        calls["WatchKeyspace"] = stream(self.watch_keyspace, pb.WatchKeyspaceRequest.FromString)
         admin: Any = {"WhoAmI": unary(self.who_am_i), "GetKeyspace": unary(self.keyspace)}
         services = {"dtkv.v1.Kv": calls, "dtkv.v1.Admin": admin}
         self.server = server = grpc.aio.server(
@@ -94,6 +96,11 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
 
     async def watch(self, request: Any, context: Any) -> AsyncIterator[Any]:
         yield await self.answer(request, context)
+
+    async def watch_keyspace(self, request: Any, context: Any) -> AsyncIterator[Any]:
+        yield await self.answer(request, context)
+        while True:
+            yield (await self.further_responses.get()).SerializeToString()
 
     async def test_a_retry_keeps_its_number_owner_and_cluster(self) -> None:
         self.answers = [UNKNOWN, pb.WriteResponse(index=7)]
@@ -284,6 +291,26 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
                 await self.is_silent.wait()
                 self.assertEqual((cache.connected, cache.problem, cache["a.b"]), (True, None, b"new"))
         self.assertEqual((seen, len(logs.output)), ([(False, "FORBIDDEN", b"old")], 1))
+
+    async def test_a_resumed_cache_is_behind_until_all_shards_have_answered(self) -> None:
+        two_shards = bytes.fromhex("0a04 1001 200b 0a06 0801 1001 200b")
+        mark = pb.WatchKeyspaceResponse(cursor=two_shards, progress_interval_ms=60_000)
+        put = pb.WatchedEvent(key=b"a.b", value=b"new", kind=pb.EVENT_PUT)
+        events = pb.WatchKeyspaceResponse(cursor=two_shards, progress_interval_ms=60_000, events=[put])
+        # An old node sends no mark while events keep coming.
+        for last in (mark, events):
+            self.further_responses = asyncio.Queue()
+            self.further_responses.put_nowait(events)
+            self.answers = [
+                pb.ListResponse(watch_cursor=two_shards),
+                pb.Failure(reason="GROUP_NOT_READY"),
+                mark,
+            ]
+            async with asyncio.timeout(60), self.store.cache("a") as cache:
+                await cache._until(lambda: "a.b" in cache)
+                self.assertFalse(cache.connected)
+                self.further_responses.put_nowait(last)
+                await cache._until(lambda: cache.connected)
 
     async def test_a_response_that_takes_longer_than_a_silent_stream_may_arrives(self) -> None:
         async def slowly() -> pb.WatchEventsResponse:

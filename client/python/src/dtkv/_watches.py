@@ -31,6 +31,27 @@ PROGRESS_SECONDS_MAX = 10
 log = logging.getLogger("dtkv")
 
 
+class FirstRound:
+    """Finds out when all shards have answered on a stream above the partitions.
+
+    Its first response comes from none of them. They follow in turn, and then comes a progress mark, which
+    nodes up to 0.24.0 may leave out.
+    """
+
+    _shards = _left = 0
+
+    def is_open_after(self, response: pb.WatchKeyspaceResponse) -> bool:
+        if self._shards and not self._left:
+            return False
+        shards = len(_cursors.positions(response.cursor))
+        if shards != self._shards:
+            # The stream has begun, or a shard has split.
+            self._shards = self._left = shards
+        else:
+            self._left = self._left - 1 if response.events else 0
+        return self._left > 0
+
+
 class Follower(Resource):
     """Delivers every change once, and the whole state whenever changes are no longer in the history."""
 
@@ -53,6 +74,7 @@ class Follower(Resource):
         self._backoff, self._misses = pauses(), 0
         self._patience = Patience()
         self._problem: Error | None = _loading()
+        self._awaits_shards = False
         self.missing_shards: tuple[int, ...] = ()
         """The shards whose changes are held up, while those of the others arrive."""
 
@@ -86,7 +108,7 @@ class Follower(Resource):
             try:
                 if self._needs_state:
                     listing = await read_listing(self._target, self._key, self._keys_only)
-                    self._cursor, self.missing_shards = listing.cursor, ()
+                    self._cursor, self.missing_shards, self._awaits_shards = listing.cursor, (), False
                     await self._on_listing(listing)
                     self._needs_state = False
                 await self._follow()
@@ -129,8 +151,11 @@ class Follower(Resource):
             responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse, self._patience)
         # Above the partitions, the first response is empty, and does not show that the link carries more.
         skips_first = self._is_ready and isinstance(self._cursor, bytes) and self._patience.factor > 1
+        first_round = FirstRound()
         async with aclosing(responses):
             async for response in responses:
+                if isinstance(response, pb.WatchKeyspaceResponse):
+                    self._awaits_shards = first_round.is_open_after(response)
                 if skips_first:
                     skips_first = False
                     if not response.events and not response.HasField("end"):
@@ -156,7 +181,8 @@ class Follower(Resource):
         self.missing_shards = shards
 
     def _publish(self) -> None:
-        self._problem = None
+        if not (self._is_ready and self._awaits_shards):
+            self._problem = None
         if self.missing_shards:
             detail = f"the shards {list(self.missing_shards)} do not answer"
             self._problem = DidNotHappen("GROUP_NOT_READY", detail, True)

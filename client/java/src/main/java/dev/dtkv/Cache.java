@@ -131,7 +131,7 @@ public final class Cache implements Subscription {
       problem = Optional.of("the cache is loading its keys again");
     } else if (!missingShards().isEmpty()) {
       problem = Optional.of("the changes of the shards " + missingShards() + " are held up");
-    } else {
+    } else if (update instanceof Update.State || !tracker.awaitsShards()) {
       problem = Optional.empty();
     }
     if (update instanceof Update.Events && lastWarning.isPresent()) {

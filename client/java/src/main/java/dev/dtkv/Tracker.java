@@ -30,6 +30,7 @@ final class Tracker implements AutoCloseable {
   // On a narrow link, a large response looks like silence. So after that, the next stream waits twice as long.
   private int patience = 1;
   private boolean skipsFirst;
+  private FirstRound firstRound = new FirstRound();
   private long pause;
   private int failures;
   private int misses;
@@ -96,6 +97,7 @@ final class Tracker implements AutoCloseable {
     var stream = open();
     long until = Math.min(deadline, Tasks.now() + patience * silenceMax);
     var update = stream.poll(until).orElseThrow(() -> abandon(stream, until == deadline));
+    firstRound.note(update);
     if (skipsFirst) {
       skipsFirst = false;
       if (update.events().isEmpty() && update.cursor().isPresent()) {
@@ -202,6 +204,7 @@ final class Tracker implements AutoCloseable {
     }
     if (feed == null) {
       feed = cursor.orElseThrow().open(target, key);
+      firstRound = new FirstRound();
       // Above the partitions, a stream begins with an empty response, which does not show that the link carries more.
       skipsFirst = patience > 1 && !(cursor.orElseThrow() instanceof Cursor.InPartition);
     }
@@ -211,6 +214,11 @@ final class Tracker implements AutoCloseable {
   private synchronized void closeFeed() {
     Optional.ofNullable(feed).ifPresent(Feed::close);
     feed = null;
+  }
+
+  /** Whether the first response of some shard may still be on its way. */
+  boolean awaitsShards() {
+    return firstRound.isOpen();
   }
 
   List<Integer> missingShards() {
