@@ -4,28 +4,9 @@
 #   run/LANGUAGE        the driver and the examples with their runtime, which also work in a container image
 #   projects/LANGUAGE   two examples that got the library as users do: from a wheel, by `go get`, or from Maven
 . "$(dirname "$(realpath "$0")")/setup.sh"
-. e2e/tools/go.sh
+. e2e/tools/toolchains.sh
 
-cache=$(tool_cache)/languages
 grpcurl_version=1.9.3
-
-export CGO_ENABLED=0 GOTOOLCHAIN=local GOGC=400 GOCACHE=$cache/go/objects GOMODCACHE=$cache/go/modules
-export GOFLAGS="-modcacherw -buildvcs=false -gcflags=all=-dwarf=false -ldflags=-s"
-export PIP_QUIET=1 PIP_DISABLE_PIP_VERSION_CHECK=1
-# The build is too short for the JVM's optimizing compiler to pay off.
-export MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dmaven.repo.local=$cache/maven"
-
-install_toolchains() {
-  local packages=()
-  command -v git >/dev/null || packages+=(git)
-  command -v make >/dev/null || packages+=(make)
-  command -v protoc >/dev/null || packages+=(protobuf-compiler)
-  command -v jlink >/dev/null || packages+=(default-jdk-headless)
-  command -v mvn >/dev/null || packages+=(maven)
-  python3 -c 'import ensurepip' 2>/dev/null || packages+=(python3-venv)
-  [ "${#packages[@]}" = 0 ] || require_packages "${packages[@]}"
-  install_go
-}
 
 # Tries conda-forge first, because building grpcurl takes minutes.
 install_grpcurl() {
@@ -132,7 +113,7 @@ build() {
   local language=$1 began=$SECONDS stamp
   local copy=$cache/build/$language bundle=$cache/run/$language project=$cache/projects/$language
   local stamp_file=$cache/$language.stamp
-  stamp=$({ sources "$language" && cat e2e/tools/languages.sh && python3 --version; } | sha256sum)
+  stamp=$({ sources "$language" && cat e2e/tools/{languages,toolchains}.sh && python3 --version; } | sha256sum)
   if [ "$(cat "$stamp_file" 2>/dev/null)" = "$stamp" ]; then
     echo "$language: already checked and built"
     return
