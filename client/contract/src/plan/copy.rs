@@ -3,7 +3,6 @@
 use super::{Plan, Refusal};
 use crate::Node;
 use crate::key::{by_segment, covers, is_below, parent, shown};
-use crate::keyspace::partition;
 use crate::limits::check_key;
 use crate::v1::key_state::Kind;
 use crate::v1::{Code, Edit, KeyState};
@@ -93,10 +92,8 @@ impl Plan {
             let copy = KeyState::new((state.kind() == Kind::Value).then(|| state.value.clone()));
             let before = present.remove(&new_key).unwrap_or_default();
             let is_same = (before.kind, &before.value) == (copy.kind, &copy.value);
-            // No step can check one partition and remove from another. The write makes an opposite move fail.
-            let is_crossing =
-                partition::of(&key, partition_depth) != partition::of(&new_key, partition_depth);
-            let is_written = !is_same || options.is_move && is_crossing && copy.kind() == Kind::Value;
+            // A move in batches cannot check its target while it removes. The write makes an opposite move fail.
+            let is_written = !is_same || options.is_move && copy.kind() == Kind::Value;
             edits.push(Edit { key: new_key, before: Some(before), after: is_written.then_some(copy) });
             edits.push(Edit { key, before: Some(state), after: options.is_move.then(KeyState::default) });
         }

@@ -93,15 +93,13 @@ fn across_partitions_a_copy_is_one_step_and_a_move_removes_last() {
 }
 
 #[test]
-fn a_move_across_partitions_writes_even_an_equal_target_before_it_removes() {
+fn a_move_writes_even_an_equal_target_before_it_removes() {
     let moving = CopyOptions::new("a.x", "b.x").moving(true).if_existing(Existing::Merge);
     let plan = |depth| copy(&moving, "a.x=1", "b.x=1", depth).unwrap();
-    assert_eq!(describe(&plan(0).step().unwrap()), "Remove a.x");
+    let batches = |depth| Vec::from_iter(plan(depth).batches().iter().map(|batch| describe(batch)));
+    assert_eq!(batches(0), ["Remove a.x, Put b.x"]);
     assert!(matches!(plan(1).step(), Err(Refusal::Keys(Code::CrossPartition, _))));
-    assert_eq!(
-        Vec::from_iter(plan(1).batches().iter().map(|batch| describe(batch))),
-        ["Put b.x", "Remove a.x"]
-    );
+    assert_eq!(batches(1), ["Put b.x", "Remove a.x"]);
 }
 
 #[test]
