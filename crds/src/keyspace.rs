@@ -105,8 +105,8 @@ pub struct DtKvKeyspaceSpec {
     #[schemars(extend("maxLength" = 32))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quantity>,
-    /// Keeps who has changed what, and the earlier values. Lower limits erase changes, and REMOVING THE FIELD ERASES THE
-    /// HISTORY. An object that never had the field leaves the history of an adopted or restored keyspace as it is.
+    /// Keeps who has changed what, and the earlier values. Lower limits erase changes. Without this field, a history
+    /// stays as it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<KeyspaceHistory>,
     /// Rights of ServiceAccounts in this namespace.
@@ -155,7 +155,8 @@ pub struct KeyspaceClusterRef {
 #[x_kube(validation = history_age_fits(), validation = history_size_fits())]
 #[non_exhaustive]
 pub struct KeyspaceHistory {
-    /// How long changes are kept, in days, hours, minutes or seconds, like 90d or 12h.
+    /// How long changes are kept, in days, hours, minutes or seconds, like 90d or 12h. "off", in quotes, ERASES THE
+    /// HISTORY and turns it off.
     #[schemars(length(max = 16))]
     pub age: String,
     /// Limit for its size, from 64Ki to 1Gi. Defaults to 64Mi. It is outside the quota, and at most a quarter of it.
@@ -184,8 +185,6 @@ pub struct KeyspaceHistoryStatus {
     pub horizon: Option<Time>,
     /// Whether the size ends the history before half of its age. Raise spec.history.size, and spec.quota if it limits that.
     pub cut_short: bool,
-    /// Whether spec.history has set the limits. Only then does an object without that field turn the history off.
-    pub specified: bool,
 }
 
 /// What one ServiceAccount may do in a keyspace.
@@ -333,8 +332,10 @@ fn quota_is_a_size() -> Rule {
 }
 
 fn history_age_fits() -> Rule {
-    Rule::new("self.age.matches('^[1-9][0-9]{0,3}[dhms]$')")
-        .message("spec.history.age must be a number from 1 to 9999 and one of d, h, m and s, like 90d")
+    Rule::new("self.age.matches('^([1-9][0-9]{0,3}[dhms]|off)$')")
+        .message(
+            "spec.history.age must be a number from 1 to 9999 and one of d, h, m and s, like 90d, or off",
+        )
         .field_path(".age")
 }
 

@@ -27,6 +27,7 @@ cases:
 - {name: the least history, new: {spec: {history: {age: 1s, size: 65536}}}}
 - {name: the most history, new: {spec: {history: {age: 9999d, size: 1Gi}}}}
 - {name: no more history, old: {spec: {history: {age: 90d}}}, new: {spec: {history: null}}}
+- {name: a history that is turned off, old: {spec: {history: {age: 90d}}}, new: {spec: {history: {age: "off"}}}}
 - {name: a history without an age, new: {spec: {history: {size: 1Mi}}}, refused: age}
 - {name: an age of nothing, new: {spec: {history: {age: 0d}}}, refused: like 90d}
 - {name: an age without a unit, new: {spec: {history: {age: "90"}}}, refused: like 90d}

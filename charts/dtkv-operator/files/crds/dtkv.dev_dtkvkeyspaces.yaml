@@ -122,12 +122,13 @@ spec:
                 type: string
               history:
                 description: >-
-                  Keeps who has changed what, and the earlier values. Lower limits erase changes,
-                  and REMOVING THE FIELD ERASES THE HISTORY. An object that never had the field
-                  leaves the history of an adopted or restored keyspace as it is.
+                  Keeps who has changed what, and the earlier values. Lower limits erase changes.
+                  Without this field, a history stays as it is.
                 properties:
                   age:
-                    description: How long changes are kept, in days, hours, minutes or seconds, like 90d or 12h.
+                    description: >-
+                      How long changes are kept, in days, hours, minutes or seconds, like 90d or 12h.
+                      "off", in quotes, ERASES THE HISTORY and turns it off.
                     maxLength: 16
                     type: string
                   size:
@@ -143,8 +144,8 @@ spec:
                 - fieldPath: .age
                   message: >-
                     spec.history.age must be a number from 1 to 9999 and one of d, h, m and s, like
-                    90d
-                  rule: self.age.matches('^[1-9][0-9]{0,3}[dhms]$')
+                    90d, or off
+                  rule: self.age.matches('^([1-9][0-9]{0,3}[dhms]|off)$')
                 - fieldPath: .size
                   message: spec.history.size must be a quantity from 64Ki to 1Gi, like 256Mi
                   rule: "!has(self.size) || (isQuantity(string(self.size)) && quantity(string(self.size)).compareTo(quantity('64Ki')) >= 0 && quantity(string(self.size)).compareTo(quantity('1Gi')) <= 0)"
@@ -289,11 +290,6 @@ spec:
                     description: The size that is in force, after the default and the quota.
                     format: int64
                     type: integer
-                  specified:
-                    description: >-
-                      Whether spec.history has set the limits. Only then does an object without that
-                      field turn the history off.
-                    type: boolean
                   usage:
                     description: The age, the usage and the size as text.
                     type: string
@@ -305,7 +301,6 @@ spec:
                 - age
                 - cutShort
                 - sizeBytes
-                - specified
                 - usage
                 - usedBytes
                 type: object

@@ -184,6 +184,8 @@ impl Teams {
         let age = |it: &DtKvKeyspace| Some(it.status.as_ref()?.history.as_ref()?.age.clone());
         self.bank.namespace.wait_for("carts", LONG, |it| age(it).as_deref() == Some("7d")).await?;
         edit(&self.bank, json!({"history": null}), "Serving").await?;
+        promise!(changes().await?.contains("Emma"), "an object without the field has erased the history");
+        edit(&self.bank, json!({"history": {"age": "off"}}), "Serving").await?;
         self.bank.namespace.wait_for("carts", LONG, |it| age(it).is_none()).await?;
         poll_slowly("the history is off", LONG, async || refused(changes().await, "history").map(Some)).await
     }

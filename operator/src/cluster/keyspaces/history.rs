@@ -1,7 +1,7 @@
 //! What `spec.history` asks for, and what the status shows of a history. Pure.
 //!
-//! An object without the field leaves the history alone, so that adopting or restoring a keyspace erases nothing. Only
-//! `status.history.specified` records that it had the field, and has lost it.
+//! An object without the field leaves the history alone, so that no adoption, restore, misspelt field or rollback of a
+//! manifest erases it.
 
 #[cfg(test)]
 mod tests;
@@ -19,15 +19,15 @@ use std::collections::BTreeMap;
 
 /// The limits that an object asks for; None if the history is to stay as it is.
 pub fn wish(object: &DtKvKeyspace) -> Result<Option<HistoryLimits>, Finding> {
-    match &object.spec.history {
-        Some(history) => limits(history).map(Some).ok_or_else(|| {
-            ("Invalid", "spec.history needs an age like 90d, and its size is from 64Ki to 1Gi".to_owned())
-        }),
-        None => Ok(shown(object).filter(|shown| shown.specified).map(|_| HistoryLimits::default())),
-    }
+    let invalid =
+        || ("Invalid", "spec.history needs an age like 90d, and its size is from 64Ki to 1Gi".to_owned());
+    object.spec.history.as_ref().map(|history| limits(history).ok_or_else(invalid)).transpose()
 }
 
 fn limits(history: &KeyspaceHistory) -> Option<HistoryLimits> {
+    if history.age == "off" {
+        return Some(HistoryLimits::default());
+    }
     let age_ms = parse_duration(&history.age).ok()?.as_millis().try_into().ok()?;
     let size_bytes = match &history.size {
         Some(size) => quantity::bytes(&size.0).filter(|bytes| *bytes > 0)?,
@@ -79,8 +79,6 @@ impl Histories {
         let cause = if view.is_limited_by_quota { " (a quarter of the quota)" } else { "" };
         status.usage =
             format!("{}, {} of {}{cause}", status.age, size(status.used_bytes), size(view.size_bytes));
-        status.specified |=
-            object.spec.history.as_ref().and_then(limits).is_some_and(|it| entry.history == Some(it));
         Some(status)
     }
 }

@@ -25,26 +25,22 @@ fn report(object: &mut DtKvKeyspace, limits: HistoryLimits, histories: &Historie
 }
 
 #[test]
-fn only_an_object_whose_limits_were_applied_turns_the_history_off_without_them() {
-    let (mut adopter, histories) = (object(&Value::Null), reported(0, 0));
-    report(&mut adopter, DAY, &histories);
-    assert_eq!((shown(&adopter).is_some(), wish(&adopter)), (true, Ok(None)));
+fn only_the_age_off_turns_the_history_off() {
+    let (mut object, histories) = (object(&json!({"age": "24h", "size": "1Mi"})), reported(0, 0));
+    report(&mut object, DAY, &histories);
+    object.spec.history = None;
+    assert_eq!((shown(&object).is_some(), wish(&object)), (true, Ok(None)));
 
-    for (age, expected) in [("2d", None), ("24h", Some(OFF))] {
-        adopter.spec = object(&json!({"age": age, "size": "1Mi"})).spec;
-        report(&mut adopter, DAY, &histories);
-        adopter.spec.history = None;
-        report(&mut adopter, DAY, &histories);
-        assert_eq!(wish(&adopter), Ok(expected), "{age}");
-    }
-    report(&mut adopter, OFF, &histories);
-    assert_eq!((shown(&adopter), wish(&adopter)), (None, Ok(None)));
+    object.spec.history = serde_json::from_value(json!({"age": "off", "size": "1Mi"})).expect("valid");
+    assert_eq!(wish(&object), Ok(Some(OFF)));
+    report(&mut object, OFF, &histories);
+    assert_eq!(shown(&object), None);
 }
 
 #[test]
 fn a_mistake_in_the_limits_is_refused_and_never_means_off() {
     assert_eq!(wish(&object(&json!({"age": "1d", "size": "1Mi"}))), Ok(Some(DAY)));
-    for (age, size) in [("0s", "1Mi"), ("off", "1Mi"), ("1d", "0"), ("1d", "2Gi"), ("1d", "much")] {
+    for (age, size) in [("0s", "1Mi"), ("of", "1Mi"), ("1d", "0"), ("1d", "2Gi"), ("1d", "much")] {
         assert!(wish(&object(&json!({"age": age, "size": size}))).is_err(), "{age} {size}");
     }
 }
