@@ -27,11 +27,13 @@ use seal::Seal;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 /// For snapshots, which are large. Other scans often find a single record; RocksDB itself reads ahead for them
 /// as soon as they read on.
 const SNAPSHOT_READAHEAD_BYTES: usize = 1 << 20;
+/// The most that a batch of state reserves before its size is known.
+const STATE_BATCH_ROOM_MAX: usize = 128 << 20;
 
 /// The open databases.
 pub(super) struct Rocks {
@@ -43,6 +45,8 @@ pub(super) struct Rocks {
     log_buffer_bytes: usize,
     log_buffers_max: u8,
     logged_bytes: AtomicU64,
+    /// About the size of the largest recent batch of state.
+    state_batch_bytes: AtomicUsize,
     accounts: room::Accounts,
     damage: damage::Damage,
     /// The families whose originals this start has kept.
@@ -67,6 +71,7 @@ impl Rocks {
             log_buffer_bytes: options.write_buffer_bytes,
             log_buffers_max: options.write_buffers_max,
             logged_bytes: AtomicU64::new(0),
+            state_batch_bytes: AtomicUsize::new(0),
             accounts: room::Accounts::new(),
             damage: damage::Damage::default(),
             kept,
@@ -231,12 +236,16 @@ impl Databases for Rocks {
 
     fn state_batch(&self, ops: &mut dyn Iterator<Item = WriteOp>) -> StateBatch<'_> {
         let handle = self.family(Family::State);
-        let (mut batch, mut garbage) = (WriteBatch::default(), 0);
+        // A batch that grows is copied to new pages each time. Room that stays unused takes no memory.
+        let recent_bytes = self.state_batch_bytes.load(Ordering::Relaxed);
+        let room = STATE_BATCH_ROOM_MAX.min(2 * recent_bytes);
+        let (mut batch, mut garbage) = (WriteBatch::with_capacity_bytes(room), 0);
         for op in ops {
             debug_assert_eq!(op.family(), Family::State);
             add(&mut batch, handle, &op);
             garbage += room::garbage_of(&op);
         }
+        self.state_batch_bytes.store(batch.size_in_bytes().max(recent_bytes / 4 * 3), Ordering::Relaxed);
         Box::new(move || {
             self.state.write_without_wal(batch).map_err(|e| self.failed(Family::State, e))?;
             self.accounts.note(Family::State, garbage);

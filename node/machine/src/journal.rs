@@ -298,7 +298,7 @@ impl Journal {
 
     fn rewrite(&mut self, number: u64, edit: impl FnMut(Change<'_>) -> Option<Change<'_>>) {
         let Some(block) = self.blocks.get(&number) else { return };
-        let rewritten = Block::of(block.changes().filter_map(edit));
+        let rewritten = Block::with_room_of(Some(block)).filled(block.changes().filter_map(edit));
         if rewritten.as_ref().is_none_or(|rewritten| rewritten.bytes() != block.bytes()) {
             self.replace(number, rewritten);
         }

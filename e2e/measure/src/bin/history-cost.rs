@@ -130,12 +130,16 @@ async fn measure_steps(store: &Group, round: usize) -> Result<()> {
         beside_writes(store, &format!("removing {count} keys"), store.remove_with("removed", recursive))
             .await?;
     }
-    fill(store, "from", WRITES_MAX - 1).await?;
-    let plan = store.plan_copy(&CopyOptions::new("from", format!("to{round}")).moving(true)).await?;
-    // On another thread, so that its encoding does not count as a delay.
-    let (mover, runtime) = (store.clone(), tokio::runtime::Handle::current());
-    let moved = async { Ok(tokio::task::spawn_blocking(move || runtime.block_on(mover.apply(&plan))).await) };
-    beside_writes(store, &format!("moving {WRITES_MAX} keys"), moved).await???;
+    for count in [WRITES_MAX / 10, WRITES_MAX] {
+        fill(store, "from", count - 1).await?;
+        let plan =
+            store.plan_copy(&CopyOptions::new("from", format!("to{round}-{count}")).moving(true)).await?;
+        // On another thread, so that its encoding does not count as a delay.
+        let (mover, runtime) = (store.clone(), tokio::runtime::Handle::current());
+        let moved =
+            async { Ok(tokio::task::spawn_blocking(move || runtime.block_on(mover.apply(&plan))).await) };
+        beside_writes(store, &format!("moving {count} keys"), moved).await???;
+    }
     Ok(())
 }
 

@@ -26,7 +26,7 @@ pub(crate) const SEARCHES_MAX: usize = 2;
 /// Searching so much of a journal costs about as much as a listing that examines a node.
 const BYTES_PER_SCANNED_NODE: u64 = 1 << 10;
 /// One entry erases values in this many blocks, which takes about a millisecond.
-const FORGOTTEN_BLOCKS_AT_ONCE: usize = 32;
+const FORGOTTEN_BLOCKS_AT_ONCE: usize = 16;
 
 /// One read of the history of a shard.
 struct Reading<'a> {

@@ -106,10 +106,14 @@ impl Block {
 
     /// None without changes.
     pub fn of<'a>(changes: impl Iterator<Item = Change<'a>>) -> Option<Block> {
-        let mut block = Block::default();
-        changes.for_each(|change| block.push(&change));
-        block.items.shrink_to_fit();
-        (!block.fingerprints.is_empty()).then_some(block)
+        Block::default().filled(changes)
+    }
+
+    /// Adds changes, and gives the rest of its room back. None if it stays empty.
+    pub fn filled<'a>(mut self, changes: impl Iterator<Item = Change<'a>>) -> Option<Block> {
+        changes.for_each(|change| self.push(&change));
+        self.items.shrink_to_fit();
+        (!self.fingerprints.is_empty()).then_some(self)
     }
 
     /// The size of its record.

@@ -144,6 +144,8 @@ struct Search<'a> {
     waiting: BTreeMap<&'a [u8], Vec<(u64, usize)>>,
     /// By fingerprint.
     is_wanted: Vec<bool>,
+    /// The key, if there is only one. Comparing its fingerprint is several times as fast as looking each one up.
+    only_key: Option<&'a [u8]>,
     found: Vec<Option<KeyState>>,
     open: usize,
 }
@@ -151,7 +153,9 @@ struct Search<'a> {
 impl<'a> Search<'a> {
     fn new(wanted: &[(&'a [u8], u64)]) -> Search<'a> {
         let (is_wanted, found) = (vec![false; 1 << u16::BITS], vec![None; wanted.len()]);
-        let mut search = Search { waiting: BTreeMap::new(), is_wanted, found, open: 0 };
+        let first_key = wanted.first().map(|(key, _)| *key);
+        let only_key = first_key.filter(|first| wanted.iter().all(|(key, _)| key == first));
+        let mut search = Search { waiting: BTreeMap::new(), is_wanted, only_key, found, open: 0 };
         for (place, (key, index)) in wanted.iter().enumerate() {
             search.waiting.entry(key).or_default().push((*index, place));
             search.is_wanted[usize::from(fingerprint(key))] = true;
@@ -161,9 +165,16 @@ impl<'a> Search<'a> {
         search
     }
 
-    fn read(&mut self, block: &Block) {
+    fn may_find_in(&self, block: &Block) -> bool {
         let is_wanted = |fingerprint: &u16| self.is_wanted[usize::from(*fingerprint)];
-        if !block.has_oversized_directory() && !block.fingerprints().iter().any(is_wanted) {
+        match self.only_key {
+            Some(key) => may_concern(block, key),
+            None => block.has_oversized_directory() || block.fingerprints().iter().any(is_wanted),
+        }
+    }
+
+    fn read(&mut self, block: &Block) {
+        if !self.may_find_in(block) {
             return;
         }
         for (change, fingerprint) in block.changes().zip(block.fingerprints()) {

@@ -35,6 +35,13 @@ impl Segment {
             Segment::Shared { start, key } => &key[*start as usize..],
         }
     }
+
+    /// Numbers that sort like the bytes of an inline segment, and compare without a call. Its unused bytes are zero.
+    #[inline]
+    fn as_numbers(&self) -> Option<(u128, u64, u8)> {
+        let Segment::Inline { len, bytes } = self else { return None };
+        Some((u128::from_be_bytes(*bytes.first_chunk()?), u64::from_be_bytes(*bytes.last_chunk()?), *len))
+    }
 }
 
 impl std::borrow::Borrow<[u8]> for Segment {
@@ -59,7 +66,10 @@ impl PartialOrd for Segment {
 
 impl Ord for Segment {
     fn cmp(&self, other: &Segment) -> Ordering {
-        self.as_bytes().cmp(other.as_bytes())
+        match (self.as_numbers(), other.as_numbers()) {
+            (Some(own), Some(other)) => own.cmp(&other),
+            _ => self.as_bytes().cmp(other.as_bytes()),
+        }
     }
 }
 
@@ -92,8 +102,8 @@ impl Children {
         self.0.insert(Segment::of(key, last_segment_start(key)), slot);
     }
 
-    pub(super) fn remove(&mut self, key: &[u8]) {
-        self.0.remove(&key[last_segment_start(key)..]);
+    pub(super) fn remove(&mut self, key: &Arc<[u8]>) {
+        self.0.remove(&Segment::of(key, last_segment_start(key)));
     }
 
     /// Takes the first child. A checkpoint then finds the keys in order, which RocksDB writes fastest.
@@ -118,6 +128,15 @@ impl Children {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn segments_sort_like_their_bytes(shared in 0..INLINE_BYTES + 2, ends in ["[\0a]{0,3}", "[\0aé]{0,3}"]) {
+            let [one, other] = ends.map(|end| Arc::<[u8]>::from(("k".repeat(shared) + &end).into_bytes()));
+            prop_assert_eq!(Segment::of(&one, 0).cmp(&Segment::of(&other, 0)), one.cmp(&other));
+        }
+    }
 
     #[test]
     fn a_segment_is_no_larger_than_a_vector() {

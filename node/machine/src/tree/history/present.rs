@@ -1,8 +1,8 @@
 //! What a search of the [`Past`] needs from the tree. Take both while the machine stays locked.
 
-use super::node::{Body, Node};
-use super::{ROOT, Tree};
 use crate::journal::{Page, Past, Query, Room};
+use crate::tree::node::{Body, Node};
+use crate::tree::{ROOT, Tree};
 use bytes::Bytes;
 use dtkv_contract::v1::key_state::Kind;
 use dtkv_contract::v1::{self, KeyState};

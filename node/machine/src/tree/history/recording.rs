@@ -1,10 +1,10 @@
 //! Records the changes of permanent keys in the [journal](crate::journal). Expiries, locks and the steps of a split never
 //! come here, and neither do the implicit directories above partitions.
 
-use super::node::{Body, NewNode, Node};
-use super::slab::Slot;
-use super::{ApplyContext, Tree};
 use crate::journal::{Before, Journal, Value};
+use crate::tree::node::{Body, NewNode, Node};
+use crate::tree::slab::Slot;
+use crate::tree::{ApplyContext, Tree};
 use dtkv_contract::history::{CHANGE_BYTES, REMOVED_NODES_MAX};
 use dtkv_node_base::peer_v1::Point;
 use dtkv_node_base::planted::{self, Mistake};
@@ -30,7 +30,7 @@ impl Tree {
 
     /// The level by which the shard gets its share of the journal's size. While it still has the changes of other shards,
     /// trimming to that share would cost it its own.
-    pub(super) fn journal_level(&self) -> u32 {
+    pub(in crate::tree) fn journal_level(&self) -> u32 {
         self.shard().filter(|_| !self.has_foreign).map_or(0, |shard| shard.level)
     }
 
@@ -42,13 +42,13 @@ impl Tree {
 
     /// Whether a node is neither temporary nor part of a lock, nor below a temporary directory.
     #[inline]
-    pub(super) fn is_permanent(&self, node: &Node) -> bool {
+    pub(in crate::tree) fn is_permanent(&self, node: &Node) -> bool {
         !node.lock && node.ttl.is_none() && (self.ttl_count() == 0 || !self.is_temp_or_below(node.parent))
     }
 
     /// To be called before a node and its missing parents are created.
     #[inline]
-    pub(super) fn record_creation(&mut self, above: Slot, key: &[u8], new: &NewNode<'_>) {
+    pub(in crate::tree) fn record_creation(&mut self, above: Slot, key: &[u8], new: &NewNode<'_>) {
         if !self.journal.is_on() || !self.is_permanent(&self.slab[above]) {
             return;
         }
@@ -65,7 +65,7 @@ impl Tree {
 
     /// To be called before a value is overwritten.
     #[inline]
-    pub(super) fn record_overwrite(&mut self, slot: Slot) {
+    pub(in crate::tree) fn record_overwrite(&mut self, slot: Slot) {
         let node = &self.slab[slot];
         if self.journal.is_on() && self.is_permanent(node) {
             self.journal.record(&node.key, before(node), false);
@@ -74,7 +74,7 @@ impl Tree {
 
     /// To be called before a node is removed with everything below it.
     #[inline]
-    pub(super) fn record_removal(&mut self, slot: Slot) {
+    pub(in crate::tree) fn record_removal(&mut self, slot: Slot) {
         if !self.journal.is_on() || !self.is_permanent(&self.slab[slot]) {
             return;
         }
