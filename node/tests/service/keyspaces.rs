@@ -2,11 +2,12 @@
 
 use crate::harness::{GROUP, Running, failure, frame, put};
 use bytes::Bytes;
-use dtkv_checker::wait::eventually;
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::v1::*;
+use dtkv_contract::keyspace::cursor::Cursor;
 use futures::{StreamExt, TryStreamExt};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -177,6 +178,34 @@ async fn a_slow_watch_keeps_no_large_response_for_each_shard_and_misses_nothing(
     }
     seen.sort();
     assert_eq!(seen, keys);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_reports_the_progress_of_all_shards_right_after_their_first_events() {
+    let node = Running::start_with(|config| config.watch.progress_interval_ms = 60_000).await;
+    let place = Place::new(&node, 4).await;
+    let present = async || call!(place, list, ListRequest { key: "a".into() }).expect("a page").watch_cursor;
+    let cursor = present().await;
+    // All shards move on, but only one has an event.
+    let keys = (0..50).map(|n| format!("b.{n}")).chain(["a.1".to_owned()]);
+    let items = Vec::from_iter(keys.map(|key| KeyValue { key: key.into(), value: "v".into() }));
+    call!(place, batch_put, BatchPutRequest { items }).expect("a batch");
+    let goal = Cursor::read(&present().await).expect("a cursor");
+
+    let request = WatchKeyspaceRequest { keys: vec!["a".into()], cursor, ..Default::default() };
+    let mut watch =
+        place.kv.clone().watch_keyspace(place.request(request)).await.expect("a watch").into_inner();
+    let mut responses = Vec::new();
+    for _ in 0..3 {
+        let response = tokio::time::timeout(PATIENCE, watch.message()).await.expect("in time");
+        responses.push(response.expect("no error").expect("a response"));
+    }
+    assert_eq!(Vec::from_iter(responses.iter().map(|response| response.events.len())), [0, 1, 0]);
+    let reached = Cursor::read(&responses[2].cursor).expect("a cursor");
+    assert_eq!(reached.positions.len(), 4);
+    for (at, wanted) in reached.positions.iter().zip(&goal.positions) {
+        assert!(at.index >= wanted.index, "{at:?} is before {wanted:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -29,6 +29,8 @@ struct Merged {
     cursor: Cursor,
     /// The missing shards, and whether each has failed or is only late.
     missing: BTreeMap<u32, bool>,
+    /// The shards whose first response is still to be passed on. None once a progress mark has followed the last one.
+    unheard: Option<BTreeSet<u32>>,
     arrivals: mpsc::Receiver<Arrival>,
     /// For the halves of shards that split.
     sender: mpsc::Sender<Arrival>,
@@ -161,11 +163,11 @@ impl Merged {
         let (sender, arrivals) = mpsc::channel(1);
         let tasks = watches.into_iter().map(|watch| watch.deliver(sender.clone())).collect();
         let (service, caller, missing) = (router.service.clone(), router.caller, BTreeMap::new());
-        let mut merged =
-            Merged { service, caller, cursor, missing, arrivals, sender, sent: clock::now(), tasks };
+        let (unheard, sent) = (Some(BTreeSet::new()), clock::now());
+        let mut merged = Merged { service, caller, cursor, missing, unheard, arrivals, sender, sent, tasks };
         for (shard, opening) in shards.into_iter().zip(openings) {
             match opening {
-                Opening::Answered(_) => {}
+                Opening::Answered(_) => merged.unheard.get_or_insert_default().extend([shard]),
                 Opening::Failed(failure) => merged.note_failure(shard, failure)?,
                 Opening::Late => merged.missing.extend([(shard, false)]),
             }
@@ -187,6 +189,10 @@ impl Merged {
 
     async fn next(&mut self) -> Result<WatchKeyspaceResponse, Failure> {
         loop {
+            // A cache waits for this mark before it calls itself loaded or current.
+            if self.unheard.take_if(|shards| shards.is_empty()).is_some() {
+                return Ok(self.progress_mark());
+            }
             let (shard, response) =
                 match self.arrivals.recv().await.ok_or_else(|| Failure::stopping("the watch"))? {
                     Arrival::Response(shard, response) => (shard, response),
@@ -207,8 +213,9 @@ impl Merged {
             if let (Some(at), Some(cursor)) = (self.cursor.position(shard), cursor) {
                 *at = Position::new(shard, at.level, cursor);
             }
-            // Every shard sends progress marks, and the client needs few of them.
-            let is_due = self.sent.elapsed() >= self.progress_interval() / 4;
+            // Every shard sends progress marks, and the client needs few of them. The first ones become one.
+            let is_first = self.unheard.as_mut().is_some_and(|shards| shards.remove(&shard));
+            let is_due = !is_first && self.sent.elapsed() >= self.progress_interval() / 4;
             if is_due || !events.is_empty() || end.is_some() || self.missing.len() != missing_before {
                 return Ok(WatchKeyspaceResponse { events, end, shard, ..self.progress_mark() });
             }
@@ -218,7 +225,10 @@ impl Merged {
     fn replace(&mut self, shard: u32, halves: Vec<ShardWatch>) {
         self.missing.remove(&shard);
         self.cursor.positions.retain(|at| at.shard != shard);
+        let unheard = self.unheard.get_or_insert_default();
+        unheard.remove(&shard);
         for half in halves {
+            unheard.insert(half.shard.number);
             self.cursor.positions.push(half.position());
             self.tasks.spawn(half.deliver(self.sender.clone()));
         }
