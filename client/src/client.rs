@@ -383,6 +383,10 @@ impl Shared {
                 Err(_) => self.no_answer(timeout),
             };
             attempt += 1;
+            // The name may have led to a node that hangs. A long link needs more than one round for its handshake.
+            if attempt % 2 == 0 {
+                self.channels.redial();
+            }
             let pause = retry::delay(attempt);
             if Instant::now() + pause >= deadline {
                 let message = format!("no endpoint answers: {failure}");

@@ -152,6 +152,21 @@ async fn a_name_that_first_leads_to_an_empty_node_is_tried_again() {
 }
 
 #[tokio::test]
+async fn a_name_that_first_leads_to_a_hanging_node_is_tried_again_while_connecting() {
+    let (_, members) = cluster("a", 1);
+    let balancer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let name = format!("localhost:{}", balancer.local_addr().unwrap().port());
+    let member = members[0].address.clone();
+    tokio::spawn(async move {
+        let _hanging = balancer.accept().await.unwrap();
+        let (mut caller, _) = balancer.accept().await.unwrap();
+        let mut node = tokio::net::TcpStream::connect(member).await.unwrap();
+        tokio::io::copy_bidirectional(&mut caller, &mut node).await
+    });
+    Client::connect([name]).await.unwrap();
+}
+
+#[tokio::test]
 async fn an_interceptor_changes_the_metadata_of_calls_on_the_configured_channel() {
     let (_, nodes) = cluster("a", 1);
     let is_configured = Arc::new(AtomicBool::new(false));
