@@ -17,9 +17,17 @@ use dtkv_node_base::config::{Config, LogFilter, Sources};
 use dtkv_node_base::telemetry;
 use dtkv_node_engine::foreign_files;
 use serde::{Deserialize, Serialize};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::task::JoinSet;
+
+/// Like `println!`, but the cluster goes on if nobody reads any more, as in a test that has seen it become ready.
+macro_rules! say {
+    ($($text:tt)*) => {
+        drop(writeln!(std::io::stdout(), $($text)*))
+    };
+}
 use tokio_util::sync::CancellationToken;
 
 /// Distance between the first ports of two nodes.
@@ -105,11 +113,9 @@ pub fn run(args: DevArgs) -> Result<()> {
     let credentials = args.tls.then(|| certificates::make(&args.data, shape.nodes)).transpose()?;
     runtime(0)?.block_on(async {
         let mut shutdown = std::pin::pin!(shutdown_signal()?);
-        println!("Starting {}; data in {}", describe(&keyspaces, &shape), args.data.display());
+        say!("Starting {}; data in {}", describe(&keyspaces, &shape), args.data.display());
         if cfg!(debug_assertions) {
-            println!(
-                "This build is not optimized; for speed, use e2e/up --optimized or cargo build --release"
-            );
+            say!("This build is not optimized; for speed, use e2e/up --optimized or cargo build --release");
         }
         let mut cluster = Cluster::start(&configs).await?;
         let formed = tokio::select! {
@@ -123,7 +129,7 @@ pub fn run(args: DevArgs) -> Result<()> {
         }
         announce(&configs, keyspaces.first(), credentials.as_deref());
         let ended = tokio::select! { ended = cluster.ended() => ended, () = &mut shutdown => Ok(()) };
-        println!("\nStopping");
+        say!("\nStopping");
         cluster.stop().await.and(ended)
     })
 }
@@ -263,7 +269,7 @@ async fn form(
     let replicas = if configs.len() < 3 { 1 } else { 3 };
     let init = ClusterInit { ready_timeout: READY_TIMEOUT, ..ClusterInit::new(groups, replicas) };
     let report = client.admin().cluster_init(init, show).await?;
-    println!("Cluster {}, {}", report.cluster_id, if report.created { "created" } else { "restarted" });
+    say!("Cluster {}, {}", report.cluster_id, if report.created { "created" } else { "restarted" });
     spread_leaders(&client.admin(), &report.layout).await;
     let admin = client.admin().with_change_timeout(READY_TIMEOUT);
     for name in keyspaces {
@@ -279,7 +285,7 @@ async fn form(
         if name == DEFAULT_KEYSPACE && entry.history.is_none() {
             give_history(&admin, name).await?;
         }
-        println!("Keyspace {name} is ready");
+        say!("Keyspace {name} is ready");
     }
     Ok(())
 }
@@ -298,7 +304,7 @@ fn show(progress: InitProgress) {
         && ready == total
         && total > 0
     {
-        println!("All {total} groups have a leader");
+        say!("All {total} groups have a leader");
     }
 }
 
@@ -313,26 +319,23 @@ async fn spread_leaders(admin: &Admin, layout: &placement::Layout) {
 }
 
 fn announce(configs: &[Config], keyspace: Option<&String>, credentials: Option<&Path>) {
-    println!();
+    say!();
     for config in configs {
         let id = config.node.id.unwrap_or_default();
-        println!(
+        say!(
             "  node {id}   clients {}   status page http://{}/",
             config.client_address(),
             config.listen.http
         );
     }
     let first = configs.first().map(Config::client_address).unwrap_or_default();
-    println!("\nIn another terminal, run:\n");
-    credentials.iter().for_each(|directory| println!("  export DTKV_CREDENTIALS={}", directory.display()));
-    keyspace.iter().for_each(|name| println!("  export DTKV_KEYSPACE={name}"));
-    println!("  dtkv -e {first} put hello world");
-    println!("  dtkv -e {first} get hello");
-    println!("  dtkv -e {first} console\n");
-    println!(
-        "Ctrl-C stops the cluster. The same command with --data {} continues with it.",
-        shown_data(configs)
-    );
+    say!("\nIn another terminal, run:\n");
+    credentials.iter().for_each(|directory| say!("  export DTKV_CREDENTIALS={}", directory.display()));
+    keyspace.iter().for_each(|name| say!("  export DTKV_KEYSPACE={name}"));
+    say!("  dtkv -e {first} put hello world");
+    say!("  dtkv -e {first} get hello");
+    say!("  dtkv -e {first} console\n");
+    say!("Ctrl-C stops the cluster. The same command with --data {} continues with it.", shown_data(configs));
 }
 
 fn shown_data(configs: &[Config]) -> String {

@@ -9,8 +9,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_dtkv-node");
@@ -19,9 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A running cluster of one node without numbered groups.
 struct Dev {
     process: Child,
-    /// Kept open, because the program prints a line when it stops.
-    _stdout: Lines<BufReader<ChildStdout>>,
-    /// What it printed until it was ready.
+    /// What it printed until it was ready. Then the pipe was closed, which must not disturb it.
     output: String,
     client: Client,
 }
@@ -45,7 +43,7 @@ impl Dev {
         }
         let builder = Client::builder().without_credentials().request_timeout(PATIENCE);
         let client = builder.connect([format!("127.0.0.1:{}", port + 1)]).await.expect("connected");
-        Dev { process, _stdout: stdout, output, client }
+        Dev { process, output, client }
     }
 
     async fn stop(mut self) {
