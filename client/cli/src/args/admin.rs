@@ -154,7 +154,7 @@ Examples:
         /// Ids of groups whose remaining data may be lost; unknown: those that only the lost nodes have a record of
         #[arg(long, value_delimiter = ',', value_name = "GROUP")]
         give_up: Vec<GiveUp>,
-        /// Also under an operator, for a group that was restored by hand, with an id above spec.groups.count
+        /// Also under an operator, for a numbered group or the catalog that is to be given up or replaced
         #[arg(long)]
         despite_operator: bool,
     },

@@ -11,7 +11,6 @@ pub use signals::Signals;
 
 use dtkv_cli::exit::Exit;
 use nix::sys::signal::Signal;
-use nix::sys::wait::WaitStatus;
 use nix::unistd::getppid;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -43,12 +42,8 @@ pub fn exit_of_signal(signal: Signal) -> Exit {
     exit_of(128 + signal as i32)
 }
 
-fn exit_of_status(status: Option<WaitStatus>) -> Exit {
-    match status {
-        Some(WaitStatus::Exited(_, code)) => exit_of(code),
-        Some(WaitStatus::Signaled(_, signal, _)) => exit_of_signal(signal),
-        _ => Exit::Failed,
-    }
+fn exit_of_status(status: Option<ExitStatus>) -> Exit {
+    status.map_or(Exit::Failed, ended)
 }
 
 fn exit_of(code: i32) -> Exit {

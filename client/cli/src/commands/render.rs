@@ -115,7 +115,10 @@ impl Job<'_> {
     async fn update(&mut self, follower: &mut Follower, file: &Path) -> Result<Done, CommandError> {
         let target = Target::find(file)?;
         let unchanged = |error: CommandError| error.at(format!("{} was not changed", file.display()));
-        let _turn = Turn::take(target.lock_path(), self.args.command_timeout).await.map_err(unchanged)?;
+        let turn = Turn::take(target.lock_path(), self.args.command_timeout).await.map_err(unchanged)?;
+        if turn.is_some() {
+            target.remove_leftovers();
+        }
         let changed = self.replace(follower, &target).await;
         let reloaded = self.reload(&target, file).await;
         match (changed.map_err(unchanged), reloaded) {

@@ -136,6 +136,16 @@ fn failed_reload_is_due_until_it_succeeds() {
 }
 
 #[test]
+fn next_render_removes_what_a_killed_one_has_left() {
+    let user = User::new();
+    for name in [".out.dtkv-new-a1B2c3", ".other.dtkv-new-a1B2c3"] {
+        fs::write(user.path(name), "secret").unwrap();
+    }
+    assert_eq!(render(&user, "new", &["out"]).code, 0);
+    assert_eq!(hidden_files(&user), [".other.dtkv-new-a1B2c3"]);
+}
+
+#[test]
 fn renders_of_one_file_take_turns() {
     let user = User::new();
     fs::write(user.path("first"), "old").unwrap();

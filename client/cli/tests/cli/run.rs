@@ -65,6 +65,8 @@ fn keys_become_variables_byte_for_byte() {
     assert_eq!(user.done("run --env base --prefix my_ --keep-case -- printenv my_db_url"), "old\n");
     user.fails("run --env base -- /nowhere/at/all", 127, "cannot run");
     assert_eq!(user.run_with_input(&["run", "--env", "base", "--", "sh", "-c", "kill -9 $$"], b"").code, 137);
+    let real_time = ["run", "--env", "base", "--", "sh", "-c", "kill -40 $$"];
+    assert_eq!(user.run_with_input(&real_time, b"").code, 168);
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! The descendants of this process. They are found through `/proc`, not kept in their own process group,
 //! because the command would then lose the terminal.
 
-use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, wait, waitpid};
 use nix::unistd::{Pid, getpid};
+use rustix::io::Errno;
+use rustix::process::{WaitOptions, wait};
 use std::fs;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 
 /// In `/proc/ID/stat`, between the parent and the number of threads.
 const WORDS_BEFORE_THREADS: usize = 15;
@@ -69,7 +71,7 @@ pub fn kill_all() {
     loop {
         signal_all(Signal::SIGKILL);
         // Children of an ended process now belong to this one.
-        if wait() == Err(Errno::ECHILD) {
+        if matches!(wait(WaitOptions::empty()), Err(Errno::CHILD)) {
             return;
         }
     }
@@ -77,13 +79,15 @@ pub fn kill_all() {
 
 /// Collects the children that have ended, and stores the status of `child` if it is among them. Returns true
 /// if none is left: orphans become children of this process, so without children there are no descendants.
-pub fn reap(child: Pid, status: &mut Option<WaitStatus>) -> bool {
+pub fn reap(child: Pid, status: &mut Option<ExitStatus>) -> bool {
     loop {
-        match waitpid(Pid::from_raw(-1), Some(WaitPidFlag::WNOHANG)) {
-            Ok(WaitStatus::StillAlive) => return false,
-            Ok(ended) if ended.pid() == Some(child) => *status = Some(ended),
-            // The second is a child that a real-time signal has ended.
-            Ok(_) | Err(Errno::EINVAL) => {}
+        // The `wait` of nix would not report a child that a real-time signal has ended.
+        match wait(WaitOptions::NOHANG) {
+            Ok(None) => return false,
+            Ok(Some((id, ended))) if id.as_raw_nonzero().get() == child.as_raw() => {
+                *status = Some(ExitStatus::from_raw(ended.as_raw()));
+            }
+            Ok(Some(_)) => {}
             Err(_) => return true,
         }
     }

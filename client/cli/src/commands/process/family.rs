@@ -4,11 +4,10 @@ use super::{FRONT, descendants, exit_of_status};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use nix::sys::signal::{SigSet, Signal, kill};
-use nix::sys::wait::WaitStatus;
 use nix::unistd::{Pid, getpgrp, setpgid};
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::timeout;
@@ -24,7 +23,7 @@ pub struct Family {
     group: Pid,
     child_exits: unix::Signal,
     /// The result of the command, once it has ended.
-    status: Option<WaitStatus>,
+    status: Option<ExitStatus>,
 }
 
 impl Family {

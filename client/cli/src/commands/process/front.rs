@@ -11,10 +11,9 @@ use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use nix::sys::wait::WaitStatus;
 use nix::unistd::{Pid, getpid, getppid, getsid};
 use std::io;
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 
 /// Whether this process is the keeper, which then gets SIGTERM when the front ends.
 pub fn is_keeper() -> Result<bool, CommandError> {
@@ -76,8 +75,8 @@ fn block_signals() -> nix::Result<SignalFd> {
 }
 
 /// The keeper's exit code; `None` if it was killed and has left processes behind, which are then killed too.
-fn end_as(keeper: Option<WaitStatus>) -> Option<Exit> {
-    if matches!(keeper, Some(WaitStatus::Exited(..))) || descendants::running().is_empty() {
+fn end_as(keeper: Option<ExitStatus>) -> Option<Exit> {
+    if keeper.is_some_and(|status| status.code().is_some()) || descendants::running().is_empty() {
         return Some(exit_of_status(keeper));
     }
     descendants::kill_all();

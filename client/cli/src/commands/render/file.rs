@@ -10,6 +10,8 @@ use tempfile::TempPath;
 
 /// As in Linux.
 const LINKS_MAX: usize = 40;
+/// In the hidden name of a next version, before its random part.
+const NEXT_VERSION: &str = "new-";
 
 /// The file that a path leads to. It need not exist.
 pub struct Target {
@@ -63,7 +65,7 @@ impl Target {
         let mode = mode.or(old.as_ref().map(|old| old.mode() & 0o7777));
         // Nobody may open it before it has its owner and mode. Without a mode, the umask decides.
         let first_mode = Permissions::from_mode(if mode.is_some() { 0o600 } else { 0o666 });
-        let prefix = self.hidden_name("new-");
+        let prefix = self.hidden_name(NEXT_VERSION);
         let created =
             tempfile::Builder::new().prefix(&prefix).permissions(first_mode).tempfile_in(self.directory());
         // The error would name the random file, and differ each time.
@@ -82,6 +84,16 @@ impl Target {
         }
         file.sync_all().map_err(failure("write a file in", self.directory()))?;
         Ok(path)
+    }
+
+    /// Removes the next versions that killed renders have left, which may contain secrets. The caller has the turn.
+    pub fn remove_leftovers(&self) {
+        let prefix = self.hidden_name(NEXT_VERSION);
+        for entry in fs::read_dir(self.directory()).into_iter().flatten().flatten() {
+            if entry.file_name().as_encoded_bytes().starts_with(prefix.as_encoded_bytes()) {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
     }
 
     /// The note of a due reload comes first, so that no crash leaves a new file without it.
