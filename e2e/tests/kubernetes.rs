@@ -8,6 +8,9 @@ mod kubernetes {
         mod charts;
         mod comes_back;
         mod cut_off;
+        mod long {
+            mod upgrade;
+        }
         mod machine_objects;
         mod machines;
         mod tear_down;

@@ -1,5 +1,7 @@
 //! Compatibility with earlier releases: their data directories, and clusters with nodes of both releases.
 
+mod history;
+
 use super::http::curl::Curl;
 use super::plain_client;
 use super::security::callers::rules;
