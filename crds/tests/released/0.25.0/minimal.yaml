@@ -1,0 +1,12 @@
+# The keyspace config, on a cluster of three nodes with 10Gi each. Pods find it in the ConfigMap config-dtkv.
+apiVersion: dtkv.dev/v1alpha1
+kind: DtKvCluster
+metadata: {name: orders}
+spec:
+  version: 0.25.0
+  keyspaces: [{namespace: dtkv}]    # the namespace in which you apply this file
+---
+apiVersion: dtkv.dev/v1alpha1
+kind: DtKvKeyspace
+metadata: {name: config}
+spec: {clusterRef: {name: orders}}
