@@ -132,8 +132,9 @@ impl Plan {
             let room = (size_bytes >> keyspace.level(shard)) / CALL_PART;
             (bytes as u64 > room).then(|| {
                 format!(
-                    "The history may not hold this change, so it may be impossible to roll back: it needs {bytes} bytes \
-                     in one shard, and one step gets {room}. A larger history size gives it more."
+                    "The history may not hold this change, so it may be impossible to roll back, and may push out all \
+                     earlier changes: it needs {bytes} bytes in one shard, and one step gets {room}. A larger \
+                     history size gives it more."
                 )
             })
         })

@@ -224,7 +224,7 @@ type KvClient interface {
 	// caller has read it: all or nothing. To roll a directory back, pass the edits of a Diff from now to an earlier moment.
 	//
 	// Codes: SUCCESS; CAS_MISMATCH (a key is not as `before` says), HAS_CHILDREN (a directory to be removed has other
-	// keys), and those of Put, Mkdir and Remove.
+	// keys), UNDER_TEMP_DIR (a key is below a temporary directory), and those of Put, Mkdir and Remove.
 	// Repeated: CAS_MISMATCH. Use a sequence.
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// Returns one page of the changes of a key, the newest first. This call and the next four need a keyspace that keeps a
@@ -767,7 +767,7 @@ type KvServer interface {
 	// caller has read it: all or nothing. To roll a directory back, pass the edits of a Diff from now to an earlier moment.
 	//
 	// Codes: SUCCESS; CAS_MISMATCH (a key is not as `before` says), HAS_CHILDREN (a directory to be removed has other
-	// keys), and those of Put, Mkdir and Remove.
+	// keys), UNDER_TEMP_DIR (a key is below a temporary directory), and those of Put, Mkdir and Remove.
 	// Repeated: CAS_MISMATCH. Use a sequence.
 	Apply(context.Context, *ApplyRequest) (*ApplyResponse, error)
 	// Returns one page of the changes of a key, the newest first. This call and the next four need a keyspace that keeps a

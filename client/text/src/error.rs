@@ -237,7 +237,10 @@ fn from_bare_status(status: &tonic::Status) -> Error {
     let message = format!("gRPC {:?}: {}", status.code(), status.message());
     match status.code() {
         Grpc::InvalidArgument | Grpc::OutOfRange => Error::invalid(message),
-        Grpc::Unimplemented => Error::did_not_happen(Reason::Unspecified, message),
+        Grpc::Unimplemented => Error::did_not_happen(
+            Reason::Unspecified,
+            format!("{message}; if the node runs an earlier release, upgrade it"),
+        ),
         Grpc::Unauthenticated | Grpc::PermissionDenied | Grpc::FailedPrecondition | Grpc::AlreadyExists => {
             Error::did_not_happen(Reason::Precondition, message)
         }

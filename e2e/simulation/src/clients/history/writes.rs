@@ -7,6 +7,7 @@ use crate::plan::{Addition, pick, spread};
 use crate::time::{self, Ms};
 use crate::trace::{self, reach, require};
 use bytes::Bytes;
+use dtkv_client::history::SIZE_BYTES_MIN;
 use dtkv_client::plan::{CopyOptions, Existing, Plan};
 use dtkv_client::v1::Code;
 use dtkv_client::v1::failure::Reason;
@@ -108,7 +109,7 @@ impl Writer {
     }
 
     async fn put_large(&self) -> Option<()> {
-        let bytes = spread(&mut rand::rng(), KEPT_VALUE_BYTES as u64 / 2, 20_000) as usize;
+        let bytes = spread(&mut rand::rng(), KEPT_VALUE_BYTES as u64 / 2, SIZE_BYTES_MIN * 3 / 4) as usize;
         let value = new_value();
         self.put(self.any(&[LARGE]), value.repeat(bytes / value.len()).into()).await
     }

@@ -99,8 +99,8 @@ async function fateInHistory(store, key, signal) {
     const page = await store.history(key, { check_removal: true, keys_only: true, limit: 1 }, signal);
     return page.removal_too_large ? "too large" : "kept";
   } catch (error) {
-    // A node of an earlier release has no such call.
-    if (hasCode(error, "NO_HISTORY") || hasCode(error, "NO_SUCH_CALL")) return "not kept";
+    // A node of an earlier release has no such call, and as the leader it fails a precondition.
+    if (["NO_HISTORY", "NO_SUCH_CALL", "PRECONDITION"].some((code) => hasCode(error, code))) return "not kept";
     throw error;
   }
 }
