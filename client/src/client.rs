@@ -383,8 +383,8 @@ impl Shared {
                 Err(_) => self.no_answer(timeout),
             };
             attempt += 1;
-            // The name may have led to a node that hangs. A long link needs more than one round for its handshake.
-            if attempt % 2 == 0 {
+            // The name may have led to a node that hangs. Only once, because a slow handshake needs the rest of the time.
+            if attempt == 1 {
                 self.channels.redial();
             }
             let pause = retry::delay(attempt);

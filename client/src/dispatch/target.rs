@@ -75,6 +75,10 @@ impl Shared {
         if outcome.as_ref().is_err_and(|error| retry::decide(error, true, 1) != Next::Fail) {
             self.router.pass_over(&address);
         }
+        // A name may have led to an empty node.
+        if outcome.as_ref().is_err_and(|error| error.reason() == Reason::GroupNotReady) {
+            self.channels.redial();
+        }
         // Only a discovery shows that all addresses lead to another cluster.
         outcome.map_err(|error| match error.reason() {
             Reason::ClusterMismatch => Error::did_not_happen(Reason::Unspecified, error.message()),

@@ -11,6 +11,7 @@ use dtkv_contract::keyspace::cursor::Cursor;
 use futures::{StreamExt, TryStreamExt};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use std::iter::repeat;
 use tonic::Request;
 use tonic::transport::Channel;
 
@@ -338,4 +339,23 @@ async fn the_watches_of_one_keyspace_leave_room_for_another_and_give_theirs_back
     watch(&neighbour).await.expect("room");
     drop(open);
     eventually("room again", || async { watch(&greedy).await.is_ok() }).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keyspace_is_found_behind_a_name_that_first_leads_to_an_empty_node() {
+    let (empty, member) = (Running::start_empty(|_| {}).await, Running::start().await);
+    Place::new(&member, 1).await;
+    let balancer = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let name = format!("localhost:{}", balancer.local_addr().expect("an address").port());
+    let targets = [empty.config.client_address()].into_iter().chain(repeat(member.config.client_address()));
+    tokio::spawn(async move {
+        for target in targets {
+            let (mut caller, _) = balancer.accept().await.expect("a caller");
+            let mut node = tokio::net::TcpStream::connect(target).await.expect("a connection");
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut caller, &mut node).await });
+        }
+    });
+    let builder = dtkv_client::Client::builder().without_credentials().request_timeout(PATIENCE);
+    let client = builder.connect([name]).await.expect("a client");
+    client.keyspace("of-1").put("a", "1").await.expect("written");
 }
