@@ -115,6 +115,11 @@ impl Diary {
         reason
     }
 
+    /// The write that has just begun also writes these keys, even if their values stay the same.
+    pub fn note_rewritten(&mut self, keys: &[String]) {
+        self.unsure.last_mut().expect("it has begun").changed.extend(keys.iter().cloned());
+    }
+
     pub fn acknowledge(&mut self, index: u64) {
         let write = self.unsure.pop().expect("it has begun");
         self.writes.push(Write { ended: time::now(), index, ..write });

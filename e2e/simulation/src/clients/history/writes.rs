@@ -155,13 +155,17 @@ impl Writer {
         let ([from, to], is_move, mut state) = (&ends, rand::random(), self.state());
         let plan = self.plan_copy(&ends, is_move).await?;
         remove_in(&mut state, to);
+        let mut rewritten = Vec::new();
         for (key, value) in self.state().into_iter().filter(|(key, _)| covers(from, key)) {
-            state.insert(format!("{to}{}", &key[from.len()..]), value);
+            let target = format!("{to}{}", &key[from.len()..]);
+            // A move also writes the values that its target has already.
+            rewritten.extend((is_move && value.is_some()).then(|| target.clone()));
+            state.insert(target, value);
         }
         if is_move {
             remove_in(&mut state, from);
         }
-        self.apply(&plan, state).await
+        self.apply(&plan, state, &rewritten).await
     }
 
     async fn roll_back(&self) -> Option<()> {
@@ -171,15 +175,19 @@ impl Writer {
         let (mut state, earlier) = (self.state(), self.diary.borrow().state_at(index));
         remove_in(&mut state, &key);
         state.extend(State::clone(&earlier).into_iter().filter(|(below, _)| covers(&key, below)));
-        self.apply(&plan, state).await.inspect(|()| trace::reach(reach::ROLLED_BACK))
+        self.apply(&plan, state, &[]).await.inspect(|()| trace::reach(reach::ROLLED_BACK))
     }
 
-    async fn apply(&self, plan: &Plan, state: State) -> Option<()> {
+    async fn apply(&self, plan: &Plan, state: State, rewritten: &[String]) -> Option<()> {
         require!(plan.is_empty() == (state == self.state()), RULE, "{plan:?} should lead to {state:?}");
         if plan.is_empty() {
             return None;
         }
-        self.write(state, async |group| group.apply(plan).await).await
+        let send = async |group: Group| {
+            self.diary.borrow_mut().note_rewritten(rewritten);
+            group.apply(plan).await
+        };
+        self.write(state, send).await
     }
 
     async fn apply_outdated_plan(&self) -> Option<()> {
