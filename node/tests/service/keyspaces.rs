@@ -357,5 +357,5 @@ async fn a_keyspace_is_found_behind_a_name_that_first_leads_to_an_empty_node() {
     });
     let builder = dtkv_client::Client::builder().without_credentials().request_timeout(PATIENCE);
     let client = builder.connect([name]).await.expect("a client");
-    client.keyspace("of-1").put("a", "1").await.expect("written");
+    assert_eq!(client.keyspace("of-1").get("a.b").await.expect("an answer"), None);
 }
