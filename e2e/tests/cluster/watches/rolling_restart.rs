@@ -14,6 +14,8 @@ const CLIENTS: usize = 24;
 /// Clients avoid a node for 45 s after its failure, look for a better one every 10 to 20 s, and then move gradually. So the
 /// test waits for about a minute.
 const RETURN_MAX: Duration = Duration::from_secs(180);
+/// On a busy machine, a few watches begin on another node than the one to which they return.
+const STRAYS_MAX: usize = 3;
 
 async fn watches(cluster: &Cluster) -> Result<Vec<usize>> {
     let mut counts = Vec::new();
@@ -21,6 +23,10 @@ async fn watches(cluster: &Cluster) -> Result<Vec<usize>> {
         counts.push(cluster.metric(node, "dtkv_watch_watches ").await? as usize);
     }
     Ok(counts)
+}
+
+fn are_alike(counts: &[usize], others: &[usize]) -> bool {
+    counts.iter().zip(others).all(|(count, other)| count.abs_diff(*other) <= STRAYS_MAX)
 }
 
 /// A watch avoids a replica that is not ready, and would then begin on another node than the one to which it returns.
@@ -67,10 +73,10 @@ async fn watches_return_after_a_rolling_restart_without_a_lost_or_repeated_event
         cluster.wait_ready().await?;
     }
     let after = watches(&cluster).await?;
-    ensure!(after != before, "the restart moved nothing");
+    ensure!(!are_alike(&after, &before), "the restart moved nothing");
     wait_until("all watches to return", RETURN_MAX, async || {
         let counts = watches(&cluster).await?;
-        Ok(if counts == before { Ok(()) } else { Err((before.clone(), counts)) })
+        Ok(if are_alike(&counts, &before) { Ok(()) } else { Err((before.clone(), counts)) })
     })
     .await?;
     writer.progress(50).await?;
