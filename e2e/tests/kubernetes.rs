@@ -9,11 +9,11 @@ mod kubernetes {
         mod comes_back;
         mod cut_off;
         mod long {
+            mod tear_down;
             mod upgrade;
         }
         mod machine_objects;
         mod machines;
-        mod tear_down;
     }
     mod cluster;
     mod long {

@@ -12,11 +12,20 @@ tools=$cache/node_modules/.bin
 node_version_min=20
 example=$PWD/client/examples/nodejs
 
+# The tests prefer the headless shell, which not every distribution has.
+install_browser() {
+  if [ -n "${DTKV_CHROMIUM:-}" ]; then
+    command -v "$DTKV_CHROMIUM" >/dev/null || stop "DTKV_CHROMIUM names no program: $DTKV_CHROMIUM" "correct or unset it"
+    return
+  fi
+  command -v chromium-headless-shell >/dev/null && return
+  apt_install chromium-headless-shell && return
+  command -v chromium >/dev/null || require_packages chromium
+}
+
 install_programs() {
-  local packages=()
-  command -v npm >/dev/null || packages+=(nodejs npm)
-  [[ $1 == --check || $1 == --format ]] || command -v "${DTKV_CHROMIUM:-chromium}" >/dev/null || packages+=(chromium)
-  [ "${#packages[@]}" = 0 ] || require_packages "${packages[@]}"
+  command -v npm >/dev/null || require_packages nodejs npm
+  [[ $1 == --check || $1 == --format ]] || install_browser
   [ "$(node -p 'parseInt(process.versions.node)')" -ge "$node_version_min" ] ||
     stop "the tests of the console need Node.js $node_version_min or newer, found $(node --version)" \
       "install it from https://nodejs.org"

@@ -3,7 +3,7 @@
 use proptest::strategy::Strategy;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseResult, TestError, TestRng, TestRunner};
 
-/// Whether slow tests also run with their planted mistakes, which tests the test and not the product. `e2e/test --all`
+/// Whether slow tests also run with their planted mistakes, which tests the test and not the product. `e2e/test --long`
 /// asks for that by setting `DTKV_TEST_PLANTED`.
 pub fn are_wanted() -> bool {
     std::env::var_os("DTKV_TEST_PLANTED").is_some()

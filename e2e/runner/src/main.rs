@@ -40,7 +40,7 @@ const SHARED_CLUSTER_ONLY: &str = "DTKV_TEST_SHARED_ONLY";
 struct Arguments {
     /// Run only tests whose name contains one of these texts [default: all tests]
     filters: Vec<String>,
-    /// Also run the tests that need Kubernetes or a cluster of their own, and plant mistakes
+    /// Also run the tests that need Kubernetes or a cluster of their own
     #[arg(long, requires = "programs")]
     all: bool,
     /// Directory with the programs for the tests on clusters [default: those of the dev profile]
@@ -55,7 +55,7 @@ struct Arguments {
     /// Build the tests, but do not run them
     #[arg(long)]
     no_run: bool,
-    /// Also run the tests in modules named `long`. A filter that contains `long::` selects them too
+    /// Also plant mistakes, and run the tests in modules named `long`. A filter with `long::` selects those too
     #[arg(long)]
     long: bool,
     /// Multiply the number of seeds in randomized tests by this factor
@@ -133,8 +133,12 @@ async fn run(arguments: &Arguments, programs: Vec<Program>, workspace: &Workspac
     let times = workspace.target.join("tmp/test-logs.times");
     durations::sort(&mut tests, &times);
     let mut environment = seeds(arguments.seeds);
-    let scope = if arguments.all { PLANT_MISTAKES } else { SHARED_CLUSTER_ONLY };
-    environment.push((scope.to_owned(), "1".to_owned()));
+    if !arguments.all {
+        environment.push((SHARED_CLUSTER_ONLY.to_owned(), "1".to_owned()));
+    }
+    if arguments.long {
+        environment.push((PLANT_MISTAKES.to_owned(), "1".to_owned()));
+    }
     let dev_programs = workspace.target.join("debug");
     let programs = arguments.programs.clone().unwrap_or_else(|| dev_programs.clone());
     let setup = schedule::Setup { logs, programs, dev_programs, environment };

@@ -51,6 +51,7 @@ impl Report {
     pub fn add(&mut self, other: Report) {
         self.runs.extend(other.runs);
         self.kinds.extend(other.kinds);
+        self.broken_clusters.extend(other.broken_clusters);
     }
 
     /// Whether no test failed and at least one passed.

@@ -46,15 +46,21 @@ pub async fn run(tests: &[Test], setup: &Setup) -> Result<Report> {
     // Tests that need Kubernetes to themselves leave the machine almost idle.
     let store = start(&[Kind::Store]).await?;
     let (alone, on_stores) = tokio::try_join!(
-        run_kind(Kind::KubernetesAlone, tests, kubernetes.as_ref(), setup),
-        run_kind(Kind::Store, tests, store.as_ref(), setup),
+        run_and_stop(Kind::KubernetesAlone, tests, kubernetes, setup),
+        run_and_stop(Kind::Store, tests, store, setup),
     )?;
     report.add(alone);
     report.add(on_stores);
-    for cluster in store.into_iter().chain(kubernetes) {
-        if let Err(error) = cluster.stop().await {
-            report.broken_clusters.push(format!("{error:#}"));
-        }
+    Ok(report)
+}
+
+/// Stops the cluster right after its last test, because an idle Kubernetes still takes processor time.
+async fn run_and_stop(kind: Kind, tests: &[Test], shared: Option<Shared>, setup: &Setup) -> Result<Report> {
+    let mut report = run_kind(kind, tests, shared.as_ref(), setup).await?;
+    if let Some(cluster) = shared
+        && let Err(error) = cluster.stop().await
+    {
+        report.broken_clusters.push(format!("{error:#}"));
     }
     Ok(report)
 }

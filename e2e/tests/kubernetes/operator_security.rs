@@ -1,6 +1,5 @@
 //! TLS and access rules in clusters that the operator manages.
 
-mod company_ca;
 mod long;
 mod neighbour;
 mod readme;

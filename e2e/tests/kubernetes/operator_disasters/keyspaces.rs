@@ -1,6 +1,8 @@
 //! Two teams share a cluster, each with the manifest of the examples, while it is scaled, deleted and restored.
 
-mod isolation;
+mod long {
+    mod isolation;
+}
 
 use super::VALUES;
 use super::manual::Manual;

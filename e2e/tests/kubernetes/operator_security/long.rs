@@ -1,6 +1,7 @@
-//! Clusters whose certificates come from the real controllers of cert-manager, and the migration to TLS.
+//! Clusters whose certificates come from the real controllers of cert-manager or from a company's CA, and the migration to TLS.
 
 mod cert_manager;
+mod company_ca;
 mod migration;
 
 use super::{dtkv, file, secret_file, wait_tls};

@@ -10,10 +10,11 @@ import { join, resolve } from "node:path";
 export const FOREIGN_HOST = "foreign.test";
 
 const tools = join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "dtkv/console/package.json");
-const program = process.env.DTKV_CHROMIUM ?? "chromium";
-const executablePath = (process.env.PATH ?? "")
-  .split(":")
-  .map((directory) => resolve(directory, program))
+// The headless shell takes less than half the processor time, because its pages have no window.
+const programs = process.env.DTKV_CHROMIUM ? [process.env.DTKV_CHROMIUM] : ["chromium-headless-shell", "chromium"];
+const directories = (process.env.PATH ?? "").split(":");
+const executablePath = programs
+  .flatMap((program) => directories.map((directory) => resolve(directory, program)))
   .find(existsSync);
 assert.ok(executablePath && existsSync(tools), "Chromium or Playwright is missing; run e2e/tools/console.sh");
 

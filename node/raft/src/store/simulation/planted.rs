@@ -1,6 +1,6 @@
 //! Proves that the simulation finds mistakes. Every mistake of [`dtkv_node_base::planted`] has a script that provokes
 //! it: with the mistake there must be a violation, and none without it. The run with the mistake needs
-//! `DTKV_TEST_PLANTED`, which `e2e/test --all` sets.
+//! `DTKV_TEST_PLANTED`, which `e2e/test --long` sets.
 
 mod busy_disks;
 mod disks;

@@ -1,6 +1,6 @@
 //! The CA of a company, with intermediates and name constraints, and an operator that loses its right to Secrets.
 
-use super::{dtkv, file, plugin, secret_file, wait_tls};
+use crate::kubernetes::operator_security::{dtkv, file, plugin, secret_file, wait_tls};
 use anyhow::{Result, ensure};
 use dtkv_crds::names::{self, CA_WITH_ROOTS};
 use dtkv_crds::{Tls, TlsMode, condition};

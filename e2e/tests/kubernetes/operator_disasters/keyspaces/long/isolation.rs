@@ -1,6 +1,6 @@
 //! One team floods the cluster and then loses a shard, while the pod of another one keeps writing.
 
-use super::{SERVICE, Teams, keyspace};
+use crate::kubernetes::operator_disasters::keyspaces::{SERVICE, Teams, keyspace};
 use crate::kubernetes::operator_security::dtkv;
 use anyhow::{Context, Result, bail, ensure};
 use dtkv_e2e::checker::promise;
