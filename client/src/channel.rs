@@ -17,7 +17,6 @@ use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -30,9 +29,6 @@ const HTTP2_FRAME_BYTES_MAX: u32 = 256 << 10;
 const TRANSFER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The answer to a frame of reads can contain many large values.
 const REPLY_BYTES_MAX: usize = 1 << 30;
-
-/// So often, a client that has met only empty nodes connects anew.
-const REDIALS_MAX: u32 = 5;
 
 /// `host:port` of a node's client listener.
 pub(crate) type Address = Arc<str>;
@@ -55,11 +51,11 @@ pub(crate) struct Channels {
     cluster: ClusterId,
     connect_timeout: Duration,
     reach: Reach,
-    redials: AtomicU32,
 }
 
-struct Open {
-    connection: Connection,
+/// A connection, and what decides when it is replaced.
+pub(crate) struct Open {
+    pub connection: Connection,
     /// The credentials when it was made.
     credentials: Arc<Credentials>,
     since: Instant,
@@ -69,7 +65,7 @@ struct Open {
 
 impl Channels {
     pub fn new(cluster: ClusterId, connect_timeout: Duration, reach: Reach) -> Channels {
-        Channels { open: Mutex::default(), cluster, connect_timeout, reach, redials: AtomicU32::new(0) }
+        Channels { open: Mutex::default(), cluster, connect_timeout, reach }
     }
 
     /// The connection to an address. It connects with the first request, and again after a failure.
@@ -78,9 +74,21 @@ impl Channels {
         if let Some(open) = open.get(address) {
             return Ok(open.connection.clone());
         }
+        Ok(open.entry(address.clone()).or_insert(self.open_another(address)?).connection.clone())
+    }
+
+    /// A connection that no other call uses, unless it is given to [`Channels::replace`].
+    pub fn open_another(&self, address: &Address) -> Result<Open, Error> {
         let transfers = Transfers::default();
         let channel = self.dial(self.connector(address), transfers.clone()).lazily(self.endpoint(address)?);
-        Ok(open.entry(address.clone()).or_insert(self.opened(channel, transfers)).connection.clone())
+        Ok(self.opened(channel, transfers))
+    }
+
+    /// Further calls take the new connection. The old one closes after its last answer.
+    pub fn replace(&self, address: Address, new: Open) {
+        if let Some(old) = self.open.lock().insert(address, new) {
+            old.connection.replaced.cancel();
+        }
     }
 
     /// Whether a slow transfer moves on the connection to an address. Then the node is not silent, even if answers are late.
@@ -129,18 +137,9 @@ impl Channels {
         self.cluster.is_met()
     }
 
-    /// Drops the connections to names while no node of a cluster has answered, because a name may stand for other nodes
-    /// too. Returns whether that is worth another attempt.
-    pub fn redial(&self) -> bool {
-        let is_name = |address: &Address| host(address).parse::<IpAddr>().is_err();
-        let mut open = self.open.lock();
-        let may_help = !self.has_met_cluster()
-            && open.keys().any(is_name)
-            && self.redials.fetch_add(1, Ordering::Relaxed) < REDIALS_MAX;
-        if may_help {
-            open.retain(|address, _| !is_name(address));
-        }
-        may_help
+    /// Whether two connections to this address may lead to different nodes.
+    pub fn is_name(&self, address: &Address) -> bool {
+        host(self.reach.address_map.get(address).unwrap_or(address)).parse::<IpAddr>().is_err()
     }
 
     pub fn credentials(&self) -> Arc<Credentials> {
@@ -179,7 +178,7 @@ impl Channels {
     }
 
     pub fn admin(&self, address: &Address) -> Result<AdminClient<Connection>, Error> {
-        Ok(AdminClient::new(self.get(address)?).max_decoding_message_size(REPLY_BYTES_MAX))
+        self.get(address).map(admin_over)
     }
 
     fn endpoint(&self, address: &Address) -> Result<Endpoint, Error> {
@@ -202,6 +201,10 @@ impl Channels {
             None => endpoint,
         })
     }
+}
+
+pub(crate) fn admin_over(connection: Connection) -> AdminClient<Connection> {
+    AdminClient::new(connection).max_decoding_message_size(REPLY_BYTES_MAX)
 }
 
 fn host(address: &str) -> &str {

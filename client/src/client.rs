@@ -383,10 +383,6 @@ impl Shared {
                 Err(_) => self.no_answer(timeout),
             };
             attempt += 1;
-            // The name may have led to a node that hangs. Only once, because a slow handshake needs the rest of the time.
-            if attempt == 1 {
-                self.channels.redial();
-            }
             let pause = retry::delay(attempt);
             if Instant::now() + pause >= deadline {
                 let message = format!("no endpoint answers: {failure}");

@@ -2,11 +2,13 @@
 
 mod detours;
 mod others;
+mod search;
 
 pub(crate) use detours::{Wanted, Way};
 pub(crate) use others::is_hung;
 
-use crate::channel::{Address, Channels, call_error, parse_address};
+use crate::channel::{Address, Channels, admin_over, call_error, parse_address};
+use crate::connection::Connection;
 use crate::error::Error;
 use crate::metadata::{SHARDS, SHARDS_ON};
 use crate::v1::failure::Reason;
@@ -321,7 +323,7 @@ impl Router {
         let mut discovery = Discovery::default();
         let mut asked: BTreeSet<Address> = self.addresses().into_iter().collect();
         let mut answers: FuturesUnordered<_> =
-            asked.iter().cloned().map(|address| ask(channels, address)).collect();
+            asked.iter().cloned().map(|address| self.ask_or_search(channels, address)).collect();
         for &group in wanted {
             self.topology.lock().forget_replicas(group);
         }
@@ -349,10 +351,20 @@ impl Router {
             }
             for address in self.addresses() {
                 if asked.insert(address.clone()) {
-                    answers.push(ask(channels, address));
+                    answers.push(self.ask_or_search(channels, address));
                 }
             }
         }
+    }
+
+    async fn ask_or_search(&self, channels: &Channels, address: Address) -> (Address, Listing) {
+        let may_lead_elsewhere =
+            !channels.has_met_cluster() && channels.is_name(&address) && self.endpoints().contains(&address);
+        if !may_lead_elsewhere {
+            return ask(channels, address).await;
+        }
+        let answer = Box::pin(search::ask_name(channels, &address)).await;
+        (address, answer)
     }
 
     /// Whether the replicas of all groups are known again, and each leader has confirmed its role.
@@ -379,7 +391,11 @@ async fn ask(channels: &Channels, address: Address) -> (Address, Listing) {
 }
 
 async fn ask_node(channels: &Channels, address: &Address) -> Listing {
-    let mut admin = channels.admin(address)?;
+    ask_over(channels, address, channels.get(address)?).await
+}
+
+async fn ask_over(channels: &Channels, address: &Address, connection: Connection) -> Listing {
+    let mut admin = admin_over(connection);
     let mut same = admin.clone();
     let mut with_shards = tonic::Request::new(ListGroupsRequest {});
     with_shards.metadata_mut().insert(SHARDS, MetadataValue::from_static(SHARDS_ON));

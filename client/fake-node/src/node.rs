@@ -3,7 +3,7 @@
 use crate::watch::{WatchScript, Watching};
 use crate::{World, failure, status};
 use dtkv_checker::ports::free_address;
-use dtkv_contract::cluster_id::{METADATA, mismatch, to_metadata};
+use dtkv_contract::cluster_id::{METADATA, RESTORED_FROM, mismatch, to_metadata};
 use dtkv_contract::packed::{self, scope::Scope};
 use dtkv_contract::v1::admin_server::AdminServer;
 use dtkv_contract::v1::failure::Reason;
@@ -259,6 +259,9 @@ impl Node {
     fn name_cluster(&self, mut response: http::Response<Body>) -> http::Response<Body> {
         if let Some(id) = to_metadata(&self.cluster_id()) {
             response.headers_mut().insert(METADATA, id);
+        }
+        if let Some(id) = self.world.predecessor.lock().as_deref().and_then(to_metadata) {
+            response.headers_mut().insert(RESTORED_FROM, id);
         }
         response
     }

@@ -45,10 +45,8 @@ impl Channels {
         let Ok(endpoint) = self.endpoint(&address) else { return };
         let transfers = self.open.lock().get(&address).map(|old| old.transfers.clone()).unwrap_or_default();
         let connected = self.dial(self.connector(&address), transfers.clone()).now(endpoint).await;
-        if let Ok(channel) = connected
-            && let Some(old) = self.open.lock().insert(address, self.opened(channel, transfers))
-        {
-            old.connection.replaced.cancel();
+        if let Ok(channel) = connected {
+            self.replace(address, self.opened(channel, transfers));
         }
     }
 }

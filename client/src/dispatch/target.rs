@@ -75,10 +75,6 @@ impl Shared {
         if outcome.as_ref().is_err_and(|error| retry::decide(error, true, 1) != Next::Fail) {
             self.router.pass_over(&address);
         }
-        // A name may have led to an empty node.
-        if outcome.as_ref().is_err_and(|error| error.reason() == Reason::GroupNotReady) {
-            self.channels.redial();
-        }
         // Only a discovery shows that all addresses lead to another cluster.
         outcome.map_err(|error| match error.reason() {
             Reason::ClusterMismatch => Error::did_not_happen(Reason::Unspecified, error.message()),
@@ -171,7 +167,7 @@ impl Shared {
         if let Some(error) = discovery.mismatch().or_else(|| discovery.refusal()) {
             return error;
         }
-        if discovery.is_complete() && !self.router.knows_group(group) && !self.channels.redial() {
+        if discovery.is_complete() && !self.router.knows_group(group) {
             let message = format!(
                 "group {group} does not exist on any node; name a keyspace, list the groups, or create it"
             );

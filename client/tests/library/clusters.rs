@@ -12,7 +12,7 @@ use std::time::Duration;
 const HOLD: Duration = Duration::from_secs(60);
 
 /// A cluster with this id and one group.
-fn cluster(id: &str, nodes: u64) -> (Arc<World>, Vec<FakeNode>) {
+pub fn cluster(id: &str, nodes: u64) -> (Arc<World>, Vec<FakeNode>) {
     let (world, started) = World::start(nodes, 1);
     world.cluster_ids.lock().extend((1..=nodes).map(|node| (node, id.to_owned())));
     (world, started)
@@ -106,11 +106,13 @@ async fn client_follows_to_a_cluster_that_accepts_it() {
     let (_, mut nodes) = cluster("a", 1);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
     client.group(1).put("k", "1").await.unwrap();
-    let (successor, own) = cluster("b", 1);
-    drop(own);
-    *successor.predecessor.lock() = Some("a".to_owned());
-    let _node = replace(&mut nodes[0], &successor).await;
-    assert!(client.group(1).put("k", "1").await.unwrap().created);
+    for (old, new) in [("a", "b"), ("b", "c")] {
+        let (successor, own) = cluster(new, 1);
+        drop(own);
+        *successor.predecessor.lock() = Some(old.to_owned());
+        nodes[0] = replace(&mut nodes[0], &successor).await;
+        assert!(client.group(1).put("k", "1").await.unwrap().created);
+    }
 }
 
 #[tokio::test]
@@ -132,38 +134,6 @@ async fn endpoints_of_different_clusters_are_refused_unless_one_is_chosen() {
     assert_eq!(one[0].seen().len(), 1);
     assert_nothing_arrived(&other[0]);
     assert_mismatch(Client::builder().cluster_id("a").connect([other[0].address.as_str()]).await);
-}
-
-#[tokio::test]
-async fn a_name_that_first_leads_to_an_empty_node_is_tried_again() {
-    let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
-    let balancer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let name = format!("localhost:{}", balancer.local_addr().unwrap().port());
-    let targets = [&empty[0], &empty[0], &members[0]].map(|node| node.address.clone());
-    tokio::spawn(async move {
-        for target in targets {
-            let (mut caller, _) = balancer.accept().await.unwrap();
-            let mut node = tokio::net::TcpStream::connect(target).await.unwrap();
-            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut caller, &mut node).await });
-        }
-    });
-    let client = Client::connect([name]).await.unwrap();
-    client.group(1).put("a", "1").await.unwrap();
-}
-
-#[tokio::test]
-async fn a_name_that_first_leads_to_a_hanging_node_is_tried_again_while_connecting() {
-    let (_, members) = cluster("a", 1);
-    let balancer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let name = format!("localhost:{}", balancer.local_addr().unwrap().port());
-    let member = members[0].address.clone();
-    tokio::spawn(async move {
-        let _hanging = balancer.accept().await.unwrap();
-        let (mut caller, _) = balancer.accept().await.unwrap();
-        let mut node = tokio::net::TcpStream::connect(member).await.unwrap();
-        tokio::io::copy_bidirectional(&mut caller, &mut node).await
-    });
-    Client::connect([name]).await.unwrap();
 }
 
 #[tokio::test]
