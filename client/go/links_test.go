@@ -3,6 +3,7 @@ package dtkv
 import (
 	"context"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -10,6 +11,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/resolver/manual"
 
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
 )
@@ -30,6 +33,30 @@ func TestCallsLeaveNodeThatCannotServeThem(t *testing.T) {
 		is(t, err, Code(reason.String()))
 	}
 	equal(t, len(connections), 2)
+}
+
+func TestNewConnectionsBeginWithAnyAddressOfName(t *testing.T) {
+	var latest atomic.Value
+	s := newScript(t, func(c *Config) {
+		server := strings.TrimPrefix(c.Addresses[0], "http://")
+		dial := func(ctx context.Context, address string) (net.Conn, error) {
+			latest.Store(address)
+			return new(net.Dialer).DialContext(ctx, "tcp", server)
+		}
+		names := manual.NewBuilderWithScheme("dns")
+		names.InitialState(resolver.State{Addresses: []resolver.Address{{Addr: "127.0.0.1:1"}, {Addr: "127.0.0.1:2"}}})
+		c.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial), grpc.WithResolvers(names)}
+	})
+	dialed := map[any]bool{}
+	for range 40 {
+		s.client.links.retire()
+		put := s.startPut(t.Context())
+		s.expect("Put", &pb.PutRequest{}).answer(&pb.WriteResponse{})
+		_, err := put()
+		is(t, err, nil)
+		dialed[latest.Load()] = true
+	}
+	equal(t, len(dialed), 2)
 }
 
 func TestCacheOutlivesBrokenNode(t *testing.T) {
