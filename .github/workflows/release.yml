@@ -115,7 +115,8 @@ jobs:
       matrix:
         files: [wheel, jars, crates]
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    # The first release of the crates has to wait for hours.
+    timeout-minutes: 300
     permissions:
       contents: read
     env:
@@ -161,4 +162,4 @@ jobs:
         if: env.HAS_CRATES_INDEX == 'true'
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
-        run: rustup toolchain install && cargo publish --workspace --locked --no-verify
+        run: rustup toolchain install && e2e/packaging/publish-crates

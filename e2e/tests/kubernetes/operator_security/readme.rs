@@ -20,7 +20,9 @@ fn line_after(start: &str) -> Result<&'static str> {
 /// Applies the manifest, and waits as the README does.
 pub async fn create_cluster(managed: &Managed) -> Result<()> {
     let namespace = &managed.namespace;
-    let manifest = std::fs::read_to_string(workspace(line_after("kubectl -n dtkv apply -f ")?))?;
+    // A release has a copy of this example.
+    let example = workspace("crds/examples").join(line_after("kubectl -n dtkv apply -f ")?);
+    let manifest = std::fs::read_to_string(example)?;
     let manifest = manifest.replace("namespace: dtkv", &format!("namespace: {}", namespace.name()));
     namespace.apply(&manifest).await?;
     let wait = ["wait"].into_iter().chain(line_after("kubectl -n dtkv wait ")?.split(' '));
