@@ -18,6 +18,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
+use search::Search;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -183,6 +184,8 @@ pub(crate) struct Discovery {
     pub foreign: Vec<Address>,
     /// The client did not wait for all nodes.
     pub is_partial: bool,
+    /// It began while a name could still lead to further nodes.
+    pub is_early: bool,
 }
 
 impl Discovery {
@@ -216,8 +219,6 @@ impl Discovery {
 
     /// The error if all known nodes refuse the credentials.
     pub fn refusal(&self) -> Option<Error> {
-        let is_refusal =
-            |error: &Error| matches!(error.reason(), Reason::Unauthenticated | Reason::Forbidden);
         let is_all = !self.is_partial && self.answered == 0 && self.failures.iter().all(is_refusal);
         self.failures.first().filter(|_| is_all).cloned()
     }
@@ -230,6 +231,10 @@ impl Discovery {
     }
 }
 
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.reason(), Reason::Unauthenticated | Reason::Forbidden)
+}
+
 /// Finds the nodes for requests.
 pub(crate) struct Router {
     topology: Mutex<Topology>,
@@ -239,6 +244,7 @@ pub(crate) struct Router {
     asked_others: tokio::sync::Mutex<Option<Instant>>,
     /// A group needs a [review](Router::review).
     pub troubled: Notify,
+    search: Search,
 }
 
 impl Router {
@@ -249,6 +255,7 @@ impl Router {
             asking: tokio::sync::Mutex::default(),
             asked_others: tokio::sync::Mutex::default(),
             troubled: Notify::new(),
+            search: Search::default(),
         }
     }
 
@@ -320,10 +327,11 @@ impl Router {
     }
 
     async fn ask_all(&self, channels: &Channels, wanted: &[u32]) -> Discovery {
-        let mut discovery = Discovery::default();
+        self.search.wanted.notify_one();
+        let mut discovery = Discovery { is_early: self.is_searching(channels), ..Discovery::default() };
         let mut asked: BTreeSet<Address> = self.addresses().into_iter().collect();
         let mut answers: FuturesUnordered<_> =
-            asked.iter().cloned().map(|address| self.ask_or_search(channels, address)).collect();
+            asked.iter().cloned().map(|address| ask(channels, address)).collect();
         for &group in wanted {
             self.topology.lock().forget_replicas(group);
         }
@@ -342,6 +350,9 @@ impl Router {
                     patience = STRAGGLER_TIMEOUT;
                     discovery.answered += 1;
                     self.topology.lock().absorb(&address, &nodes, &groups);
+                    if search::is_member(channels, &nodes, &groups) {
+                        self.search.found.cancel();
+                    }
                 }
                 Err(error) => discovery.failed(address, error),
             }
@@ -351,20 +362,10 @@ impl Router {
             }
             for address in self.addresses() {
                 if asked.insert(address.clone()) {
-                    answers.push(self.ask_or_search(channels, address));
+                    answers.push(ask(channels, address));
                 }
             }
         }
-    }
-
-    async fn ask_or_search(&self, channels: &Channels, address: Address) -> (Address, Listing) {
-        let may_lead_elsewhere =
-            !channels.has_met_cluster() && channels.is_name(&address) && self.endpoints().contains(&address);
-        if !may_lead_elsewhere {
-            return ask(channels, address).await;
-        }
-        let answer = Box::pin(search::ask_name(channels, &address)).await;
-        (address, answer)
     }
 
     /// Whether the replicas of all groups are known again, and each leader has confirmed its role.
@@ -391,7 +392,18 @@ async fn ask(channels: &Channels, address: Address) -> (Address, Listing) {
 }
 
 async fn ask_node(channels: &Channels, address: &Address) -> Listing {
-    ask_over(channels, address, channels.get(address)?).await
+    let connection = channels.get(address)?;
+    let replaced = connection.replaced.clone();
+    // The search replaces connections that hang.
+    let over_the_next = async {
+        replaced.cancelled().await;
+        Box::pin(ask_over(channels, address, channels.get(address)?)).await
+    };
+    tokio::select! {
+        biased;
+        listing = ask_over(channels, address, connection) => listing,
+        listing = over_the_next => listing,
+    }
 }
 
 async fn ask_over(channels: &Channels, address: &Address, connection: Connection) -> Listing {

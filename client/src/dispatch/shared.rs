@@ -54,10 +54,19 @@ pub(crate) struct Shared {
     pub(super) dispatch: Dispatch,
 }
 
+impl Shared {
+    async fn keep_up_connections(self: Arc<Self>) {
+        tokio::join!(
+            self.router.search(&self.channels, self.options.connect_timeout),
+            self.channels.keep_renewing(self.options.credentials_interval),
+        );
+    }
+}
+
 /// Keeps the client open. Clients and groups hold references; dropping the last one ends the tasks.
 pub(crate) struct Handle {
     shared: Arc<Shared>,
-    renewal: tokio::task::AbortHandle,
+    upkeep: tokio::task::AbortHandle,
     parts: Mutex<FxHashMap<TypeId, Arc<dyn Any + Send + Sync>>>,
 }
 
@@ -76,10 +85,8 @@ impl Handle {
             options,
         });
         shared.start();
-        let renewing = shared.clone();
-        let renewal =
-            async move { renewing.channels.keep_renewing(renewing.options.credentials_interval).await };
-        Arc::new(Handle { shared, renewal: tokio::spawn(renewal).abort_handle(), parts: Mutex::default() })
+        let upkeep = tokio::spawn(shared.clone().keep_up_connections()).abort_handle();
+        Arc::new(Handle { shared, upkeep, parts: Mutex::default() })
     }
 
     pub fn shared(&self) -> &Arc<Shared> {
@@ -97,7 +104,7 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.renewal.abort();
+        self.upkeep.abort();
         self.shared.close();
     }
 }

@@ -167,7 +167,7 @@ impl Shared {
         if let Some(error) = discovery.mismatch().or_else(|| discovery.refusal()) {
             return error;
         }
-        if discovery.is_complete() && !self.router.knows_group(group) {
+        if discovery.is_complete() && !discovery.is_early && !self.router.knows_group(group) {
             let message = format!(
                 "group {group} does not exist on any node; name a keyspace, list the groups, or create it"
             );

@@ -1,52 +1,76 @@
-//! Looks for a node of the cluster behind a name, which may also stand for nodes that hang or are empty.
+//! Looks for a member of the cluster behind endpoints that are names, because a name may also stand for nodes that hang
+//! or are empty.
 //!
-//! The present connection stays until a new one has led to such a node, because it may only be slow.
+//! The present connection stays until a new one has led further, because it may only be slow.
 
-use super::{ASK_TIMEOUT, Listing, ask, ask_over};
+use super::{Router, ask_over, is_refusal};
 use crate::channel::{Address, Channels};
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use crate::v1::{GroupStatus, NodeStatus};
+use futures::future::join_all;
+use futures::{FutureExt, StreamExt, stream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-/// After this much silence, one more connection is opened.
-const HEAD_START: Duration = Duration::from_millis(250);
-/// So many connections are opened after an empty node has answered.
-const CONNECTIONS_AFTER_EMPTY: usize = 5;
+/// After so many rounds without a member, the client believes the empty nodes.
+const FIRST_ROUNDS: usize = 5;
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
+const LATER_PAUSE: Duration = Duration::from_secs(1);
+const ROUNDS_AT_ONCE_MAX: usize = 8;
 
-/// Like [`ask`], while no node of a cluster has answered yet.
-pub(super) async fn ask_name(channels: &Channels, name: &Address) -> Listing {
-    let deadline = Instant::now() + ASK_TIMEOUT;
-    let beside = async {
-        sleep(HEAD_START).await;
-        find_member(channels, name, 1).await
-    };
-    let answer = tokio::select! {
-        biased;
-        (_, answer) = ask(channels, name.clone()) => answer?,
-        Some(found) = beside => return found,
-    };
-    let (_, groups) = &answer;
-    if channels.has_met_cluster() || !groups.is_empty() {
-        return Ok(answer);
-    }
-    let found = timeout_at(deadline, find_member(channels, name, CONNECTIONS_AFTER_EMPTY)).await;
-    found.ok().flatten().unwrap_or(Ok(answer))
+/// The progress of [`Router::search`].
+#[derive(Default)]
+pub(super) struct Search {
+    /// Each discovery asks for a round, so an idle client opens no connections.
+    pub wanted: Notify,
+    pub found: CancellationToken,
+    ended_rounds: AtomicUsize,
 }
 
-/// Opens new connections, and keeps the first one that leads to a node of a cluster.
-async fn find_member(channels: &Channels, name: &Address, connections: usize) -> Option<Listing> {
-    let attempt = || async {
-        let open = channels.open_another(name).ok()?;
-        let (nodes, groups) = ask_over(channels, name, open.connection.clone()).await.ok()?;
-        let is_member = !groups.is_empty() || channels.has_met_cluster() && !nodes.is_empty();
-        is_member.then_some((open, (nodes, groups)))
-    };
-    let mut attempts: FuturesUnordered<_> = std::iter::repeat_with(attempt).take(connections).collect();
-    loop {
-        if let Some((open, answer)) = attempts.next().await? {
-            channels.replace(name.clone(), open);
-            return Some(Ok(answer));
+/// Whether this answer is from a node of a cluster. Once the client has met one, [`ask_over`] fails for empty nodes.
+pub(super) fn is_member(channels: &Channels, nodes: &[NodeStatus], groups: &[GroupStatus]) -> bool {
+    !groups.is_empty() || (channels.has_met_cluster() && !nodes.is_empty())
+}
+
+impl Router {
+    /// Runs until a member has answered. Each round opens one more connection to each name, and gives it `patience`.
+    pub async fn search(&self, channels: &Channels, patience: Duration) {
+        let beginnings = stream::iter(0..).then(|round: usize| async move {
+            self.search.wanted.notified().await;
+            sleep(if round < FIRST_ROUNDS { FIRST_PAUSE } else { LATER_PAUSE }).await;
+        });
+        let rounds = beginnings.boxed().for_each_concurrent(ROUNDS_AT_ONCE_MAX, |()| async move {
+            let attempts = self.names(channels).into_iter().map(|name| self.try_another(channels, name));
+            let _ = timeout(patience, join_all(attempts)).await;
+            self.search.ended_rounds.fetch_add(1, Ordering::Relaxed);
+        });
+        self.search.found.run_until_cancelled(rounds.boxed()).await;
+    }
+
+    /// Whether it is too early to believe that the nodes which have answered are all there is.
+    pub(super) fn is_searching(&self, channels: &Channels) -> bool {
+        !self.search.found.is_cancelled()
+            && self.search.ended_rounds.load(Ordering::Relaxed) < FIRST_ROUNDS
+            && !self.names(channels).is_empty()
+    }
+
+    fn names(&self, channels: &Channels) -> Vec<Address> {
+        self.endpoints().into_iter().filter(|endpoint| channels.is_name(endpoint)).collect()
+    }
+
+    async fn try_another(&self, channels: &Channels, name: Address) {
+        let Ok(open) = channels.open_another(&name) else { return };
+        match ask_over(channels, &name, open.connection.clone()).await {
+            Ok((nodes, groups)) if is_member(channels, &nodes, &groups) => {
+                channels.replace(name.clone(), open);
+                self.absorb(&name, &nodes, &groups);
+                self.search.found.cancel();
+            }
+            // This tells the caller more than silence or an empty node does.
+            Err(error) if is_refusal(&error) => channels.replace(name, open),
+            _ => {}
         }
     }
 }

@@ -1,10 +1,14 @@
 //! Names that stand for several nodes, some of which hang or are empty.
 
 use crate::clusters::cluster;
+use dtkv_checker::wait::eventually;
 use dtkv_client::Client;
 use dtkv_client::v1::failure::Reason;
 use dtkv_fake_node::World;
-use std::time::Duration;
+use futures::future::join_all;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -49,21 +53,25 @@ async fn a_member_is_found_behind_closed_hanging_and_empty_nodes() {
     use Fate::{Closed, Hangs, Reaches};
     let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
     let (member, empty) = (Reaches(members[0].address.clone()), Reaches(empty[0].address.clone()));
+    let slow = Fate::ReachesSlowly(members[0].address.clone());
     let orders = [
         vec![Hangs],
         vec![Hangs, Hangs],
         vec![Closed, Hangs],
         vec![empty.clone(), empty.clone()],
         vec![empty.clone(), Hangs],
-        vec![Hangs, empty],
+        vec![Hangs, empty.clone()],
+        vec![Hangs, slow.clone(), Hangs, Hangs, Hangs, Hangs, Hangs],
+        vec![empty, slow, Hangs, Hangs, Hangs, Hangs, Hangs, Hangs, Hangs, Hangs],
     ];
-    for first in orders {
+    let find_behind = async |first: Vec<Fate>| {
         let fates = || first.clone().into_iter().chain(std::iter::repeat(member.clone()));
         let eager = Client::connect([name(fates()).await]).await.unwrap();
         eager.group(1).put("a", "1").await.unwrap();
         let lazy = Client::builder().connect_lazily([name(fates()).await]).unwrap();
         lazy.group(1).put("a", "1").await.unwrap();
-    }
+    };
+    join_all(orders.map(find_behind)).await;
 }
 
 #[tokio::test]
@@ -78,13 +86,21 @@ async fn a_slow_connection_is_kept_while_further_ones_hang() {
 }
 
 #[tokio::test]
-async fn a_name_that_led_only_to_empty_nodes_is_tried_again_later() {
+async fn a_name_that_leads_only_to_empty_nodes_is_tried_again_but_seldom() {
     let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
     let (change, present) = watch::channel(Fate::Reaches(empty[0].address.clone()));
-    let name = name(std::iter::repeat_with(move || present.borrow().clone())).await;
-    let client = Client::connect([name]).await.unwrap();
-    assert_eq!(client.group(1).get("a").await.unwrap_err().reason(), Reason::GroupNotFound);
+    let (began, connections) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+    let counted = connections.clone();
+    let fates = std::iter::repeat_with(move || {
+        counted.fetch_add(1, Ordering::Relaxed);
+        present.borrow().clone()
+    });
+    let group = Client::connect([name(fates).await]).await.unwrap().group(1);
+    for _ in 0..50 {
+        assert_eq!(group.get("a").await.unwrap_err().reason(), Reason::GroupNotFound);
+    }
+    assert!(connections.load(Ordering::Relaxed) <= 6 + began.elapsed().as_secs());
 
     change.send_replace(Fate::Reaches(members[0].address.clone()));
-    client.group(1).put("a", "1").await.unwrap();
+    eventually("a write", || async { group.put("a", "1").await.is_ok() }).await;
 }
