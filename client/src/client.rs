@@ -313,7 +313,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Connects to the cluster as soon as one endpoint answers.
+    /// Connects to the cluster as soon as one endpoint answers. If a name has led to an empty node, it looks for others behind
+    /// that name for a second.
     ///
     /// # Errors
     /// - `InvalidRequest`: there is no endpoint, an address or the credentials are invalid, or the endpoints belong to
@@ -373,7 +374,11 @@ impl Shared {
         loop {
             let round = timeout_at(deadline, self.router.discover(&self.channels, &[])).await;
             let failure = match round {
-                Ok(discovery) if discovery.answered > 0 => return self.check_endpoints(&discovery),
+                Ok(discovery) if discovery.answered > 0 => {
+                    // An empty node would tell the first calls that there are no groups or keyspaces.
+                    let _ = timeout_at(deadline, self.router.wait_for_search(&self.channels)).await;
+                    return self.check_endpoints(&discovery);
+                }
                 // Some nodes answered before the timeout.
                 Err(_) if !self.router.nodes().is_empty() => return Ok(()),
                 Ok(discovery) => match discovery.mismatch().or_else(|| discovery.refusal()) {

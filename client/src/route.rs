@@ -219,6 +219,8 @@ impl Discovery {
 
     /// The error if all known nodes refuse the credentials.
     pub fn refusal(&self) -> Option<Error> {
+        let is_refusal =
+            |error: &Error| matches!(error.reason(), Reason::Unauthenticated | Reason::Forbidden);
         let is_all = !self.is_partial && self.answered == 0 && self.failures.iter().all(is_refusal);
         self.failures.first().filter(|_| is_all).cloned()
     }
@@ -229,10 +231,6 @@ impl Discovery {
         }
         self.failures.push(error);
     }
-}
-
-fn is_refusal(error: &Error) -> bool {
-    matches!(error.reason(), Reason::Unauthenticated | Reason::Forbidden)
 }
 
 /// Finds the nodes for requests.

@@ -3,7 +3,7 @@
 //!
 //! The present connection stays until a new one has led further, because it may only be slow.
 
-use super::{Router, ask_over, is_refusal};
+use super::{Router, ask_over};
 use crate::channel::{Address, Channels};
 use crate::v1::{GroupStatus, NodeStatus};
 use futures::future::join_all;
@@ -49,6 +49,17 @@ impl Router {
         self.search.found.run_until_cancelled(rounds.boxed()).await;
     }
 
+    /// Gives the first rounds their time, unless a member has answered.
+    pub async fn wait_for_search(&self, channels: &Channels) {
+        for _ in 0..FIRST_ROUNDS {
+            if !self.is_searching(channels) {
+                return;
+            }
+            self.search.wanted.notify_one();
+            let _ = timeout(FIRST_PAUSE, self.search.found.cancelled()).await;
+        }
+    }
+
     /// Whether it is too early to believe that the nodes which have answered are all there is.
     pub(super) fn is_searching(&self, channels: &Channels) -> bool {
         !self.search.found.is_cancelled()
@@ -62,15 +73,11 @@ impl Router {
 
     async fn try_another(&self, channels: &Channels, name: Address) {
         let Ok(open) = channels.open_another(&name) else { return };
-        match ask_over(channels, &name, open.connection.clone()).await {
-            Ok((nodes, groups)) if is_member(channels, &nodes, &groups) => {
-                channels.replace(name.clone(), open);
-                self.absorb(&name, &nodes, &groups);
-                self.search.found.cancel();
-            }
-            // This tells the caller more than silence or an empty node does.
-            Err(error) if is_refusal(&error) => channels.replace(name, open),
-            _ => {}
+        let Ok((nodes, groups)) = ask_over(channels, &name, open.connection.clone()).await else { return };
+        if is_member(channels, &nodes, &groups) {
+            channels.replace(name.clone(), open);
+            self.absorb(&name, &nodes, &groups);
+            self.search.found.cancel();
         }
     }
 }

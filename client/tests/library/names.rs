@@ -75,6 +75,15 @@ async fn a_member_is_found_behind_closed_hanging_and_empty_nodes() {
 }
 
 #[tokio::test]
+async fn the_first_call_does_not_believe_an_empty_node() {
+    let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
+    let [member, empty] = [&members[0], &empty[0]].map(|node| Fate::Reaches(node.address.clone()));
+    let name = name([empty].into_iter().chain(std::iter::repeat(member))).await;
+    let client = Client::connect([&name]).await.unwrap();
+    assert_eq!(client.admin().node(name.as_str()).list_groups().await.unwrap().groups.len(), 1);
+}
+
+#[tokio::test]
 async fn a_slow_connection_is_kept_while_further_ones_hang() {
     let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
     let slow = || name([Fate::ReachesSlowly(members[0].address.clone())].into_iter());
