@@ -1,6 +1,5 @@
-"""A worker of Celery, with a directory as its broker. Each task writes its result to a key."""
+"""A worker of Celery, with its broker in memory. Each task writes its result to a key."""
 
-import os
 import threading
 from collections.abc import Callable
 
@@ -9,9 +8,9 @@ from celery import Celery
 from celery.exceptions import SoftTimeLimitExceeded
 from celery.signals import worker_ready
 
-app = Celery("shop", broker="filesystem://")
-folders = dict.fromkeys(("data_folder_in", "data_folder_out", "control_folder"), os.getcwd())
-app.conf.broker_transport_options = {**folders, "polling_interval": 0.05}
+# The broker in files can read a message before it is written.
+app = Celery("shop", broker="memory://")
+app.conf.broker_transport_options = {"polling_interval": 0.05}
 
 
 def work(name: str, result_key: str) -> None:
