@@ -9,17 +9,14 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.google.protobuf.Any;
 import com.google.protobuf.ByteString;
-import dev.dtkv.v1.AdminGrpc;
 import dev.dtkv.v1.BatchPutRequest;
 import dev.dtkv.v1.BatchWriteResponse;
 import dev.dtkv.v1.Code;
 import dev.dtkv.v1.DropOwnerRequest;
 import dev.dtkv.v1.Failure;
 import dev.dtkv.v1.Failure.Reason;
-import dev.dtkv.v1.GetKeyspaceRequest;
 import dev.dtkv.v1.GetRequest;
 import dev.dtkv.v1.GetResponse;
-import dev.dtkv.v1.Keyspace;
 import dev.dtkv.v1.KvGrpc;
 import dev.dtkv.v1.ListRequest;
 import dev.dtkv.v1.ListResponse;
@@ -31,8 +28,6 @@ import dev.dtkv.v1.TryLockRequest;
 import dev.dtkv.v1.UpdateLeaseRequest;
 import dev.dtkv.v1.WatchEventsRequest;
 import dev.dtkv.v1.WatchEventsResponse;
-import dev.dtkv.v1.WhoAmIRequest;
-import dev.dtkv.v1.WhoAmIResponse;
 import dev.dtkv.v1.WriteResponse;
 import io.grpc.CallOptions;
 import io.grpc.Channel;
@@ -40,13 +35,9 @@ import io.grpc.ClientCall;
 import io.grpc.ClientInterceptor;
 import io.grpc.Context;
 import io.grpc.MethodDescriptor;
-import io.grpc.Server;
 import io.grpc.Status;
-import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
 import io.grpc.protobuf.StatusProto;
 import io.grpc.stub.StreamObserver;
-import java.io.IOException;
-import java.net.InetSocketAddress;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
@@ -61,14 +52,12 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
-import org.junit.jupiter.api.AfterEach;
-import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** Orders of answers that a real node cannot be made to give. */
 @Timeout(300)
-class RetryTest {
+class RetryTest extends WithFakeNode {
   private final Queue<Object> script = new ConcurrentLinkedQueue<>();
   private final Set<Session> sessions = ConcurrentHashMap.newKeySet();
   private final CompletableFuture<Void> queued = new CompletableFuture<>();
@@ -76,20 +65,10 @@ class RetryTest {
   private final CompletableFuture<Void> readable = new CompletableFuture<>();
   private volatile CompletableFuture<Void> writable = CompletableFuture.completedFuture(null);
   private volatile long secondsOfPut;
-  private Server server;
-  private Client client;
 
-  @BeforeEach
-  void start() throws IOException {
-    server = NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0))
-        .addService(new Kv()).addService(new Admin()).build().start();
-    client = Client.builder().addresses("127.0.0.1:" + server.getPort()).credentials(null).connect();
-  }
-
-  @AfterEach
-  void stop() {
-    client.close();
-    server.shutdownNow();
+  @Override
+  KvGrpc.KvImplBase kv() {
+    return new Kv();
   }
 
   @Test
@@ -252,8 +231,7 @@ class RetryTest {
         return next.newCall(method, options);
       }
     };
-    var builder = Client.builder().addresses("127.0.0.1:" + server.getPort()).credentials(null);
-    try (var counted = builder.interceptors(counter).connect()) {
+    try (var counted = builder().interceptors(counter).connect()) {
       writable = new CompletableFuture<>();
       var codes = counted.keyspace("parts").async().batchPut(items);
       sent.acquire(1 + 4);
@@ -313,27 +291,10 @@ class RetryTest {
     return sessions.stream().map(Session::getSequence).collect(Collectors.toSet());
   }
 
-  private static <T> void reply(StreamObserver<T> caller, T response) {
-    caller.onNext(response);
-    caller.onCompleted();
-  }
-
   private static void fail(StreamObserver<?> caller, Reason reason) {
     var failure = Failure.newBuilder().setReason(reason).setOutcomeUnknown(reason == Reason.TIMEOUT);
     caller.onError(StatusProto.toStatusException(com.google.rpc.Status.newBuilder()
         .setCode(Status.Code.UNAVAILABLE.value()).addDetails(Any.pack(failure.build())).build()));
-  }
-
-  private static final class Admin extends AdminGrpc.AdminImplBase {
-    @Override
-    public void whoAmI(WhoAmIRequest request, StreamObserver<WhoAmIResponse> caller) {
-      reply(caller, WhoAmIResponse.getDefaultInstance());
-    }
-
-    @Override
-    public void getKeyspace(GetKeyspaceRequest request, StreamObserver<Keyspace> caller) {
-      reply(caller, Keyspace.newBuilder().setPartitionDepth(1).build());
-    }
   }
 
   private final class Kv extends KvGrpc.KvImplBase {

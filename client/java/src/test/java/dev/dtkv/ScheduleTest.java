@@ -7,7 +7,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.google.protobuf.ByteString;
-import dev.dtkv.v1.AdminGrpc;
 import dev.dtkv.v1.Code;
 import dev.dtkv.v1.DropOwnerRequest;
 import dev.dtkv.v1.EventKind;
@@ -23,16 +22,10 @@ import dev.dtkv.v1.UpdateTtlRequest;
 import dev.dtkv.v1.WatchKeyspaceRequest;
 import dev.dtkv.v1.WatchKeyspaceResponse;
 import dev.dtkv.v1.WatchedEvent;
-import dev.dtkv.v1.WhoAmIRequest;
-import dev.dtkv.v1.WhoAmIResponse;
 import dev.dtkv.v1.WriteResponse;
-import io.grpc.Server;
 import io.grpc.Status;
-import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
 import io.grpc.stub.ServerCallStreamObserver;
 import io.grpc.stub.StreamObserver;
-import java.io.IOException;
-import java.net.InetSocketAddress;
 import java.time.Duration;
 import java.util.List;
 import java.util.Queue;
@@ -41,14 +34,12 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.function.BooleanSupplier;
-import org.junit.jupiter.api.AfterEach;
-import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** Registrations and caches, with answers and delays that a real node cannot be made to give. */
 @Timeout(120)
-class ScheduleTest {
+class ScheduleTest extends WithFakeNode {
   private static final Duration HOUR = Duration.ofHours(1);
   private static final ByteString TWO_SHARDS = ByteString.fromHex("0a041001200b0a0608011001200b");
   private static final WatchKeyspaceResponse MARK =
@@ -62,20 +53,10 @@ class ScheduleTest {
   private volatile String lastValue;
   private volatile long delayOfFirstPut;
   private volatile Code codeOfRenewals = Code.SUCCESS;
-  private Server server;
-  private Client client;
 
-  @BeforeEach
-  void start() throws IOException {
-    server = NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0))
-        .addService(new Kv()).addService(new Admin()).build().start();
-    client = Client.builder().addresses("127.0.0.1:" + server.getPort()).credentials(null).connect();
-  }
-
-  @AfterEach
-  void stop() {
-    client.close();
-    server.shutdownNow();
+  @Override
+  KvGrpc.KvImplBase kv() {
+    return new Kv();
   }
 
   @Test
@@ -150,18 +131,6 @@ class ScheduleTest {
   private static void waitUntil(BooleanSupplier condition) throws InterruptedException {
     while (!condition.getAsBoolean()) {
       Thread.sleep(10);
-    }
-  }
-
-  private static <T> void reply(StreamObserver<T> caller, T response) {
-    caller.onNext(response);
-    caller.onCompleted();
-  }
-
-  private static final class Admin extends AdminGrpc.AdminImplBase {
-    @Override
-    public void whoAmI(WhoAmIRequest request, StreamObserver<WhoAmIResponse> caller) {
-      reply(caller, WhoAmIResponse.getDefaultInstance());
     }
   }
 
