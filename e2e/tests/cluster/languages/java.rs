@@ -1,10 +1,11 @@
-//! The library for Java in its usual surroundings: Spring Boot, and projects with an older gRPC and protobuf.
+//! The library for Java in its usual surroundings: Spring Boot, JUnit, and projects with an older gRPC and protobuf.
 
 use super::scenario::{self, TREE, rules};
 use super::watches::wait_cached;
-use anyhow::{Result, ensure};
-use dtkv_e2e::cluster::Cluster;
-use dtkv_e2e::languages::{Balancer, Driver, Language, Network, PATIENCE, Process, projects};
+use anyhow::{Context, Result, ensure};
+use dtkv_checker::ports::free_ports;
+use dtkv_e2e::cluster::{Cluster, host};
+use dtkv_e2e::languages::{Balancer, Driver, Language, Network, PATIENCE, Process, bundles, projects};
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -115,4 +116,27 @@ async fn spring_boot_follows_its_properties_with_the_oldest_and_newest_jars() ->
     only_an_optional_import_may_be_missing(&cluster).await?;
     the_oldest_grpc_and_protobuf_work(&cluster).await?;
     cluster.finish()
+}
+
+#[tokio::test]
+async fn the_recipe_tests_a_program_against_a_node_of_its_own() -> Result<()> {
+    host::needs("the library for Java");
+    if !Language::selected()?.contains(&Language::Java) {
+        return Ok(());
+    }
+    let ports = free_ports(8)?;
+    let row = ports.windows(3).find(|ports| ports[0] + 2 == ports[2]).context("no three ports in a row")?;
+    let programs = host::program_directory()?.display().to_string();
+    let bundle = bundles()?.join("java").display().to_string();
+    let java = format!("{bundle}/jre/bin/java");
+    let path = format!("{bundle}/lib/*:{bundle}/testing/*");
+    let port = format!("-Ddtkv.port={}", row[0]);
+    let jvm =
+        [java.as_str(), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", port.as_str(), "-cp", path.as_str()];
+    let launcher = "org.junit.platform.console.ConsoleLauncher";
+    let junit = [launcher, "execute", "--disable-ansi-colors", "--select-class=example.CounterTest"];
+    let words = Vec::from_iter(jvm.into_iter().chain(junit).map(str::to_owned));
+    let output = Process::start(&words, &[("PATH", &programs)])?.exit().await?;
+    ensure!(output.code == Some(0) && output.stdout.contains(" 1 tests successful"), "{output:?}");
+    Ok(())
 }
