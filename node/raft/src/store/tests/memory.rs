@@ -133,7 +133,10 @@ const TIGHT_BYTES: u64 = 100 << 20;
 /// ... and with this much, it stops growth.
 const LOW_BYTES: u64 = 40 << 20;
 
-/// n3 is unloaded with a log of more than 128 KiB. Then its disk fills.
+/// More than twice the tail that a small log keeps behind a checkpoint.
+const UNSAVED_BYTES: u64 = 320 << 10;
+
+/// n3 is unloaded, and has [`UNSAVED_BYTES`] of log that it cannot purge. Then its disk fills.
 async fn with_unloaded_follower(options: Options, free_bytes: u64) -> Cluster {
     let free = Arc::new(AtomicU64::new(1 << 30));
     let seen = free.clone();
@@ -141,10 +144,13 @@ async fn with_unloaded_follower(options: Options, free_bytes: u64) -> Cluster {
     let cluster = with_small_follower(options.with_disk(3, Arc::new(probe))).await;
     fill(&cluster, 1, TOO_MANY).await;
     wait_applied(&cluster, 3).await;
-    for _ in 0..5 {
+    // If n3 has lagged, a snapshot has emptied its log.
+    eventually("n3 has a long log", || async {
         fill(&cluster, 1, 1).await;
         wait_applied(&cluster, 3).await;
-    }
+        cluster.store(3).group(GroupId(1)).unwrap().unsaved_log_bytes() >= UNSAVED_BYTES
+    })
+    .await;
     assert!(is_unloaded(&cluster, 3, 1));
     free.store(free_bytes, Ordering::Relaxed);
     cluster.store(3).0.engine.look_at_space();
@@ -242,9 +248,8 @@ fn an_unloaded_replica_with_a_full_log_takes_what_cannot_be_committed_without_it
 fn an_unloaded_replica_that_the_quorum_needs_purges_its_log_behind_a_copy_that_it_cannot_load() {
     run(async {
         let mut cluster = with_unloaded_follower(Options::small_log(), TIGHT_BYTES).await;
-        let before = cluster.status(3, 1).log_bytes;
         cluster.kill(2).await;
-        eventually("n3 purges", || async { cluster.status(3, 1).log_bytes < before / 2 }).await;
+        eventually("n3 purges", || async { cluster.status(3, 1).log_bytes < UNSAVED_BYTES }).await;
         assert!(is_unloaded(&cluster, 3, 1));
         empty(&cluster, 1).await;
         cluster.wait_equal(1, &[1, 3]).await;
