@@ -349,7 +349,7 @@ impl Router {
                     discovery.answered += 1;
                     self.topology.lock().absorb(&address, &nodes, &groups);
                     if search::is_member(channels, &nodes, &groups) {
-                        self.search.found.cancel();
+                        self.end_search();
                     }
                 }
                 Err(error) => discovery.failed(address, error),

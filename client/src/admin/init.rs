@@ -134,6 +134,8 @@ impl Admin {
         init: ClusterInit,
         mut progress: impl FnMut(InitProgress) + Send,
     ) -> Result<InitReport, Error> {
+        // Once the nodes have joined, the search would take any of them for the one behind a name.
+        self.shared().router.end_search();
         let members = self.identify(&init.endpoints).await?;
         for member in &members {
             let address = member.asked.to_string();

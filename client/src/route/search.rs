@@ -25,7 +25,7 @@ const ROUNDS_AT_ONCE_MAX: usize = 8;
 pub(super) struct Search {
     /// Each discovery asks for a round, so an idle client opens no connections.
     pub wanted: Notify,
-    pub found: CancellationToken,
+    ended: CancellationToken,
     ended_rounds: AtomicUsize,
 }
 
@@ -46,7 +46,12 @@ impl Router {
             let _ = timeout(patience, join_all(attempts)).await;
             self.search.ended_rounds.fetch_add(1, Ordering::Relaxed);
         });
-        self.search.found.run_until_cancelled(rounds.boxed()).await;
+        self.search.ended.run_until_cancelled(rounds.boxed()).await;
+    }
+
+    /// From now on, each name keeps its connection.
+    pub fn end_search(&self) {
+        self.search.ended.cancel();
     }
 
     /// Gives the first rounds their time, unless a member has answered.
@@ -56,13 +61,13 @@ impl Router {
                 return;
             }
             self.search.wanted.notify_one();
-            let _ = timeout(FIRST_PAUSE, self.search.found.cancelled()).await;
+            let _ = timeout(FIRST_PAUSE, self.search.ended.cancelled()).await;
         }
     }
 
     /// Whether it is too early to believe that the nodes which have answered are all there is.
     pub(super) fn is_searching(&self, channels: &Channels) -> bool {
-        !self.search.found.is_cancelled()
+        !self.search.ended.is_cancelled()
             && self.search.ended_rounds.load(Ordering::Relaxed) < FIRST_ROUNDS
             && !self.names(channels).is_empty()
     }
@@ -77,7 +82,7 @@ impl Router {
         if is_member(channels, &nodes, &groups) {
             channels.replace(name.clone(), open);
             self.absorb(&name, &nodes, &groups);
-            self.search.found.cancel();
+            self.end_search();
         }
     }
 }

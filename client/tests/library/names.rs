@@ -3,6 +3,7 @@
 use crate::clusters::cluster;
 use dtkv_checker::wait::eventually;
 use dtkv_client::Client;
+use dtkv_client::admin::{ClusterInit, InitProgress};
 use dtkv_client::v1::failure::Reason;
 use dtkv_fake_node::World;
 use futures::future::join_all;
@@ -81,6 +82,21 @@ async fn the_first_call_does_not_believe_an_empty_node() {
     let name = name([empty].into_iter().chain(std::iter::repeat(member))).await;
     let client = Client::connect([&name]).await.unwrap();
     assert_eq!(client.admin().node(name.as_str()).list_groups().await.unwrap().groups.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_name_leads_to_one_node_while_the_cluster_is_initialized() {
+    let (world, nodes) = World::start(2, 0);
+    let later = std::iter::repeat(Fate::ReachesSlowly(nodes[1].address.clone()));
+    let name = name([Fate::Reaches(nodes[0].address.clone())].into_iter().chain(later)).await;
+    let client = Client::connect([&name, &nodes[1].address]).await.unwrap();
+    let let_slow_connections_arrive = |step| {
+        if step == (InitProgress::Joined { node_id: 2 }) {
+            std::thread::sleep(Duration::from_millis(1_500));
+        }
+    };
+    client.admin().cluster_init(ClusterInit::new(1, 2), let_slow_connections_arrive).await.unwrap();
+    assert_eq!(world.bootstrapped.lock().len(), 2);
 }
 
 #[tokio::test]
