@@ -23,10 +23,12 @@ pub enum Language {
     Go,
     /// With grpc-java.
     Java,
+    /// It has a driver among the programs under test, but no bundle.
+    Rust,
 }
 
 impl Language {
-    /// Every language, once.
+    /// Every language with a bundle, once.
     pub const ALL: [Language; 3] = [Language::Python, Language::Go, Language::Java];
 
     /// The one that `DTKV_LANGUAGE` names, or else all.
@@ -55,6 +57,7 @@ impl Language {
         let package = if name == "driver" { name } else { "example" };
         let mut command = match self {
             Language::Python => vec![format!("{home}/bin/python3"), format!("{home}/app/{name}.py")],
+            Language::Rust => vec![format!("{bundles}/dtkv-{name}")],
             Language::Go => vec![format!("{home}/{name}")],
             Language::Java => vec![
                 format!("{home}/jre/bin/java"),

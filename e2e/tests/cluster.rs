@@ -14,7 +14,7 @@ mod cluster {
         mod create;
         mod last_copies;
         mod object_store;
-        mod restore;
+        pub mod restore;
         mod revive;
     }
     /// The command line.
@@ -106,6 +106,7 @@ mod cluster {
     }
     /// The libraries for Go, Python and Java, their examples, and grpcurl. `e2e/tools/languages.sh` installs them.
     mod languages {
+        mod addresses;
         mod caches;
         mod calls;
         mod credentials;

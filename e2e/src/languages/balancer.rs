@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::Instant;
 
 /// The state of the network between clients and nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,6 +33,24 @@ struct State {
     silent_below: usize,
     request_bytes: usize,
     opening_delay: Duration,
+    link: Option<Link>,
+}
+
+/// A narrow link, which the requests of all connections share.
+struct Link {
+    bytes_per_second: u32,
+    free_at: Instant,
+}
+
+impl Link {
+    /// Returns when these bytes will have passed.
+    fn carry(&mut self, bytes: usize) -> Instant {
+        // A timer wakes late, and that time must not be lost to the link.
+        let earliest = Instant::now() - Duration::from_millis(20);
+        let time = Duration::from_secs_f64(bytes as f64 / f64::from(self.bytes_per_second));
+        self.free_at = self.free_at.max(earliest) + time;
+        self.free_at
+    }
 }
 
 /// Passes each new connection to the next node, whether it is running or not.
@@ -47,7 +66,15 @@ impl Balancer {
     /// # Errors
     /// When no port is free.
     pub async fn start(nodes: Vec<String>) -> Result<Balancer> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        Balancer::start_at("127.0.0.1:0", nodes).await
+    }
+
+    /// Listens on this address.
+    ///
+    /// # Errors
+    /// When it is taken.
+    pub async fn start_at(address: &str, nodes: Vec<String>) -> Result<Balancer> {
+        let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?.to_string();
         let state = Arc::new(Mutex::new(State { nodes, ..State::default() }));
         let task = tokio::spawn(accept(listener, Arc::clone(&state)));
@@ -73,6 +100,11 @@ impl Balancer {
     /// New connections deliver nothing for this time, like a handshake over a long way.
     pub fn delay_new_connections(&self, delay: Duration) {
         self.state.lock().opening_delay = delay;
+    }
+
+    /// Limits the rate of all requests together.
+    pub fn narrow_to(&self, bytes_per_second: u32) {
+        self.state.lock().link = Some(Link { bytes_per_second, free_at: Instant::now() });
     }
 
     /// Passes new connections to other nodes.
@@ -127,6 +159,14 @@ impl Connection {
         }
     }
 
+    async fn carry_request(&self, bytes: usize) {
+        self.state.lock().request_bytes += bytes;
+        let passed = self.state.lock().link.as_mut().map(|link| link.carry(bytes));
+        if let Some(passed) = passed {
+            tokio::time::sleep_until(passed).await;
+        }
+    }
+
     async fn copy(&self, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, is_request: bool) -> Result<()> {
         let mut buffer = vec![0; 64 << 10];
         loop {
@@ -150,7 +190,7 @@ impl Connection {
                 return Ok(());
             }
             if is_request {
-                self.state.lock().request_bytes += length;
+                self.carry_request(length).await;
             }
             to.write_all(&buffer[..length]).await?;
         }

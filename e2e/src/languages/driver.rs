@@ -16,6 +16,8 @@
 //! | a cache | `cached`; if it was made with `report`, each change is an event that counts its keys and values |
 //! | any object | `close` |
 //!
+//! The driver for Rust has the calls on keys, `lock`, and `state`, which watches the state of a key.
+//!
 //! In requests and expected results, `~` stands for the [directory of the language](Driver::key).
 
 use super::{Language, PATIENCE};
@@ -30,11 +32,15 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tempfile::NamedTempFile;
+use tempfile::{NamedTempFile, TempDir};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+
+/// Runs a program with the files `hosts` and `resolv.conf` of the directory `$0`.
+const WITH_NAMES: &str = r#"for file in hosts resolv.conf; do mount --bind "$0/$file" "/etc/$file" || exit; done
+    RESOLV_MULTI=on exec "$@""#;
 
 /// An error of a library.
 #[derive(Debug, Deserialize)]
@@ -70,6 +76,7 @@ pub struct Driver {
     stderr: NamedTempFile,
     inbox: Arc<Mutex<Inbox>>,
     next_id: AtomicU64,
+    _names: TempDir,
 }
 
 impl Driver {
@@ -78,7 +85,22 @@ impl Driver {
     /// # Errors
     /// When it has not been built.
     pub fn start(language: Language, bundles: &Path) -> Result<Driver> {
-        let words = language.command(&bundles.display().to_string(), "driver");
+        Driver::start_with_hosts(language, bundles, None)
+    }
+
+    /// Like [`Driver::start`]. With `hosts`, the driver resolves only the names in this text, which replaces `/etc/hosts`.
+    ///
+    /// # Errors
+    /// When it has not been built.
+    pub fn start_with_hosts(language: Language, bundles: &Path, hosts: Option<&str>) -> Result<Driver> {
+        let (mut words, names) = (Vec::new(), TempDir::new()?);
+        if let Some(hosts) = hosts {
+            std::fs::write(names.path().join("hosts"), hosts)?;
+            std::fs::write(names.path().join("resolv.conf"), "nameserver 127.0.0.1\n")?;
+            words.extend(["unshare", "--map-root-user", "--mount", "sh", "-c", WITH_NAMES].map(String::from));
+            words.push(names.path().display().to_string());
+        }
+        words.extend(language.command(&bundles.display().to_string(), "driver"));
         let stderr = NamedTempFile::new()?;
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).env_clear().kill_on_drop(true);
@@ -87,7 +109,13 @@ impl Driver {
         let (stdin, stdout) = child.stdin.take().zip(child.stdout.take()).context("no pipes")?;
         let inbox = Arc::default();
         tokio::spawn(receive(stdout, Arc::clone(&inbox)));
-        Ok(Driver { language, child, stdin: stdin.into(), stderr, inbox, next_id: AtomicU64::new(1) })
+        let next_id = AtomicU64::new(1);
+        Ok(Driver { language, child, stdin: stdin.into(), stderr, inbox, next_id, _names: names })
+    }
+
+    /// The language of its library.
+    pub fn language(&self) -> Language {
+        self.language
     }
 
     /// Replaces `~` with a directory like `shop.go`, which keeps the keys of the languages apart.
@@ -201,7 +229,9 @@ impl<'a> Object<'a> {
     /// When it ends in another way.
     pub async fn refused(&self, op: &str, request: Value, name: &str) -> Result<String> {
         let failed = self.send(op, request).await?.failure().await?;
-        let is_definite = !failed.unknown && failed.message.contains("did not happen");
+        // In Rust, the kind of a refusal says that it did not happen.
+        let says_so = failed.message.contains("did not happen") || self.driver.language == Language::Rust;
+        let is_definite = !failed.unknown && says_so;
         ensure!(failed.name == name && is_definite, "{op}: {failed:?} instead of a definite {name}");
         Ok(failed.message)
     }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Replaces all nodes by empty ones at the same addresses.
-async fn lose_everything(cluster: &mut Cluster) -> Result<()> {
+pub async fn lose_everything(cluster: &mut Cluster) -> Result<()> {
     cluster.kill_all()?;
     cluster.node_ids().into_iter().try_for_each(|node| cluster.node(node).wipe())?;
     cluster.restart_all().await

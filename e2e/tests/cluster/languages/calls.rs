@@ -1,7 +1,7 @@
 //! Every library returns the same results and errors.
 
 use super::scenario::{self, App, PARTS, TREE, each, wait_stored};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -82,9 +82,11 @@ async fn batches_and_pages(store: &Object<'_>) -> Result<()> {
     store.check("batch_get", keys.clone(), json!({ "nodes": nodes })).await?;
     store
         .check("batch_remove", keys, json!({ "codes": ["SUCCESS", "NOT_FOUND", "SUCCESS", "SUCCESS"] }))
-        .await?;
+        .await
+}
 
-    // One request takes 1,024 items.
+/// One request takes 1,024 items.
+async fn many_items(store: &Object<'_>) -> Result<()> {
     let keys = Vec::from_iter((0..1_100).map(|number| format!("~.many.{number}")));
     let items = Vec::from_iter(keys.iter().map(|key| [key, key]));
     let nodes = Vec::from_iter(keys.iter().map(|key| json!({ "value": key })));
@@ -167,7 +169,8 @@ async fn lost_responses(app: &App, cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_writes_and_errors_are_the_same_in_every_language() -> Result<()> {
     let cluster = scenario::cluster("calls", 3).await?;
-    let apps = App::start_all(&cluster).await?;
+    let mut apps = App::start_all(&cluster).await?;
+    apps.push(App::start_rust(&cluster, None).await?);
     let dead = format!("127.0.0.1:{}", free_ports(1)?[0]);
     each(&apps, async |app| {
         let names = json!({ "key": "%.nodes.a%2Eb%20c", "path": "/nodes/a.b c" });
@@ -181,13 +184,19 @@ async fn reads_writes_and_errors_are_the_same_in_every_language() -> Result<()> 
             single_keys(&store).await?;
             transactions(&store).await?;
             batches_and_pages(&store).await?;
+            // The Rust client refuses a batch that exceeds one request.
+            if !app.is_rust() {
+                many_items(&store).await?;
+            }
             store.close().await?;
         }
         a_key_above_the_partitions(app).await?;
-        permanent_failures(app).await?;
-        lost_responses(app, &cluster).await
+        permanent_failures(app).await
     })
     .await?;
+    // The rest needs all calls to pass a balancer.
+    apps.pop().context("no driver for Rust")?.driver.finish().await?;
+    each(&apps, async |app| lost_responses(app, &cluster).await).await?;
     each(&apps, async |app| large_values(app, &cluster).await).await?;
     scenario::finish(apps, cluster).await
 }

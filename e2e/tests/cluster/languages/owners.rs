@@ -20,7 +20,7 @@ async fn entries(group: &Group, directory: &str) -> Result<Vec<Node>> {
     Ok(group.list(directory, ListOptions::default()).await?.nodes)
 }
 
-async fn wait_entries(group: &Group, directory: &str, count: usize) -> Result<()> {
+pub async fn wait_entries(group: &Group, directory: &str, count: usize) -> Result<()> {
     wait_until(&format!("{count} entries in {directory}"), PATIENCE, async || {
         let entries = entries(group, directory).await?;
         Ok(if entries.len() == count { Ok(()) } else { Err(entries) })

@@ -1,23 +1,40 @@
 //! A client keeps working while it can reach a node that can serve its calls.
 
-use super::scenario::{self, App, PARTS, TREE, each};
+use super::scenario::{self, App, PARTS, STALL, TREE, each};
 use anyhow::{Result, ensure};
+use dtkv_client::MkdirOptions;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::languages::{Balancer, PATIENCE};
-use serde_json::json;
+use futures::future::try_join_all;
+use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 const EMPTY_NODE: u64 = 9;
 /// The node's limit for one connection. A library opens at most 256 watches on each.
 const STREAMS: usize = 270;
-/// Less than the 3 s after which a library gives up an attempt.
-const STALL: Duration = Duration::from_millis(2_900);
+
+/// Options with which a library reaches the node only through this balancer.
+fn only_through(app: &App, balancer: &Balancer, cluster: &Cluster, mut options: Value) -> Value {
+    if app.is_rust() {
+        let advertised = cluster.node(1).client_address();
+        options["addresses"] = json!([advertised]);
+        options["address_map"] = json!([[advertised, balancer.address()]]);
+    } else {
+        options["addresses"] = json!([balancer.address()]);
+    }
+    options
+}
+
+/// An operation that opens a watch, and waits for its first answer.
+fn following(app: &App) -> &'static str {
+    if app.is_rust() { "state" } else { "cache" }
+}
 
 /// A new connection takes longer than a call may, so several calls have to wait for the same one.
 async fn short_timeouts(app: &App, cluster: &Cluster) -> Result<()> {
     let balancer = Balancer::start(vec![cluster.node(1).client_address()]).await?;
-    let options = json!({ "group": 1, "addresses": [balancer.address()], "timeout_ms": 400 });
+    let options = only_through(app, &balancer, cluster, json!({ "group": 1, "timeout_ms": 400 }));
     let connect = async || app.connect(options.clone()).await.map(Some);
     let store = wait_until("a client", PATIENCE, connect).await?;
     let read = async || store.call("get", json!({ "key": "~" })).await.map(drop);
@@ -31,10 +48,14 @@ async fn short_timeouts(app: &App, cluster: &Cluster) -> Result<()> {
 async fn an_empty_node(app: &App, cluster: &Cluster) -> Result<()> {
     let empty = cluster.node(EMPTY_NODE).client_address();
     for mut options in [json!({ "group": 1 }), json!({ "keyspace": TREE })] {
-        for op in ["put", "cache"] {
+        for op in ["put", following(app)] {
             // One address whose first connection leads to the empty node.
             let balancer = Balancer::start(vec![empty.clone(), cluster.node(1).client_address()]).await?;
-            options["addresses"] = json!([balancer.address()]);
+            options["addresses"] = match app.is_rust() {
+                // This client takes an IP address for one node.
+                true => json!([balancer.address().replace("127.0.0.1", "localhost")]),
+                false => json!([balancer.address()]),
+            };
             let store = app.connect(options.clone()).await?;
             store.call(op, json!({ "key": "~.reached", "value": "1" })).await?;
             store.close().await?;
@@ -46,11 +67,12 @@ async fn an_empty_node(app: &App, cluster: &Cluster) -> Result<()> {
 /// Encoded, this key exceeds the limit of metadata.
 async fn a_long_lock(app: &App, cluster: &Cluster) -> Result<()> {
     let key = app.driver.key(&format!("~.long.{}", "ä".repeat(3_500)));
+    let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    group.mkdir_with(app.driver.key("~.long"), MkdirOptions { create_parents: true }).await?;
     let store = app.connect(json!({ "keyspace": PARTS })).await?;
     let lock = store.call("lock", json!({ "key": key, "ttl_ms": 60_000 })).await?;
     lock.close().await?;
-    let left = cluster.client().keyspace(PARTS).with_timeout(PATIENCE).get(&key).await?;
-    ensure!(left.is_none(), "the lock was not released");
+    ensure!(group.get(&key).await?.is_none(), "the lock was not released");
     store.close().await
 }
 
@@ -59,17 +81,36 @@ async fn many_watches(app: &App) -> Result<()> {
     store.call("get", json!({ "key": "~" })).await?;
     for number in 0..STREAMS + 5 {
         let began = Instant::now();
-        store.call("cache", json!({ "key": "~.watched" })).await?;
-        ensure!(began.elapsed() < STALL, "after {number} caches, a call took {:?}", began.elapsed());
+        store.call(following(app), json!({ "key": "~.watched" })).await?;
+        ensure!(began.elapsed() < STALL, "after {number} watches, a call took {:?}", began.elapsed());
     }
     store.close().await
 }
 
+/// The link needs 6 s for all values. If they went at once, each would exceed the time of an attempt, and go again.
+async fn a_narrow_link(app: &App, cluster: &Cluster) -> Result<()> {
+    const VALUES: usize = 24;
+    let balancer = Balancer::start(vec![cluster.node(1).client_address()]).await?;
+    balancer.narrow_to(4_000_000);
+    let store = app.connect(only_through(app, &balancer, cluster, json!({ "keyspace": PARTS }))).await?;
+    let value = "x".repeat(1_000_000);
+    let items = Vec::from_iter((0..VALUES).map(|partition| (format!("~.narrow-{partition}.a"), &value)));
+    // The Rust client refuses a batch that exceeds one request.
+    let batches = items.chunks(if app.is_rust() { 4 } else { VALUES }).map(|items| {
+        store.check("batch_put", json!({ "items": items }), json!({ "codes": vec!["SUCCESS"; items.len()] }))
+    });
+    try_join_all(batches).await?;
+    let sent = balancer.request_bytes();
+    ensure!(sent < VALUES * value.len() * 3 / 2, "the client sent {sent} bytes for {VALUES} values");
+    store.close().await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_connections_empty_nodes_long_keys_and_many_watches_stop_no_call() -> Result<()> {
+async fn slow_links_empty_nodes_long_keys_and_many_watches_stop_no_call() -> Result<()> {
     let options = ClusterOptions::new(1, 1).with("limits.streams_per_connection_max", STREAMS);
     let mut cluster = scenario::cluster_with("reach", options).await?;
-    let apps = App::start_all(&cluster).await?;
+    let mut apps = App::start_all(&cluster).await?;
+    apps.push(App::start_rust(&cluster, None).await?);
     cluster.start_stranger(EMPTY_NODE).await?;
     each(&apps, async |app| {
         an_empty_node(app, &cluster).await?;
@@ -77,5 +118,6 @@ async fn slow_connections_empty_nodes_long_keys_and_many_watches_stop_no_call() 
         tokio::try_join!(short_timeouts(app, &cluster), many_watches(app))
     })
     .await?;
+    each(&apps, async |app| a_narrow_link(app, &cluster).await).await?;
     scenario::finish(apps, cluster).await
 }

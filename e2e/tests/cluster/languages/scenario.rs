@@ -4,16 +4,19 @@ use anyhow::{Context, Result};
 use dtkv_client::Group;
 use dtkv_client::admin::NewKeyspace;
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use dtkv_e2e::languages::{Balancer, Driver, Language, Object, PATIENCE, bundles};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// A keyspace that is one tree.
 pub const TREE: &str = "tree";
 /// A keyspace in which `~` is above the partitions, and `~.a` is one.
 pub const PARTS: &str = "parts";
+/// Less than the 3 s after which a library gives up an attempt.
+pub const STALL: Duration = Duration::from_millis(2_900);
 
 /// Opens the prefix `shop` to these identities, and all of [`TREE`]. `token` is a line for `[tokens]`.
 pub fn rules(who: &[&str], token: &str) -> String {
@@ -59,14 +62,31 @@ impl App {
     }
 
     pub async fn start_from(cluster: &Cluster, bundles: &Path) -> Result<Vec<App>> {
-        let mut apps = Vec::new();
-        for language in Language::selected()? {
-            let (driver, balancer) =
-                (Driver::start(language, bundles)?, Balancer::start(cluster.endpoints()).await?);
-            let credentials = cluster.credentials().map(|_| cluster.keys().path("shop"));
-            apps.push(App { driver, balancer, credentials });
-        }
-        Ok(apps)
+        let start = async |language| App::new(cluster, Driver::start(language, bundles)?).await;
+        try_join_all(Language::selected()?.into_iter().map(start)).await
+    }
+
+    /// Like [`App::start_all`], with this text as `/etc/hosts`.
+    pub async fn start_with_hosts(cluster: &Cluster, hosts: &str) -> Result<Vec<App>> {
+        let start = async |language| {
+            App::new(cluster, Driver::start_with_hosts(language, &bundles()?, Some(hosts))?).await
+        };
+        try_join_all(Language::selected()?.into_iter().map(start)).await
+    }
+
+    /// The Rust client takes part where it has the calls. It goes past a balancer once it knows the nodes.
+    pub async fn start_rust(cluster: &Cluster, hosts: Option<&str>) -> Result<App> {
+        App::new(cluster, Driver::start_with_hosts(Language::Rust, &host::program_directory()?, hosts)?).await
+    }
+
+    async fn new(cluster: &Cluster, driver: Driver) -> Result<App> {
+        let balancer = Balancer::start(cluster.endpoints()).await?;
+        let credentials = cluster.credentials().map(|_| cluster.keys().path("shop"));
+        Ok(App { driver, balancer, credentials })
+    }
+
+    pub fn is_rust(&self) -> bool {
+        self.driver.language() == Language::Rust
     }
 
     /// The request `connect`. The options name a keyspace or group, and override the defaults.
