@@ -46,11 +46,12 @@ async fn short_timeouts(app: &App, cluster: &Cluster) -> Result<()> {
 }
 
 async fn an_empty_node(app: &App, cluster: &Cluster) -> Result<()> {
-    let empty = cluster.node(EMPTY_NODE).client_address();
+    // Only the first connection leads to it. If they took turns, a library that opens two at once could always miss.
+    let mut nodes = vec![cluster.node(1).client_address(); 100];
+    nodes[0] = cluster.node(EMPTY_NODE).client_address();
     for mut options in [json!({ "group": 1 }), json!({ "keyspace": TREE })] {
         for op in ["put", following(app)] {
-            // One address whose first connection leads to the empty node.
-            let balancer = Balancer::start(vec![empty.clone(), cluster.node(1).client_address()]).await?;
+            let balancer = Balancer::start(nodes.clone()).await?;
             options["addresses"] = match app.is_rust() {
                 // This client takes an IP address for one node.
                 true => json!([balancer.address().replace("127.0.0.1", "localhost")]),

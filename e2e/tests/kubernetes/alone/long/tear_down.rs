@@ -35,7 +35,7 @@ fn look(state: &State) -> Machine {
         // The tests of small disks run meanwhile, and mount theirs.
         mounts: read("/proc/self/mounts")
             .lines()
-            .filter(|line| !line.contains("/disk tmpfs "))
+            .filter(|line| !line.contains("/disk "))
             .map(str::to_owned)
             .collect(),
         cgroups: cgroups
