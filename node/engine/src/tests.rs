@@ -417,7 +417,14 @@ fn a_failed_sync_stops_the_node_and_no_write_is_acknowledged_again() {
 #[test]
 fn a_panic_in_a_completion_stops_the_node() {
     let (causes, ..) = failing(|engine| {
-        engine.submit(super::Write { ops: Vec::new(), done: Some(Box::new(|_| panic!("on purpose"))) });
+        let (begin, begun) = std::sync::mpsc::channel();
+        let done = move |_| {
+            begin.send(()).unwrap();
+            panic!("on purpose");
+        };
+        engine.submit(super::Write { ops: Vec::new(), done: Some(Box::new(done)) });
+        // A write in the same batch would fail as the thread unwinds, before the engine has stopped.
+        begun.recv().unwrap();
         while engine.write_blocking(Vec::new()).is_ok() {}
     });
     assert_eq!(causes, ["a thread of the engine panicked"]);
