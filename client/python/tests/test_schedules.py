@@ -11,6 +11,7 @@ from typing import Any
 from unittest import mock
 
 import grpc
+import loops
 from google.rpc.status_pb2 import Status
 
 import dtkv
@@ -121,6 +122,11 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
             self.answers = [UNKNOWN, pb.Failure(reason=pb.Failure.OVERLOADED), last]
             with self.assertRaises(dtkv.OutcomeUnknown):
                 await self.store.put("a", "1")
+
+    async def test_a_timer_that_fires_early_starts_no_attempt_at_the_deadline(self) -> None:
+        self.answers = [pb.Failure(reason="OVERLOADED", retry_after_ms=600_000), UNKNOWN]
+        with mock.patch("asyncio.sleep"), self.assertRaisesRegex(dtkv.DidNotHappen, "OVERLOADED"):
+            await self.store.put("a", "1")
 
     async def test_a_number_that_is_refused_at_once_is_replaced(self) -> None:
         self.answers = [EXPIRED, pb.WriteResponse()]
@@ -464,3 +470,11 @@ class GrpcioScheduleTest(ScheduleTest):
     """The same through grpcio."""
 
     options = (("grpc.enable_retries", 0),)
+
+
+class UvloopScheduleTest(loops.OnUvloop, ScheduleTest):
+    pass
+
+
+class GrpcioUvloopScheduleTest(loops.OnUvloop, GrpcioScheduleTest):
+    pass

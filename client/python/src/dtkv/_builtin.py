@@ -9,7 +9,7 @@ import struct
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from typing import Self
-from urllib.parse import unquote
+from urllib.parse import unquote_to_bytes
 
 from google.protobuf.message import DecodeError, Message
 from google.rpc.code_pb2 import Code
@@ -37,7 +37,7 @@ class BuiltinChannel:
     @classmethod
     async def open(cls, endpoint: Endpoint, tls: ssl.SSLContext | None, compresses: bool) -> Self:
         http = Http2()
-        name = endpoint.host.rstrip(".") if tls else None
+        name = endpoint.server_name if tls else None
         try:
             await asyncio.get_running_loop().create_connection(
                 lambda: http, endpoint.ip, endpoint.port, ssl=tls, server_hostname=name
@@ -51,7 +51,7 @@ class BuiltinChannel:
         headers = (
             (":method", "POST"),
             (":scheme", "https" if tls else "http"),
-            (":authority", endpoint.address.encode("idna").decode()),
+            (":authority", endpoint.authority),
             ("content-type", "application/grpc"),
             ("te", "trailers"),
             ("user-agent", "dtkv-python"),
@@ -131,4 +131,6 @@ def _check_status(headers: Headers) -> None:
         details = base64.b64decode(headers.get("grpc-status-details-bin", "") + "==")
     except ValueError:
         details = b""
-    raise RpcError(names.get(status, "UNKNOWN"), unquote(headers.get("grpc-message", "")), details)
+    # The message is percent-encoded UTF-8, but some proxies leave out the percent-encoding.
+    message = unquote_to_bytes(headers.get("grpc-message", "").encode("latin-1"))
+    raise RpcError(names.get(status, "UNKNOWN"), message.decode(errors="replace"), details)

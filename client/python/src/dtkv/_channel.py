@@ -26,6 +26,21 @@ class Endpoint:
     def address(self) -> str:
         return with_port(self.host, self.port)
 
+    @property
+    def authority(self) -> str:
+        """The address for HTTP/2, with an international name in Punycode."""
+        return with_port(self._ascii_host, self.port)
+
+    @property
+    def server_name(self) -> str:
+        """The host for SNI and the certificate, which have no trailing dot."""
+        return self._ascii_host.rstrip(".")
+
+    @property
+    def _ascii_host(self) -> str:
+        # This cannot fail: the host has been resolved, which encodes it in the same way.
+        return self.host.encode("idna").decode()
+
     def __str__(self) -> str:
         return self.address if self.host == self.ip else f"{self.address} ({self.ip})"
 

@@ -147,7 +147,8 @@ class Connection:
     def follow_cluster(self, headers: Headers) -> None:
         """Stays with the first cluster that answers, and moves on only to one that was restored from it."""
         own, theirs = self._metadata.get(CLUSTER_ID), headers.get(CLUSTER_ID)
-        if theirs and own in (None, headers.get(RESTORED_FROM)):
+        # The id is sent back as metadata, which must be ASCII.
+        if theirs and theirs.isascii() and own in (None, headers.get(RESTORED_FROM)):
             self._metadata[CLUSTER_ID] = theirs
 
     async def close(self) -> None:

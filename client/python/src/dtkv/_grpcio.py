@@ -39,9 +39,9 @@ class Grpcio:
     def open(self, endpoint: Endpoint, tls: Tls | None) -> "GrpcioChannel":
         self._check_process()
         target = ("ipv6:" if ":" in endpoint.ip else "ipv4:") + with_port(endpoint.ip, endpoint.port)
-        named = {"grpc.default_authority": endpoint.address}
+        named = {"grpc.default_authority": endpoint.authority}
         if tls:
-            named["grpc.ssl_target_name_override"] = endpoint.host
+            named["grpc.ssl_target_name_override"] = endpoint.server_name
         options = [*{**OPTIONS, **named, **self._options}.items()]
         if not tls:
             return GrpcioChannel(

@@ -120,10 +120,7 @@ class Http2(asyncio.Protocol):
 
     def close(self, why: str = "the connection is closed") -> None:
         if self._transport and self._pid == os.getpid():
-            # Forked children have copies of the socket, which would keep it open.
-            if (own := self._transport.get_extra_info("socket")) is not None:
-                with contextlib.suppress(OSError):
-                    own.shutdown(socket.SHUT_RDWR)
+            _shut_down(self._transport)
             # Its event loop may be closed already.
             with contextlib.suppress(RuntimeError):
                 self._transport.abort()
@@ -252,9 +249,11 @@ class Http2(asyncio.Protocol):
         if not flags & END_HEADERS:
             return
         # Also for a cancelled stream, because later headers refer to these.
-        headers = cast(list[tuple[str, str]], self._decoder.decode(self._header_block))
+        headers = cast(list[tuple[bytes, bytes]], self._decoder.decode(self._header_block, raw=True))
         if stream:
-            stream.headers.update(headers)
+            # HTTP allows any bytes in a value, and Latin-1 keeps them all.
+            for name, value in headers:
+                stream.headers[name.decode("latin-1")] = value.decode("latin-1")
             if self._header_flags & END_STREAM:
                 self._end(stream)
 
@@ -284,6 +283,15 @@ class Http2(asyncio.Protocol):
                 self._end(stream, RpcError("UNAVAILABLE", why, was_sent=was_sent))
         _wake(self._may_send)
         _wake(self._free_slot)
+
+
+def _shut_down(transport: asyncio.Transport) -> None:
+    """Ends the TCP connection, which the copies of its socket in forked children would keep open."""
+    if (own := transport.get_extra_info("socket")) is None:
+        return
+    # The socket of uvloop refuses `shutdown`, but its duplicate is an ordinary one.
+    with contextlib.suppress(OSError), own.dup() as duplicate:
+        duplicate.shutdown(socket.SHUT_RDWR)
 
 
 def _wake(waiters: asyncio.Event) -> None:

@@ -152,7 +152,11 @@ class Target:
                 if failure.timed_out:
                     upload = ATTEMPT_SECONDS_MIN + request.ByteSize() // REQUEST_BYTES_PER_SECOND
                     limit = max(min(limit * 2, ATTEMPT_SECONDS_MAX), upload)
-                await asyncio.sleep(min(next(backoff) + failure.retry_after, deadline - time.monotonic()))
+                retry_at = time.monotonic() + next(backoff) + failure.retry_after
+                await asyncio.sleep(min(retry_at, deadline) - time.monotonic())
+                # Timers of uvloop fire up to 1 ms early, and so short an attempt has an unknown outcome.
+                if retry_at >= deadline:
+                    break
         raise last.as_error(unknown) if last else DidNotHappen("TIMEOUT", "no time was left to send it", True)
 
     async def stream(

@@ -100,6 +100,9 @@ class Interrupts(Check):
     def test_greenlets_call_at_once_and_take_time_limits(self) -> None:
         self.run_program("greenlets")
 
+    def test_a_cache_on_uvloop_outlives_its_connection(self) -> None:
+        self.run_program("on_uvloop")
+
     def test_eventlet_is_refused(self) -> None:
         self.run_program("under_eventlet")
 

@@ -6,6 +6,7 @@ import multiprocessing
 import os
 import random
 import signal
+import socket
 import sys
 import time
 from collections.abc import Callable
@@ -86,6 +87,32 @@ def child_of_asyncio() -> None:
             await use(client)
 
     asyncio.run(parent())
+
+
+def on_uvloop() -> None:
+    import uvloop
+
+    def break_connections() -> None:
+        port = int(os.environ["DTKV_ENDPOINTS"].rpartition(":")[2])
+        broken = 0
+        for name in os.listdir("/proc/self/fd"):
+            with (
+                contextlib.suppress(OSError),
+                socket.fromfd(int(name), socket.AF_INET, socket.SOCK_STREAM) as own,
+            ):
+                if own.getpeername()[1:] == (port,):
+                    own.shutdown(socket.SHUT_RDWR)
+                    broken += 1
+        check.assertGreater(broken, 0)
+
+    async def work() -> None:
+        async with dtkv.aio.Client(timeout=60) as client, client.store().cache(ROOT) as cache:
+            break_connections()
+            await client.store().put(f"{ROOT}.state", "after", create_parents=True)
+            while cache.get(f"{ROOT}.state") != b"after":
+                await asyncio.sleep(0.05)
+
+    uvloop.run(work())
 
 
 def time_limits() -> None:
