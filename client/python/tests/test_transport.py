@@ -35,7 +35,9 @@ class Peer:
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections.append(writer)
-        with contextlib.closing(writer), contextlib.suppress(EOFError, ConnectionError):
+        # Python 3.11 logs a handler that is cancelled at the end of the test.
+        ends = (EOFError, ConnectionError, asyncio.CancelledError)
+        with contextlib.closing(writer), contextlib.suppress(*ends):
             await reader.readexactly(len(_http2.PREFACE))
             writer.write(_frame(SETTINGS, 0, 0, b""))
             await self._answer_frames(reader, writer)
