@@ -8,7 +8,7 @@ const CRATES: [(&str, Layers<'static>); 5] = [
     (
         "base",
         Layers(&[
-            &["ids", "clock", "cgroup", "planted", "peer_v1", "storage_v1"],
+            &["ids", "clock", "cgroup", "counter", "planted", "peer_v1", "storage_v1"],
             &[
                 "failure",
                 "config",
@@ -85,4 +85,13 @@ fn no_crate_below_the_program_depends_on_the_client_library() {
     assert!(users.contains("dtkv-client") && users.contains("dtkv-node-base"), "{users:?}");
     users.retain(|name| name.starts_with("dtkv") && needed_by(name, lock).contains("dtkv-client"));
     assert!(users.is_empty(), "these crates or their tests depend on dtkv-client: {users:?}");
+}
+
+/// Otherwise every edit of the node would rebuild the command line.
+#[test]
+fn the_command_line_depends_on_no_crate_of_the_node() {
+    let mut needed = needed_by("dtkv", include_str!("../../Cargo.lock"));
+    assert!(needed.contains("dtkv-backup"), "{needed:?}");
+    needed.retain(|name| name.starts_with("dtkv-node"));
+    assert!(needed.is_empty(), "dtkv or its tests depend on {needed:?}");
 }

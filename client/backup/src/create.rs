@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
-pub use dtkv_node_base::config::ByteSize;
+pub use dtkv_text::ByteSize;
 
 /// At a lower rate, nodes would take the backup for dead.
 pub const RATE_MIN: u64 = 64 << 10;

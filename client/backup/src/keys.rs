@@ -8,13 +8,12 @@ use bytes::Bytes;
 use dtkv_client::explain;
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::check_key_or_root;
-use dtkv_contract::records;
-use dtkv_node_base::disk_format::{StateKey, state_key_of};
+use dtkv_contract::records::{self, StateKey, state_key_of};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, future, stream};
 use std::fmt;
 
-pub use dtkv_node_machine::tree::NodeRecord;
+pub use dtkv_contract::records::NodeRecord;
 
 /// A numbered group or a keyspace of a backup.
 #[derive(Clone, Debug)]

@@ -19,7 +19,7 @@ use dtkv_client::keyspace::{CATALOG_GROUP, numbers_of};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, IdentityResponse};
 use dtkv_client::{Client, text};
-use dtkv_node_base::disk_format::FORMAT_VERSION;
+use dtkv_contract::records::DATA_FORMAT;
 use futures::{StreamExt, TryStreamExt, stream};
 use rename::Rename;
 use std::collections::{BTreeMap, BTreeSet};
@@ -384,11 +384,11 @@ fn plan<'a>(
 }
 
 pub(crate) fn check_format(group: &Group, manifest: &Manifest) -> Result<()> {
-    if group.data_format <= FORMAT_VERSION {
+    if group.data_format <= DATA_FORMAT {
         return Ok(());
     }
     Err(Error::Refused(format!(
-        "g{} in {} has data format {}, but this release knows only those up to {FORMAT_VERSION}; use a later one",
+        "g{} in {} has data format {}, but this release knows only those up to {DATA_FORMAT}; use a later one",
         group.id, manifest.id, group.data_format
     )))
 }

@@ -1,10 +1,23 @@
 //! The records of a group's state as snapshots and backups stream them: the length of the key (4) and of the content (4),
 //! little endian, and then both.
 
+mod key;
+mod node;
+mod ttl;
+
+pub use key::{
+    JOURNAL_HEAD_KEY, MACHINE_KEY, NODE_KEY_BYTE_MIN, StateKey, journal_block_key, session_key, state_key_of,
+};
+pub use node::{Meta, NodeRecord};
+pub use ttl::{ClientId, Ttl};
+
 use crate::v1::RecordsSum;
 use bytes::{Buf, Bytes};
 use std::{fmt, io};
 use xxhash_rust::xxh3::Xxh3;
+
+/// The newest data format whose records this release can read.
+pub const DATA_FORMAT: u32 = 9;
 
 /// Two lengths before each record.
 pub const HEAD_BYTES: usize = 8;

@@ -3,6 +3,7 @@
 //! Rust programs use `dtkv-client`, which re-exports all of this. The crate is separate so that the node does not depend
 //! on the client library.
 
+mod byte_size;
 mod codes;
 pub mod error;
 pub mod input;
@@ -10,4 +11,5 @@ pub mod names;
 pub mod text;
 pub mod url_token;
 
+pub use byte_size::ByteSize;
 pub use codes::explain;

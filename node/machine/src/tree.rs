@@ -24,7 +24,6 @@ mod foreign;
 mod history;
 mod list;
 mod node;
-mod record;
 mod scan;
 mod segment;
 mod shard;
@@ -40,11 +39,11 @@ mod write_target;
 pub use ahead::Lookahead;
 pub use digest::{Digest, TreeHasher};
 pub use dirty::Dirty;
+pub use dtkv_contract::records::{Meta, NodeRecord};
 pub use event::{Event, EventKind};
 pub use forecast::Demand;
 pub use list::{ListPage, ListQuery, NODE_OVERHEAD_BYTES, PageToken};
-pub use node::{ListedNode, Meta, NodeView};
-pub use record::{BadRecord, NodeRecord};
+pub use node::{ListedNode, NodeView};
 pub use scan::{ScanPage, ScanQuery};
 pub(crate) use shard::dominant_partition;
 pub use spare::Spares;
@@ -122,6 +121,16 @@ pub struct Tree {
     reallocation: compact::Reallocation,
     nodes: u64,
     bytes: u64,
+}
+
+/// A record that cannot be loaded, because the stored data is damaged or comes from a newer release.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("record of key \"{}\" cannot be loaded: {what}", key.escape_ascii())]
+pub struct BadRecord {
+    /// The key of the record.
+    pub key: Vec<u8>,
+    /// Why the record cannot be loaded.
+    pub what: &'static str,
 }
 
 impl Default for Tree {

@@ -6,10 +6,11 @@
 //! group. Operations may be applied between the pieces: before a frozen node changes, its frozen state is
 //! put aside.
 
-use super::Tree;
+use super::NodeRecord;
 use super::node::Node;
-use super::record::NodeRecord;
 use super::slab::Slot;
+use super::walk::Walk;
+use super::{ROOT, Tree};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::{Checksum, Tally};
 use std::sync::Arc;
@@ -133,9 +134,11 @@ impl Tree {
     /// the last call, and of everything not drained before. Detached nodes are freed first, which takes long if there
     /// are many.
     pub fn freeze_dirty(&mut self) {
+        debug_assert!(!self.undo.is_open(), "a checkpoint must not contain part of a transaction");
         if !planted::has(Mistake::DetachedNodeSaved) {
             self.free_detached(usize::MAX);
         }
+        self.debug_assert_totals();
         // Nodes that were put aside have changed since, so they are in `dirty`.
         self.changes.aside = Dirty::default();
         // Reset the marks before they wrap around to one that is still in use.
@@ -151,6 +154,27 @@ impl Tree {
             changes.frozen_sets += 1;
         }
         changes.current = Mark(changes.current.0 % u8::MAX + 1);
+    }
+
+    /// Recomputes the totals of a small tree. A large one would block the group.
+    fn debug_assert_totals(&self) {
+        const NODES_MAX: u64 = 1_024;
+        if !cfg!(debug_assertions) || self.nodes > NODES_MAX || self.has_detached() {
+            return;
+        }
+        let (mut nodes, mut bytes, mut ttls) = (1, self.slab[ROOT].heap_bytes(), 0);
+        for node in Walk::new(self, ROOT, true) {
+            nodes += 1;
+            bytes += node.heap_bytes();
+            ttls += u64::from(node.ttl.is_some());
+        }
+        debug_assert_eq!(self.nodes, nodes, "the tree must count each of its nodes");
+        debug_assert_eq!(self.bytes, bytes, "the size of the tree must be that of its nodes");
+        debug_assert!(
+            self.ttl_count() == ttls || planted::has(Mistake::TtlNeverEnds),
+            "each of {ttls} TTLs must have a deadline, but there are {}",
+            self.ttl_count()
+        );
     }
 
     /// Returns the remaining frozen nodes to `dirty`.

@@ -1,26 +1,15 @@
 //! A node of the tree, and the views of it for readers.
 
 use super::dirty::Mark;
-use super::record::NodeRecord;
 use super::segment::Children;
 use super::slab::Slot;
 use super::ttl::Ttl;
+use super::{Meta, NodeRecord};
 use bytes::Bytes;
 use dtkv_contract::packed::PackedNode;
 use dtkv_contract::v1;
 use dtkv_node_base::tally::Checksum;
 use std::sync::Arc;
-
-/// Raft index and leader's wall clock at a node's creation and at its last change. The last change of a
-/// directory is the last one anywhere below it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub struct Meta {
-    pub create_index: u64,
-    pub create_time_ms: u64,
-    pub update_index: u64,
-    pub update_time_ms: u64,
-}
 
 pub(super) enum Body {
     Value(Arc<[u8]>),

@@ -3,9 +3,9 @@
 //! Dropping the old tree is not enough: the allocator keeps what is freed for the threads that allocated it, and the
 //! thread that loads the new tree would take as much again.
 
+use super::NodeRecord;
 use super::Tree;
 use super::node::Body;
-use super::record::NodeRecord;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -29,13 +29,4 @@ impl Spares {
     pub(super) fn take(&mut self, key: &[u8]) -> Option<Spare> {
         self.0.pop_front_if(|(next, _)| **next == *key)
     }
-}
-
-/// The bytes in the memory of `spare`, if it has their length and is not shared; otherwise in new memory.
-pub(super) fn fill(mut spare: Option<Arc<[u8]>>, bytes: &[u8]) -> Arc<[u8]> {
-    match spare.as_mut().and_then(Arc::get_mut) {
-        Some(memory) if memory.len() == bytes.len() => memory.copy_from_slice(bytes),
-        _ => spare = None,
-    }
-    spare.unwrap_or_else(|| Arc::from(bytes))
 }

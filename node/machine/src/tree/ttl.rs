@@ -11,10 +11,10 @@ use super::{ApplyContext, Tree};
 use dtkv_contract::limits::check_ttl;
 use dtkv_contract::packed::Op;
 use dtkv_contract::packed::lock::LockEntry;
-use dtkv_contract::v1::{Code, OwnerLabel};
+pub use dtkv_contract::records::{ClientId, Ttl};
+use dtkv_contract::v1::Code;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::work;
-use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -22,70 +22,25 @@ use std::sync::Arc;
 /// This many bytes of a key cost as much work as one more node.
 const KEY_BYTES_PER_NODE: usize = 256;
 
-/// Id of a client, which can own temporary nodes and lock entries.
-pub type ClientId = [u8; 16];
-
-/// Owner and TTL of a temporary node or a lock entry. All times are on the group clock.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ttl {
-    /// Client id of the owner.
-    pub owner: ClientId,
-    /// Length of the TTL, in ms.
-    pub ttl_ms: u64,
-    /// Time at which the TTL was set or last renewed, in ms.
-    pub start_ms: u64,
-    /// Log index of the operation that set or last renewed the TTL; 0 while it is inherited from an earlier generation.
-    pub ttl_index: u64,
-    /// Who the owner is: an encoded `OwnerLabel` of at most 255 bytes.
-    pub label: Option<Arc<[u8]>>,
+/// Starts a TTL without a label at the group clock of this log entry.
+///
+/// # Errors
+/// `CLIENT_REQ_ERROR` when there is no owner, `INVALID_TTL`.
+pub(super) fn begin(at: ApplyContext, owner: Option<ClientId>, ttl_ms: u64) -> Result<Ttl, Code> {
+    let owner = owner.ok_or(Code::ClientReqError)?;
+    check_ttl(ttl_ms)?;
+    Ok(Ttl { owner, ttl_ms, start_ms: at.clock_ms, ttl_index: at.index, label: None })
 }
 
-impl Ttl {
-    /// Starts a TTL at the group clock of this log entry.
-    ///
-    /// # Errors
-    /// `CLIENT_REQ_ERROR` when there is no owner, `INVALID_TTL`.
-    pub(super) fn begin(at: ApplyContext, owner: Option<ClientId>, ttl_ms: u64) -> Result<Ttl, Code> {
-        let owner = owner.ok_or(Code::ClientReqError)?;
-        check_ttl(ttl_ms)?;
-        Ok(Ttl { owner, ttl_ms, start_ms: at.clock_ms, ttl_index: at.index, label: None })
-    }
-
-    /// The same with the label that the operation has.
-    pub(super) fn labelled(self, at: ApplyContext, op: &Op<'_>) -> Ttl {
-        Ttl { label: annotation::label(at, op), ..self }
-    }
-
-    /// Who the owner is.
-    pub fn owner_label(&self) -> Option<OwnerLabel> {
-        OwnerLabel::decode(self.label.as_deref()?).ok()
-    }
-
-    pub(super) fn label_len(&self) -> usize {
-        self.label.as_ref().map_or(0, |label| label.len())
-    }
-
-    /// The last millisecond of the TTL.
-    #[inline]
-    pub fn deadline_ms(&self) -> u64 {
-        self.start_ms.saturating_add(self.ttl_ms)
-    }
-
-    /// Whether the TTL has expired. The clock counts whole milliseconds, and the TTL started somewhere within
-    /// one. The full TTL has certainly passed only in the millisecond after the deadline.
-    #[inline]
-    pub fn is_over(&self, clock_ms: u64) -> bool {
-        is_behind(clock_ms, self.deadline_ms())
-    }
-
-    /// Time left until the deadline, in ms. A replica's clock may be a little behind the start.
-    pub fn remaining_ms(&self, clock_ms: u64) -> u64 {
-        self.deadline_ms().saturating_sub(clock_ms).min(self.ttl_ms)
-    }
+/// Adds the label of the operation to a TTL.
+pub(super) fn labelled(ttl: Ttl, at: ApplyContext, op: &Op<'_>) -> Ttl {
+    Ttl { label: annotation::label(at, op), ..ttl }
 }
 
-fn is_behind(clock_ms: u64, deadline_ms: u64) -> bool {
-    clock_ms > deadline_ms || clock_ms == deadline_ms && planted::has(Mistake::TtlEndsEarly)
+/// The time with which expiry compares deadlines: the group clock, unless a test has planted a mistake.
+#[inline]
+pub(super) fn expiry_clock(clock_ms: u64) -> u64 {
+    if planted::has(Mistake::TtlEndsEarly) { clock_ms + 1 } else { clock_ms }
 }
 
 /// A node whose TTL has expired and which is still to be removed.
@@ -195,7 +150,7 @@ impl Tree {
     fn due_from(&self, from: Bound<(u64, Slot)>, clock_ms: u64, limit: usize) -> Vec<Due> {
         let (mut due, mut weight) = (Vec::new(), 0);
         for (deadline_ms, slot) in self.ttls.deadlines.range((from, Bound::Unbounded)) {
-            if weight >= limit || !is_behind(clock_ms, *deadline_ms) {
+            if weight >= limit || expiry_clock(clock_ms) <= *deadline_ms {
                 break;
             }
             let node = &self.slab[*slot];
@@ -269,7 +224,12 @@ impl Tree {
     /// Restarts the TTL of a node with the same length.
     pub(super) fn renew(&mut self, at: ApplyContext, slot: Slot) {
         if let Some(ttl) = &self.slab[slot].ttl {
-            let renewed = Ttl { start_ms: at.clock_ms, ttl_index: ttl.next_index(at), label: None, ..**ttl };
+            let renewed = Ttl {
+                start_ms: at.clock_ms,
+                ttl_index: inherited::next_index(ttl, at),
+                label: None,
+                ..**ttl
+            };
             self.set_ttl(slot, renewed);
         }
     }

@@ -4,8 +4,9 @@
 //! the first and restores everything: nodes, orders, events, and the changes that wait to be written to
 //! disk. Only the free slots may differ, and they never affect a result.
 
+use super::Meta;
 use super::dirty::{ChangesLen, Mark};
-use super::node::{Body, Meta, Node};
+use super::node::{Body, Node};
 use super::slab::Slot;
 use super::{Counters, Tree, Ttl};
 use dtkv_node_base::planted::{self, Mistake};
@@ -112,6 +113,7 @@ impl Undo {
 impl Tree {
     /// Starts to take notes. Only one savepoint can be open at a time.
     pub(super) fn open_savepoint(&mut self) -> Savepoint {
+        debug_assert!(!self.undo.is_open(), "savepoints must not nest");
         self.undo.0 = Some(Vec::new());
         self.journal.hold();
         let changes = self.changes.len();

@@ -7,6 +7,7 @@
 
 use crate::tree::node::NewNode;
 use crate::tree::slab::Slot;
+use crate::tree::ttl::{self, inherited};
 use crate::tree::{ApplyContext, ClientId, EventKind, Tree, Ttl};
 use dtkv_contract::limits::{check_lock_key, check_lock_times};
 use dtkv_contract::packed::Op;
@@ -42,7 +43,7 @@ impl Tree {
         caller: Option<ClientId>,
     ) -> Result<LockResult, Code> {
         let (hold_ms, wait_ms) = lock_times(op)?;
-        let held = Ttl::begin(at, caller, hold_ms)?.labelled(at, op);
+        let held = ttl::labelled(ttl::begin(at, caller, hold_ms)?, at, op);
         check_lock_times(hold_ms, wait_ms)?;
         let name = entry_key(op.key, &held.owner);
         let lock = match self.lock_place(at, op.key)? {
@@ -151,7 +152,7 @@ impl Tree {
         op: &Op<'_>,
         caller: Option<ClientId>,
     ) -> Result<LockResult, Code> {
-        let held = Ttl::begin(at, caller, op.ttl_ms.ok_or(Code::ClientReqError)?)?;
+        let held = ttl::begin(at, caller, op.ttl_ms.ok_or(Code::ClientReqError)?)?;
         let (lock, own) = self.find_entry(op.key, held.owner)?;
         let holder = self.holder(lock).filter(|holder| Some(*holder) == own);
         let holder = holder.ok_or(Code::LockByOther)?;
@@ -185,7 +186,7 @@ impl Tree {
     /// none.
     fn hand_over(&mut self, at: ApplyContext, lock: Slot) {
         while let Some(next) = self.holder(lock) {
-            if self.slab[next].ttl.as_ref().is_some_and(|ttl| !ttl.is_over(at.clock_ms)) {
+            if self.slab[next].ttl.as_ref().is_some_and(|ttl| !ttl.is_over(ttl::expiry_clock(at.clock_ms))) {
                 return self.grant(at, next);
             }
             // This client has stopped waiting. A grant would leave the lock idle for a whole hold time.
@@ -199,7 +200,7 @@ impl Tree {
     fn grant(&mut self, at: ApplyContext, slot: Slot) {
         let node = &self.slab[slot];
         let (Some(entry), Some(ttl)) = (node.lock_entry(), &node.ttl) else { return };
-        let (owner, ttl_index) = (ttl.owner, ttl.next_index(at));
+        let (owner, ttl_index) = (ttl.owner, inherited::next_index(ttl, at));
         self.ttls.end_wait(&owner, slot);
         let token = self.next_token(at);
         let held = Ttl { owner, ttl_ms: entry.hold_ms, start_ms: at.clock_ms, ttl_index, label: None };

@@ -4,6 +4,7 @@ use super::check_value;
 use crate::tree::ahead::LOOKED_UP_AT_ONCE;
 use crate::tree::node::NewNode;
 use crate::tree::slab::Slot;
+use crate::tree::ttl::{self, inherited};
 use crate::tree::write_target::WriteTarget;
 use crate::tree::{ApplyContext, ClientId, EventKind, Tree, Ttl};
 use dtkv_contract::limits::check_key;
@@ -25,7 +26,7 @@ impl Tree {
         ttl_ms: u64,
         caller: Option<ClientId>,
     ) -> Result<Code, Code> {
-        let ttl = Ttl::begin(at, caller, ttl_ms)?.labelled(at, op);
+        let ttl = ttl::labelled(ttl::begin(at, caller, ttl_ms)?, at, op);
         check_value(at, op, op.value)?;
         match self.place_temp(op.key, op.create_parents, ttl.owner)? {
             WriteTarget::Taken(slot) if self.slab[slot].is_dir() => Err(Code::DirExists),
@@ -50,7 +51,7 @@ impl Tree {
         ttl_ms: u64,
         caller: Option<ClientId>,
     ) -> Result<Code, Code> {
-        let ttl = Ttl::begin(at, caller, ttl_ms)?.labelled(at, op);
+        let ttl = ttl::labelled(ttl::begin(at, caller, ttl_ms)?, at, op);
         match self.place_temp(op.key, op.create_parents, ttl.owner)? {
             WriteTarget::Taken(slot) if self.slab[slot].is_dir() => {
                 self.set_ttl(slot, ttl);
@@ -71,7 +72,7 @@ impl Tree {
         caller: Option<ClientId>,
     ) -> Result<Code, Code> {
         let ttl_ms = op.ttl_ms.ok_or(Code::ClientReqError)?;
-        let ttl = Ttl::begin(at, caller, ttl_ms)?;
+        let ttl = ttl::begin(at, caller, ttl_ms)?;
         check_key(op.key)?;
         let slot = self.find(op.key).ok_or(Code::NotFound)?;
         let node = &self.slab[slot];
@@ -96,7 +97,7 @@ impl Tree {
             for named in named {
                 let Some(slot) = self.find(named.key) else { continue };
                 let Some(ttl) = &self.slab[slot].ttl else { continue };
-                if !ttl.has_started() {
+                if !inherited::has_started(ttl) {
                     self.renew(at, slot);
                 } else if is_expired(at, ttl, named) {
                     if self.contains_lock(slot) {
@@ -147,12 +148,13 @@ impl Tree {
     fn postpone(&mut self, at: ApplyContext, slot: Slot) {
         let Some(ttl) = &self.slab[slot].ttl else { return };
         let start_ms = (at.clock_ms + POSTPONED_MS).saturating_sub(ttl.ttl_ms);
-        let postponed = Ttl { start_ms, ttl_index: ttl.next_index(at), label: None, ..**ttl };
+        let postponed = Ttl { start_ms, ttl_index: inherited::next_index(ttl, at), label: None, ..**ttl };
         self.set_ttl(slot, postponed);
     }
 }
 
 /// False if the node was renewed or created again after the leader saw it expire.
 fn is_expired(at: ApplyContext, ttl: &Ttl, named: &Expired<'_>) -> bool {
-    ttl.ttl_index == named.ttl_index && ttl.is_over(at.clock_ms) || planted::has(Mistake::ExpiryUnguarded)
+    ttl.ttl_index == named.ttl_index && ttl.is_over(ttl::expiry_clock(at.clock_ms))
+        || planted::has(Mistake::ExpiryUnguarded)
 }

@@ -22,22 +22,20 @@ pub(crate) const INHERITED: u64 = 0;
 /// The start of a TTL that has not started. No group clock gets there, and its deadline still fits into an `i64`.
 pub(crate) const NOT_STARTED_MS: u64 = 1 << 62;
 
-impl Ttl {
-    /// Whether this entry treats the TTL as inherited.
-    #[inline]
-    pub(in crate::tree) fn is_inherited(&self, at: ApplyContext) -> bool {
-        self.ttl_index == INHERITED && at.format >= FORMAT_INHERITED_TTLS
-    }
+/// Whether this entry treats the TTL as inherited.
+#[inline]
+fn is_inherited(ttl: &Ttl, at: ApplyContext) -> bool {
+    ttl.ttl_index == INHERITED && at.format >= FORMAT_INHERITED_TTLS
+}
 
-    /// The index for a new start that the owner has not asked for by name.
-    #[inline]
-    pub(in crate::tree) fn next_index(&self, at: ApplyContext) -> u64 {
-        if self.is_inherited(at) { INHERITED } else { at.index }
-    }
+/// The index for a new start that the owner has not asked for by name.
+#[inline]
+pub(in crate::tree) fn next_index(ttl: &Ttl, at: ApplyContext) -> u64 {
+    if is_inherited(ttl, at) { INHERITED } else { at.index }
+}
 
-    pub(in crate::tree) fn has_started(&self) -> bool {
-        self.start_ms != NOT_STARTED_MS
-    }
+pub(in crate::tree) fn has_started(ttl: &Ttl) -> bool {
+    ttl.start_ms != NOT_STARTED_MS
 }
 
 impl Tree {
@@ -47,6 +45,6 @@ impl Tree {
     }
 
     pub(in crate::tree) fn is_inherited(&self, at: ApplyContext, slot: Slot) -> bool {
-        self.slab[slot].ttl.as_ref().is_some_and(|ttl| ttl.is_inherited(at))
+        self.slab[slot].ttl.as_ref().is_some_and(|ttl| is_inherited(ttl, at))
     }
 }

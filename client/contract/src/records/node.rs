@@ -12,9 +12,7 @@
 //! | length and bytes of the label | 1 + length | with flag 0x08, which needs 0x04; since data format 6 |
 //! | value | the rest | nothing for directories |
 
-use super::node::Meta;
-use super::spare;
-use super::ttl::Ttl;
+use super::Ttl;
 use std::sync::Arc;
 
 const VERSION: u8 = 1;
@@ -24,6 +22,17 @@ const TTL_FLAG: u8 = 4;
 const LABEL: u8 = 8;
 const META_BYTES: usize = 32;
 const TTL_BYTES: usize = 40;
+
+/// Raft index and leader's wall clock at a node's creation and at its last change. The last change of a
+/// directory is the last one anywhere below it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct Meta {
+    pub create_index: u64,
+    pub create_time_ms: u64,
+    pub update_index: u64,
+    pub update_time_ms: u64,
+}
 
 /// A node without its key. Cloning a record, or making one from a node, does not copy the value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,16 +45,6 @@ pub struct NodeRecord {
     pub ttl: Option<Box<Ttl>>,
     /// `None` for a directory.
     pub value: Option<Arc<[u8]>>,
-}
-
-/// A record that cannot be loaded, because the stored data is damaged or comes from a newer release.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("record of key \"{}\" cannot be loaded: {what}", key.escape_ascii())]
-pub struct BadRecord {
-    /// The key of the record.
-    pub key: Vec<u8>,
-    /// Why the record cannot be loaded.
-    pub what: &'static str,
 }
 
 impl NodeRecord {
@@ -99,24 +98,30 @@ impl NodeRecord {
     }
 
     /// Whether a record is that of a directory.
+    #[inline]
     pub fn is_dir(bytes: &[u8]) -> bool {
         bytes.get(1).is_some_and(|flags| flags & DIR != 0)
     }
 
     /// Whether a record is that of a temporary node or a lock entry.
+    #[inline]
     pub fn has_ttl(bytes: &[u8]) -> bool {
         bytes.get(1).is_some_and(|flags| flags & TTL_FLAG != 0)
     }
 
     /// The length of the value in a record.
-    pub(super) fn value_len(bytes: &[u8]) -> Option<usize> {
+    pub fn value_len(bytes: &[u8]) -> Option<usize> {
         let ttl = if bytes.get(1)? & TTL_FLAG == 0 { 0 } else { TTL_BYTES };
         let fixed = 2 + META_BYTES + ttl;
         let label = if bytes[1] & LABEL == 0 { 0 } else { 1 + usize::from(*bytes.get(fixed)?) };
         bytes.len().checked_sub(fixed + label)
     }
 
-    pub(super) fn decode_into(bytes: &[u8], memory: Option<Arc<[u8]>>) -> Result<NodeRecord, &'static str> {
+    /// Decodes a record, and reuses `memory` for its value if that fits.
+    ///
+    /// # Errors
+    /// The reason why the bytes are not a valid record.
+    pub fn decode_into(bytes: &[u8], memory: Option<Arc<[u8]>>) -> Result<NodeRecord, &'static str> {
         let (&[version, flags], rest) = bytes.split_first_chunk().ok_or(CUT)?;
         if version != VERSION {
             return Err("its format version is unknown; it was written by a newer release or is damaged");
@@ -134,16 +139,20 @@ impl NodeRecord {
         if dir && !rest.is_empty() {
             return Err("it is a directory with a value");
         }
-        Ok(NodeRecord {
-            meta,
-            lock: flags & LOCK != 0,
-            ttl,
-            value: (!dir).then(|| spare::fill(memory, rest)),
-        })
+        Ok(NodeRecord { meta, lock: flags & LOCK != 0, ttl, value: (!dir).then(|| fill(memory, rest)) })
     }
 }
 
 const CUT: &str = "it is too short";
+
+/// The bytes in the memory of `spare`, if it has their length and is not shared; otherwise in new memory.
+fn fill(mut spare: Option<Arc<[u8]>>, bytes: &[u8]) -> Arc<[u8]> {
+    match spare.as_mut().and_then(Arc::get_mut) {
+        Some(memory) if memory.len() == bytes.len() => memory.copy_from_slice(bytes),
+        _ => spare = None,
+    }
+    spare.unwrap_or_else(|| Arc::from(bytes))
+}
 
 fn decode_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let (number, rest) = bytes.split_first_chunk()?;
