@@ -10,7 +10,7 @@ use dtkv_contract::sharing::Company;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::{Authorship, ShardNote};
 use dtkv_node_base::planted::{self, Mistake};
-use dtkv_node_machine::machine::EntryResult;
+use dtkv_node_machine::machine::{EntryResult, Repeat};
 use std::ops::Range;
 
 /// Divides the frames of a proposal into entries, in order. A large frame gains little from merging, so its keys are
@@ -33,22 +33,23 @@ pub(super) fn entries_of(frames: Vec<Waiting>) -> Vec<Vec<Waiting>> {
     entries
 }
 
-pub(super) fn merge(frames: &[Waiting]) -> (Bytes, u32) {
+/// The operations of an entry, their number, and its note.
+pub(super) fn merge(frames: &mut [Waiting]) -> (Bytes, u32, Option<ShardNote>) {
     if let [single] = frames {
-        return (single.ops.clone(), single.count);
+        // A lone frame gets all results, so it need not keep its operations. The log can then drop them from memory
+        // before they are committed.
+        return (std::mem::take(&mut single.ops), single.count, single.shard.take());
     }
     let mut ops = BytesMut::with_capacity(frames.iter().map(|frame| frame.ops.len()).sum());
-    for frame in frames {
+    for frame in &*frames {
         ops.extend_from_slice(&frame.ops);
     }
-    (ops.freeze(), frames.iter().map(|frame| frame.count).sum())
+    let count = frames.iter().map(|frame| frame.count).sum();
+    (ops.freeze(), count, merge_notes(frames))
 }
 
 /// The note of the first frame, with the authors of all.
-pub(super) fn merge_notes(frames: &mut [Waiting]) -> Option<ShardNote> {
-    if let [single] = frames {
-        return single.shard.take();
-    }
+fn merge_notes(frames: &mut [Waiting]) -> Option<ShardNote> {
     let (mut authors, mut offset, mut last) = (Vec::new(), 0, None);
     for frame in &*frames {
         if frame.author() != std::mem::replace(&mut last, frame.author()) {
@@ -59,26 +60,82 @@ pub(super) fn merge_notes(frames: &mut [Waiting]) -> Option<ShardNote> {
     Some(ShardNote { authors, ..frames.first_mut()?.shard.take()? })
 }
 
+/// Sends each frame of an applied entry its results.
+///
+/// Fresh results carry no mark of their frame, so one missing or extra result would shift all later ones to other clients.
+/// If the results do not add up, every frame therefore gets an unknown outcome.
 pub(super) fn answer_frames(frames: Vec<Waiting>, Applied { index, outcome }: Applied) {
-    let EntryResult { results, repeats, is_cut } = outcome;
-    let (all, mut repeats) = (Bytes::from(results), repeats.into_iter().peekable());
-    let (mut reader, mut offset, is_alone) = (packed::results(&all), 0, frames.len() == 1);
-    for frame in frames {
-        let from = reader.offset();
-        let answer = match repeats.next_if(|repeat| repeat.offset == offset) {
-            Some(repeat) => Ok((repeat.index, Bytes::from_owner(repeat.results))),
-            None if is_cut => Err(format!(
-                "the results of entry {index} exceed {ANSWER_BYTES_MAX} bytes; read before you write again"
-            )),
-            None if is_alone => Ok((index, all.clone())),
-            None => skip_results(&mut reader, &frame.ops)
-                .map(|()| (index, part_of(&all, from..reader.offset())))
-                .ok_or_else(|| "the entry has fewer results than operations".to_owned()),
-        };
-        offset += frame.ops.len();
-        let answer = answer.map(|(index, results)| FrameResult { index, results, lag_ms: None });
-        frame.reply.send(answer.map_err(|message| Failure::internal(message).unknown()));
+    let unknown = |message| Failure::internal(message).unknown();
+    if let [frame] = &frames[..] {
+        return frame.reply.send(whole_result(index, outcome).map_err(unknown));
     }
+    match divide_results(&frames, index, outcome) {
+        Ok(answers) => {
+            for (frame, answer) in frames.iter().zip(answers) {
+                frame.reply.send(Ok(answer));
+            }
+        }
+        Err(message) => {
+            let failure = unknown(message);
+            for frame in frames {
+                frame.reply.send(Err(failure.clone()));
+            }
+        }
+    }
+}
+
+/// The result of a frame that has an entry to itself. That frame has given up its operations, and needs none here.
+fn whole_result(index: u64, outcome: EntryResult) -> Result<FrameResult, String> {
+    let EntryResult { results, mut repeats, is_cut } = outcome;
+    if is_cut {
+        return Err(too_large(index));
+    }
+    match repeats.pop() {
+        None => Ok(FrameResult { index, results: results.into(), lag_ms: None }),
+        Some(repeat) if repeats.is_empty() && results.is_empty() => Ok(first_result(repeat)),
+        Some(_) => Err(mismatch(index)),
+    }
+}
+
+/// The results of the frames of a shared entry, in their order.
+fn divide_results(frames: &[Waiting], index: u64, outcome: EntryResult) -> Result<Vec<FrameResult>, String> {
+    if outcome.is_cut {
+        return Err(too_large(index));
+    }
+    let fresh = Bytes::from(outcome.results);
+    let mut reader = packed::results(&fresh);
+    let mut repeats = outcome.repeats.into_iter().peekable();
+    let mut answers = Vec::with_capacity(frames.len());
+    let mut offset = 0;
+    for frame in frames {
+        // An empty frame begins where the next one does, but its range of bytes contains no offset.
+        let own_bytes = offset..offset + frame.ops.len();
+        offset = own_bytes.end;
+        if let Some(repeat) = repeats.next_if(|repeat| own_bytes.contains(&repeat.offset)) {
+            answers.push(first_result(repeat));
+            continue;
+        }
+        let from = reader.offset();
+        skip_results(&mut reader, &frame.ops).ok_or_else(|| mismatch(index))?;
+        answers.push(FrameResult { index, results: part_of(&fresh, from..reader.offset()), lag_ms: None });
+    }
+    if reader.offset() != fresh.len() || repeats.next().is_some() {
+        return Err(mismatch(index));
+    }
+    Ok(answers)
+}
+
+/// The result that a repeated frame got when it was first applied.
+fn first_result(repeat: Repeat) -> FrameResult {
+    FrameResult { index: repeat.index, results: Bytes::from_owner(repeat.results), lag_ms: None }
+}
+
+fn too_large(index: u64) -> String {
+    format!("the results of entry {index} exceed {ANSWER_BYTES_MAX} bytes; read before you write again")
+}
+
+fn mismatch(index: u64) -> String {
+    format!("the results of entry {index} do not match its operations; read before you write again")
 }
 
 /// A part of large results is copied. Otherwise a small answer that waits for its reader would keep them all in memory.
@@ -101,90 +158,4 @@ fn skip_results(results: &mut packed::Results<'_>, ops: &[u8]) -> Option<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::group::requests::propose::waiting::{DIRECT_OPS_MIN, waiting};
-    use crate::group::requests::reply::{Reply, ReplySlot};
-    use dtkv_checker::planted::assert_found;
-    use dtkv_contract::packed::Op;
-    use dtkv_contract::packed::scope::Scope;
-    use dtkv_node_machine::machine::Repeat;
-    use proptest::prelude::*;
-    use std::sync::Arc;
-
-    /// Frames with these keys and numbers of operations keep their order, and share entries if and only if they may.
-    fn entries_write_each_key_once(frames: Vec<(u8, u32)>) -> Result<(), TestCaseError> {
-        let frame = |(key, count): &(u8, u32)| {
-            let mut ops = Vec::new();
-            (0..*count).for_each(|_| Op::new(Kind::Put, &[*key], b"v").pack(&mut ops));
-            Waiting { ops: ops.into(), ..waiting(*count, 0) }
-        };
-        let mut expected: Vec<Vec<(u8, u32)>> = Vec::new();
-        for (key, count) in frames.iter().copied() {
-            let may_join = |other: &(u8, u32)| other.0 != key && other.1.max(count) < DIRECT_OPS_MIN;
-            match expected.last_mut() {
-                Some(entry) if entry.iter().all(may_join) => entry.push((key, count)),
-                _ => expected.push(vec![(key, count)]),
-            }
-        }
-        let describe = |frame: &Waiting| (frame.ops[packed::HEADER_BYTES], frame.count);
-        let entries = entries_of(frames.iter().map(frame).collect());
-        let entries: Vec<Vec<_>> = entries.iter().map(|entry| entry.iter().map(describe).collect()).collect();
-        prop_assert_eq!(entries, expected);
-        Ok(())
-    }
-
-    #[test]
-    fn frames_that_share_an_entry_and_a_key_are_found() {
-        let frames = prop::collection::vec((b'a'..b'f', prop::sample::select(vec![1, 1, 2, 40])), 1..30);
-        assert_found(|| Mistake::FramesMergedBlindly.plant(), &frames, entries_write_each_key_once);
-    }
-
-    #[test]
-    fn every_frame_of_an_entry_gets_its_own_results_and_index() {
-        let (send, receive) = std::sync::mpsc::channel();
-        let frame = |number: usize, sequence: Option<u64>, count: u16| {
-            let mut ops = Vec::new();
-            let scope = |sequence| Scope {
-                client_id: [1; 16],
-                sequence,
-                acknowledged_below: 0,
-                operations: count,
-                is_retry: false,
-            };
-            sequence.map(scope).iter().for_each(|scope| scope.pack(&mut ops));
-            (0..count).for_each(|_| Op::new(Kind::Put, b"k", b"v").pack(&mut ops));
-            let send = send.clone();
-            let reply: Reply = Box::new(move |answer| drop(send.send((number, answer))));
-            Waiting { ops: ops.into(), reply: ReplySlot::new(reply), ..waiting(count.into(), 0) }
-        };
-        let frames = vec![frame(0, None, 1), frame(1, Some(4), 2), frame(2, Some(5), 1)];
-        let applied = |results: &[u8], repeat| Applied {
-            index: 9,
-            outcome: EntryResult { results: results.to_vec(), repeats: vec![repeat], is_cut: false },
-        };
-        // These results belong to other operations that had the same sequence, and do not disturb the next frame.
-        let repeat = Repeat { offset: frames[0].ops.len(), index: 7, results: Arc::from([0, 2, 0]) };
-        answer_frames(frames, applied(&[0, 2], repeat));
-        let alone = vec![frame(3, Some(6), 1)];
-        answer_frames(alone, applied(&[], Repeat { offset: 0, index: 8, results: Arc::from([0]) }));
-        let answers: Vec<_> = receive.try_iter().collect();
-        let expected: [(u64, &[u8]); 4] = [(9, &[0]), (7, &[0, 2, 0]), (9, &[2]), (8, &[0])];
-        for ((number, answer), (index, results)) in answers.into_iter().zip(expected) {
-            let answer = answer.expect("an answer");
-            assert_eq!((answer.index, &answer.results[..]), (index, results), "frame {number}");
-        }
-    }
-
-    #[test]
-    fn frames_of_different_authors_share_an_entry_that_names_each() {
-        let authorship = |offset, author: &'static str| Authorship { offset, author: author.into() };
-        let frame = |author: &'static str| {
-            let authors = Vec::from_iter((!author.is_empty()).then(|| authorship(0, author)));
-            Waiting { shard: Some(ShardNote { authors, ..ShardNote::default() }), ..waiting(1, 10) }
-        };
-        let mut entries = entries_of(["a", "a", "", "b"].map(frame).into());
-        let authors = merge_notes(&mut entries[0]).unwrap().authors;
-        assert_eq!(authors, [authorship(0, "a"), authorship(20, ""), authorship(30, "b")]);
-    }
-}
+mod tests;
