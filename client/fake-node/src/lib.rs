@@ -1,15 +1,17 @@
 //! Fake nodes for the tests of the client and the command line.
 //!
-//! They serve the public contract on loopback addresses, without Raft or disks: all nodes of a [`World`] share its
-//! state, and a test decides who leads and how each [`FakeNode`] misbehaves.
+//! They serve the public contract on loopback addresses or on an in-memory [`network`], without Raft or disks: all nodes
+//! of a [`World`] share its state, and a test decides who leads and how each [`FakeNode`] misbehaves.
 
 #![allow(clippy::unwrap_used, missing_docs, reason = "only tests use this crate")]
 
 mod admin;
 mod keyspaces;
 mod kv;
+pub mod network;
 mod node;
 mod owners;
+mod server;
 mod sessions;
 mod tree;
 mod watch;

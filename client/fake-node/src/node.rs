@@ -1,13 +1,11 @@
-//! One node and its script. Each has its own runtime, so that a test can stop it with all its connections.
+//! One node and its script.
 
+use crate::server::Server;
 use crate::watch::{WatchScript, Watching};
 use crate::{World, failure, status};
-use dtkv_checker::ports::free_address;
 use dtkv_contract::cluster_id::{METADATA, RESTORED_FROM, mismatch, to_metadata};
 use dtkv_contract::packed::{self, scope::Scope};
-use dtkv_contract::v1::admin_server::AdminServer;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_contract::v1::kv_server::KvServer;
 use dtkv_contract::v1::*;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -16,10 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::body::Body;
-use tonic::service::InterceptorLayer;
-use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Status};
-use tower::util::MapResponseLayer;
 
 /// The reaction of a node to a frame.
 pub enum Act {
@@ -82,6 +77,8 @@ pub struct Settings {
     pub catalog: Option<Result<ListKeyspacesResponse, Failure>>,
     /// The node that wins an election right after this one has transferred leadership.
     pub next_leader: Option<u64>,
+    /// The node answers pings but no new call, so only a caller's own timeout ends the wait.
+    pub answers_only_pings: bool,
 }
 
 #[derive(Default)]
@@ -102,6 +99,8 @@ pub struct Node {
     /// Without one, the node serves every frame.
     script: Mutex<Option<Script>>,
     seen: Mutex<Vec<Seen>>,
+    /// The longest `grpc-timeout` of any call.
+    timeout_max: Mutex<Option<Duration>>,
     /// Number of unanswered operations, and its maximum.
     pending: AtomicUsize,
     pending_max: AtomicUsize,
@@ -117,33 +116,18 @@ pub struct Service(pub Arc<Node>);
 pub struct FakeNode {
     pub address: String,
     node: Arc<Node>,
-    runtime: Option<tokio::runtime::Runtime>,
+    server: Option<Server>,
 }
 
 impl FakeNode {
     /// Starts a node on this port, or on a free one for 0.
     pub fn start(id: u64, world: &Arc<World>, port: u16) -> FakeNode {
         let node = Arc::new(Node { id, world: world.clone(), ..Node::default() });
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let port = if port == 0 { free_address().port() } else { port };
-        let listener = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
-        listener.set_nonblocking(true).unwrap();
-        let address = listener.local_addr().unwrap();
-        world.addresses.lock().insert(id, address);
         let service = Service(node.clone());
-        runtime.spawn(async move {
-            let listener = tokio::net::TcpListener::from_std(listener).unwrap();
-            let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-            let kv = KvServer::new(service.clone()).max_decoding_message_size(8 << 20);
-            let (asked, answering) = (service.0.clone(), service.0.clone());
-            let mut server = tonic::transport::Server::builder()
-                .layer(InterceptorLayer::new(move |request| asked.check_cluster(request)))
-                .layer(MapResponseLayer::new(move |response| answering.name_cluster(response)));
-            let router = server.add_service(kv).add_service(AdminServer::new(service));
-            router.serve_with_incoming(incoming).await.unwrap();
-        });
-        FakeNode { address: address.to_string(), node, runtime: Some(runtime) }
+        let (address, server) =
+            if dtkv_host::is_simulated() { service.serve_in_memory(port) } else { service.serve_tcp(port) };
+        world.addresses.lock().insert(id, address);
+        FakeNode { address: address.to_string(), node, server: Some(server) }
     }
 
     pub fn script(&self, script: impl Fn(&Frame) -> Act + Send + Sync + 'static) {
@@ -201,6 +185,11 @@ impl FakeNode {
         self.node.pending_max.load(Ordering::SeqCst)
     }
 
+    /// The longest timeout that a call has named.
+    pub fn timeout_max(&self) -> Option<Duration> {
+        *self.node.timeout_max.lock()
+    }
+
     pub fn unary_batches(&self) -> usize {
         self.node.unary_batches.load(Ordering::SeqCst)
     }
@@ -228,8 +217,8 @@ impl FakeNode {
 
     /// Cuts all connections and stops listening.
     pub fn kill(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+        if let Some(server) = self.server.take() {
+            server.stop();
         }
     }
 }
@@ -246,7 +235,22 @@ impl Node {
         self.world.cluster_ids.lock().get(&self.id).cloned().unwrap_or_default()
     }
 
-    fn check_cluster(&self, request: Request<()>) -> Result<Request<()>, Status> {
+    pub fn record_timeout(&self, request: &Request<()>) {
+        let Some(text) = request.metadata().get("grpc-timeout") else { return };
+        let (count, unit) = text.to_str().unwrap().split_at(text.len() - 1);
+        let unit = match unit {
+            "n" => Duration::from_nanos(1),
+            "u" => Duration::from_micros(1),
+            "m" => Duration::from_millis(1),
+            "S" => Duration::from_secs(1),
+            "M" => Duration::from_secs(60),
+            _ => Duration::from_secs(3_600),
+        };
+        let mut longest = self.timeout_max.lock();
+        *longest = longest.max(Some(unit * count.parse::<u32>().unwrap()));
+    }
+
+    pub fn check_cluster(&self, request: Request<()>) -> Result<Request<()>, Status> {
         let own = self.cluster_id();
         let Some(wanted) = request.metadata().get(METADATA).filter(|_| !own.is_empty()) else {
             return Ok(request);
@@ -256,7 +260,7 @@ impl Node {
         if is_accepted { Ok(request) } else { Err(status(mismatch(&own, wanted))) }
     }
 
-    fn name_cluster(&self, mut response: http::Response<Body>) -> http::Response<Body> {
+    pub fn name_cluster(&self, mut response: http::Response<Body>) -> http::Response<Body> {
         if let Some(id) = to_metadata(&self.cluster_id()) {
             response.headers_mut().insert(METADATA, id);
         }

@@ -1,9 +1,10 @@
-//! Temporary values and locks. They expire in real time.
+//! Temporary values and locks. They expire by tokio's clock.
 
 use dtkv_contract::packed::{Kind, Op, PackedNode, pack_count_result, pack_refusal, pack_token_result};
 use dtkv_contract::v1::{Code, Node};
 use std::collections::{BTreeMap, VecDeque};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 type ClientId = [u8; 16];
 

@@ -151,7 +151,8 @@ impl Stream {
                 WatchMode::WatchState => 0,
                 WatchMode::WatchEvents => self.node.world.log.lock().partition_point(|put| put.1 < from),
             };
-            let known = create.index;
+            // An index of an earlier generation says nothing about this one.
+            let known = create.index.filter(|_| is_of_this_group);
             self.watches.push(Watch { create, at, known });
         }
     }

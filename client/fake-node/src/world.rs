@@ -58,6 +58,12 @@ impl World {
         (world, started)
     }
 
+    /// Like [`World::start`], on the in-memory [`network`](crate::network) and in simulated time.
+    pub fn simulate(nodes: u64, groups: u32) -> (Arc<World>, Vec<FakeNode>) {
+        crate::network::simulate();
+        World::start(nodes, groups)
+    }
+
     /// Makes a node a member of every group. Nothing needs to listen at its address.
     pub fn add_member(&self, node: u64, address: &str) {
         self.addresses.lock().insert(node, address.parse().unwrap());

@@ -75,7 +75,10 @@ mod tests {
         let mut attempt = Box::pin(dial.clone().open_fresh(uri));
         assert!(futures::FutureExt::now_or_never(&mut attempt).is_none());
 
-        tokio::time::sleep(dial.timeout + SUSPENDED_AFTER).await;
+        // The socket is real, so the clock must run again while the attempt waits for it.
+        tokio::time::pause();
+        tokio::time::advance(dial.timeout + SUSPENDED_AFTER).await;
+        tokio::time::resume();
         let _listener = socket.listen(1).unwrap();
         attempt.await.unwrap();
     }

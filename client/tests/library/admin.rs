@@ -78,9 +78,9 @@ async fn group_is_created_and_destroyed() {
     assert!(!world.members.lock().contains_key(&7));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nodes_and_groups_are_described_even_when_one_is_down() {
-    let (_world, mut nodes) = World::start(3, 2);
+    let (_world, mut nodes) = World::simulate(3, 2);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
     nodes[2].kill();
     let admin = client.admin().with_timeout(Duration::from_secs(2));
@@ -94,16 +94,16 @@ async fn nodes_and_groups_are_described_even_when_one_is_down() {
     assert_eq!(report.unreachable[0].0, nodes[2].address);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stalled_node_is_named_after_the_timeout() {
-    let (world, nodes) = World::start(2, 1);
-    // The operating system accepts connections, but nothing reads from them.
-    let hanging = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = hanging.local_addr().unwrap();
+    let (world, nodes) = World::simulate(2, 1);
+    // Connections succeed, but nothing reads from them.
+    let hanging = dtkv_fake_node::network::Port::bind(0);
+    let address = hanging.address;
     world.addresses.lock().insert(3, address);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
     let admin = client.admin().with_timeout(Duration::from_millis(300));
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     let (described, report) = tokio::join!(admin.nodes(), admin.groups());
     // The keep-alive of the connection fails after 5 s.
     assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());

@@ -128,9 +128,9 @@ async fn stale_reads_go_to_any_replica_and_return_their_lag() {
     assert!(stale.read("a").await.unwrap().node.is_some());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unknown_group_fails_at_once() {
-    let (_world, nodes, _group) = one_node().await;
+    let (_world, nodes) = World::simulate(1, 1);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
     let begun = Instant::now();
     let error = client.group(99).put("a", "1").await.unwrap_err();
@@ -141,8 +141,9 @@ async fn unknown_group_fails_at_once() {
     assert_eq!(error.reason(), Reason::GroupNotFound);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unreachable_endpoints_are_all_named() {
+    dtkv_fake_node::network::simulate();
     let connecting = Client::builder().connect_timeout(Duration::from_millis(200));
     let error = connecting.connect(["127.0.0.1:1", "127.0.0.1:2"]).await.unwrap_err();
     assert!(error.is_definite());

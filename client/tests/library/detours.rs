@@ -7,7 +7,7 @@ use dtkv_fake_node::{Act, FakeNode, World};
 use std::sync::Arc;
 
 async fn three_nodes(forward_frames: bool) -> (Arc<World>, Vec<FakeNode>, Group) {
-    let (world, nodes) = World::start(3, 1);
+    let (world, nodes) = World::simulate(3, 1);
     nodes.iter().for_each(|node| node.settings().forwards_frames = forward_frames);
     let client = Client::builder().request_timeout(PATIENCE).connect([nodes[1].address.as_str()]).await;
     let group = client.unwrap().group(1);
@@ -15,7 +15,7 @@ async fn three_nodes(forward_frames: bool) -> (Arc<World>, Vec<FakeNode>, Group)
     (world, nodes, group)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_whose_answer_is_cut_off_happens_once_through_a_relay_and_later_ones_return_to_the_leader() {
     let (world, nodes, group) = three_nodes(true).await;
     nodes[0].hang();
@@ -32,7 +32,7 @@ async fn a_write_whose_answer_is_cut_off_happens_once_through_a_relay_and_later_
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn writes_go_around_a_leader_that_refuses_connections_and_around_a_relay_that_hangs() {
     let (_world, mut nodes, group) = three_nodes(true).await;
     nodes[0].kill();
@@ -43,7 +43,7 @@ async fn writes_go_around_a_leader_that_refuses_connections_and_around_a_relay_t
     assert!(nodes[3 - relay].relayed() > 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_waits_for_its_leader_if_the_other_nodes_run_a_release_that_forwards_no_frames() {
     let (world, nodes, group) = three_nodes(false).await;
     nodes[0].hang();

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 async fn three_nodes() -> (Arc<World>, Vec<FakeNode>, Client) {
-    let (world, nodes) = World::start(3, 1);
+    let (world, nodes) = World::simulate(3, 1);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
     (world, nodes, client)
 }
@@ -28,7 +28,7 @@ fn once(node: &FakeNode, first: impl Fn() -> Act + Send + Sync + 'static) {
     node.script(move |_| if calls.fetch_add(1, Ordering::SeqCst) == 0 { first() } else { Act::Serve });
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn hint_leads_to_the_leader() {
     let (world, nodes, client) = three_nodes().await;
     world.rumours.lock().insert(1, 1);
@@ -42,7 +42,7 @@ async fn hint_leads_to_the_leader() {
     assert_eq!(nodes[0].seen().len(), 1, "the new leader is remembered");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unary_calls_follow_hints_too() {
     let (world, _nodes, client) = three_nodes().await;
     world.rumours.lock().insert(1, 1);
@@ -51,7 +51,7 @@ async fn unary_calls_follow_hints_too() {
     assert_eq!(client.admin().group_status(1, true).await.unwrap().node_id, 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn definite_failures_are_tried_again() {
     let (_world, nodes, client) = three_nodes().await;
     for reason in [Reason::GroupNotReady, Reason::Stopping, Reason::GroupNotFound, Reason::Overloaded] {
@@ -61,7 +61,7 @@ async fn definite_failures_are_tried_again() {
     assert_eq!(nodes[0].seen().len(), 8);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn overloaded_node_determines_the_pause() {
     let (_world, nodes, client) = three_nodes().await;
     once(&nodes[0], || Act::Fail(Failure { retry_after_ms: 300, ..failure(Reason::Overloaded) }));
@@ -70,7 +70,7 @@ async fn overloaded_node_determines_the_pause() {
     assert!(begun.elapsed() >= Duration::from_millis(300));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_node_that_refuses_puts_still_gets_the_removes_between_them() {
     let (_world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -90,7 +90,7 @@ async fn a_full_node_that_refuses_puts_still_gets_the_removes_between_them() {
     assert_eq!(nodes[0].seen()[1].count, 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unnumbered_write_on_a_broken_stream_has_an_unknown_outcome() {
     let (_world, nodes, _) = three_nodes().await;
     let client = without_numbers(&nodes).await;
@@ -102,7 +102,7 @@ async fn unnumbered_write_on_a_broken_stream_has_an_unknown_outcome() {
     client.group(1).put("a", "1").await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_on_a_broken_stream_is_repeated() {
     let (_world, nodes, client) = three_nodes().await;
     client.group(1).put("a", "1").await.unwrap();
@@ -112,7 +112,7 @@ async fn read_on_a_broken_stream_is_repeated() {
     assert_eq!(read.nodes.len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unknown_outcome_from_the_node_is_returned() {
     let (_world, nodes, _) = three_nodes().await;
     let client = without_numbers(&nodes).await;
@@ -122,7 +122,7 @@ async fn unknown_outcome_from_the_node_is_returned() {
 }
 
 /// A leader without a quorum returns only unknown outcomes until it learns of the next leader.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn leader_is_looked_for_again_after_an_unknown_outcome() {
     let (world, nodes, _) = three_nodes().await;
     let client = without_numbers(&nodes).await;
@@ -135,7 +135,7 @@ async fn leader_is_looked_for_again_after_an_unknown_outcome() {
     assert_eq!(nodes[1].seen().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_that_waits_for_a_dead_node_is_sent_to_the_next_leader() {
     let (world, mut nodes, client) = three_nodes().await;
     client.group(1).put("a", "1").await.unwrap();
@@ -150,9 +150,9 @@ async fn write_that_waits_for_a_dead_node_is_sent_to_the_next_leader() {
     assert_eq!(nodes[1].seen().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn restarted_node_is_connected_again() {
-    let (world, mut nodes) = World::start(1, 1);
+    let (world, mut nodes) = World::simulate(1, 1);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
     client.group(1).put("a", "1").await.unwrap();
     let port = nodes[0].address.rsplit_once(':').unwrap().1.parse().unwrap();
@@ -171,7 +171,7 @@ async fn restarted_node_is_connected_again() {
     assert!(write.await.unwrap().created);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn silent_node_ends_calls_at_their_deadline() {
     let (_world, nodes, client) = three_nodes().await;
     nodes[0].script(|_| Act::Swallow);
@@ -187,9 +187,9 @@ async fn silent_node_ends_calls_at_their_deadline() {
     assert!((200..=300).contains(&timeout_ms), "the timeout for the node is {timeout_ms} ms");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unsent_write_fails_definitely_with_the_reason() {
-    let (world, mut nodes) = World::start(1, 1);
+    let (world, mut nodes) = World::simulate(1, 1);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
     client.group(1).put("a", "1").await.unwrap();
     nodes[0].kill();
@@ -201,7 +201,7 @@ async fn unsent_write_fails_definitely_with_the_reason() {
     drop(world);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn group_without_leader_fails_definitely_at_the_deadline() {
     let (world, _nodes, client) = three_nodes().await;
     world.leaders.lock().remove(&1);
@@ -211,7 +211,7 @@ async fn group_without_leader_fails_definitely_at_the_deadline() {
     assert_eq!(error.reason(), Reason::GroupNotReady, "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn malformed_answer_is_an_unknown_outcome() {
     let (_world, nodes, client) = three_nodes().await;
     once(&nodes[0], || Act::Garble);
@@ -220,9 +220,9 @@ async fn malformed_answer_is_an_unknown_outcome() {
     client.group(1).put("a", "1").await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropped_calls_affect_no_others_and_release_their_room() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let client = Client::builder().in_flight_ops_max(64).connect([nodes[0].address.as_str()]).await.unwrap();
     nodes[0].script(|_| Act::Delay(Duration::from_millis(30)));
     for round in 0..20u64 {
@@ -250,7 +250,7 @@ async fn dropped_calls_affect_no_others_and_release_their_room() {
     tokio::time::timeout(Duration::from_secs(3), futures::future::join_all(all)).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn panicking_callback_affects_no_other_calls() {
     let (_world, _nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -260,7 +260,7 @@ async fn panicking_callback_affects_no_other_calls() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropped_client_calls_every_callback_exactly_once() {
     let (_world, nodes, client) = three_nodes().await;
     nodes[0].script(|_| Act::Swallow);

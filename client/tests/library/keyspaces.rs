@@ -23,7 +23,10 @@ struct Setup {
 }
 
 async fn start(shards: u32) -> Setup {
-    let (world, nodes) = World::start(2, 0);
+    start_in(World::simulate(2, 0), shards).await
+}
+
+async fn start_in((world, nodes): (Arc<World>, Vec<FakeNode>), shards: u32) -> Setup {
     let map = world.create_keyspace("k", 1, 1, shards);
     let client = Client::builder().request_timeout(LONG).connect([&nodes[0].address]).await.unwrap();
     Setup { store: client.keyspace("k"), world, nodes, client, map }
@@ -41,7 +44,7 @@ async fn is_on_its_shard(client: &Client, map: &Keyspace, key: &str) -> bool {
     group.get(key).await.unwrap().is_some()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_go_to_the_leader_of_their_shard_after_one_lookup() {
     let Setup { world, nodes, client, map, store } = start(2).await;
     world.lead(map.group_id(1), 2);
@@ -53,7 +56,7 @@ async fn calls_go_to_the_leader_of_their_shard_after_one_lookup() {
     assert_eq!(world.lookups.load(Ordering::SeqCst), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_missing_keyspace_fails_at_once_until_it_is_created() {
     let Setup { world, nodes: _nodes, client, .. } = start(1).await;
     assert_eq!(client.keyspace("No").get("a").await.unwrap_err().kind(), ErrorKind::InvalidRequest);
@@ -65,7 +68,7 @@ async fn a_missing_keyspace_fails_at_once_until_it_is_created() {
     later.put("a", "1").await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lookup_keeps_the_deadline_and_leaves_a_hanging_node() {
     let Setup { world, nodes, map, store, .. } = start(1).await;
     nodes[0].hang();
@@ -77,7 +80,7 @@ async fn a_lookup_keeps_the_deadline_and_leaves_a_hanging_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submitted_writes_keep_their_order_during_the_lookup_and_across_shards() {
-    let Setup { nodes: _nodes, store, .. } = start(2).await;
+    let Setup { nodes: _nodes, store, .. } = start_in(World::start(2, 0), 2).await;
     let ([a], [b]) = (keys_of(0), keys_of(1));
     let (results, mut arrived) = tokio::sync::mpsc::unbounded_channel();
     for round in 0..300 {
@@ -101,7 +104,7 @@ async fn submitted_writes_keep_their_order_during_the_lookup_and_across_shards()
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_over_many_shards_take_and_return_the_room_of_one() {
     let Setup { world, nodes, map, .. } = start(4).await;
     let client = Client::builder().in_flight_ops_max(1).connect([&nodes[0].address]).await.unwrap();
@@ -117,7 +120,7 @@ async fn calls_over_many_shards_take_and_return_the_room_of_one() {
     assert_eq!(refused, [Reason::Overloaded]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn batches_keep_their_order_and_admit_a_partial_outcome() {
     let Setup { nodes, map, store, .. } = start(2).await;
     let ([a, c], [b, d]) = (keys_of(0), keys_of(1));
@@ -138,7 +141,7 @@ async fn batches_keep_their_order_and_admit_a_partial_outcome() {
     assert!(store.batch_put([(&a, "6"), (&b, "6")]).await.unwrap_err().is_definite());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_rules_of_partitions_hold_with_one_shard_and_follow_a_new_depth() {
     let Setup { world, nodes, store, .. } = start(1).await;
     world.create_keyspace("k", 1, 2, 1);
@@ -166,7 +169,7 @@ async fn the_rules_of_partitions_hold_with_one_shard_and_follow_a_new_depth() {
     store.put("a", "1").await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn after_a_split_the_writes_of_a_frame_reach_their_shards_once() {
     let Setup { world, nodes: _nodes, client, map, store } = start(1).await;
     // The new shard remembers the answer to number 1.
@@ -180,7 +183,7 @@ async fn after_a_split_the_writes_of_a_frame_reach_their_shards_once() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unanswered_frame_is_sent_unchanged_to_the_shard_that_has_split() {
     for was_applied in [true, false] {
         let Setup { world, nodes, client, map, store } = start(1).await;
@@ -207,7 +210,7 @@ async fn an_unanswered_frame_is_sent_unchanged_to_the_shard_that_has_split() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_kind_of_call_follows_a_split() {
     let Setup { world, nodes, client, mut map, store } = start(1).await;
     let ([a], [b, dir]) = (keys_of(0), keys_of(1));
@@ -247,7 +250,7 @@ async fn every_kind_of_call_follows_a_split() {
     assert_eq!(store.keep_alive().await.unwrap().count, 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_follow_a_name_to_other_groups_even_while_a_node_is_down() {
     let Setup { world, mut nodes, client, store, .. } = start(2).await;
     store.put("a", "1").await.unwrap();
@@ -265,7 +268,7 @@ async fn calls_follow_a_name_to_other_groups_even_while_a_node_is_down() {
     store.list("dir", ListOptions::default()).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_generation_causes_a_lookup() {
     let Setup { world, nodes: _nodes, store, .. } = start(1).await;
     for _ in 0..2 {
@@ -275,7 +278,7 @@ async fn a_new_generation_causes_a_lookup() {
     crate::until("a second lookup", || world.lookups.load(Ordering::SeqCst) == 2).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refusal_of_the_whole_frame_leaves_an_earlier_attempt_unknown() {
     for reason in [Reason::WrongShard, Reason::GroupDestroyed, Reason::QuotaExceeded] {
         let Setup { nodes, store, .. } = start(1).await;
@@ -293,7 +296,7 @@ async fn a_refusal_of_the_whole_frame_leaves_an_earlier_attempt_unknown() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_shard_that_disagrees_with_the_catalog_is_asked_again_until_the_deadline() {
     let Setup { nodes, store, .. } = start(1).await;
     once(&nodes[0], || Act::Fail(failure(Reason::WrongShard)));
@@ -303,7 +306,7 @@ async fn a_shard_that_disagrees_with_the_catalog_is_asked_again_until_the_deadli
     assert!(nodes[0].seen().len() < 15, "with pauses");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn over_the_quota_growth_fails_at_once_and_the_rest_of_its_frame_continues() {
     let Setup { world, nodes, store, .. } = start(1).await;
     tokio::try_join!(store.put("old", "1"), store.put_temp("temp", "1", LONG)).unwrap();

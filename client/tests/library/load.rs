@@ -12,9 +12,9 @@ async fn connect(nodes: &[FakeNode]) -> Client {
     Client::connect([nodes[0].address.as_str()]).await.unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn single_operations_are_sent_at_once_and_alone() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let group = connect(&nodes).await.group(1);
     for i in 0..20 {
         group.put(format!("k{i}"), "v").await.unwrap();
@@ -24,9 +24,9 @@ async fn single_operations_are_sent_at_once_and_alone() {
     assert!(seen.iter().all(|frame| frame.count == 1 && !frame.read));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn concurrent_operations_share_frames_within_the_limits() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let group = connect(&nodes).await.group(1);
     nodes[0].script(|_| Act::Delay(Duration::from_millis(5)));
     let calls = (0..5000).map(|i| {
@@ -40,9 +40,9 @@ async fn concurrent_operations_share_frames_within_the_limits() {
     assert!(seen.len() < 80, "{} frames", seen.len());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn large_operations_are_sent_alone() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let group = connect(&nodes).await.group(1);
     nodes[0].script(|_| Act::Delay(Duration::from_millis(5)));
     let calls = (0..40).map(|i| {
@@ -54,9 +54,9 @@ async fn large_operations_are_sent_alone() {
     assert!(nodes[0].seen().iter().all(|frame| frame.bytes <= 64 << 10 || frame.count == 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reads_and_writes_never_share_a_frame() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let group = connect(&nodes).await.group(1);
     nodes[0].script(|frame| {
         let kinds = dtkv_client::packed::ops(&frame.ops).map(|op| op.unwrap().kind == Kind::Get);
@@ -76,9 +76,9 @@ async fn reads_and_writes_never_share_a_frame() {
     futures::future::join_all(calls).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn callers_wait_when_too_much_is_in_flight() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let client = Client::builder().in_flight_ops_max(10).connect([nodes[0].address.as_str()]).await.unwrap();
     let group = client.group(1);
     nodes[0].script(|_| Act::Delay(Duration::from_millis(2)));
@@ -90,9 +90,9 @@ async fn callers_wait_when_too_much_is_in_flight() {
     assert!(nodes[0].pending_max() <= 10, "{} at once", nodes[0].pending_max());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn waiting_for_room_ends_at_the_deadline_and_definitely() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let client = Client::builder().in_flight_ops_max(1).connect([nodes[0].address.as_str()]).await.unwrap();
     nodes[0].script(|_| Act::Swallow);
     let group = client.group(1);
@@ -104,9 +104,9 @@ async fn waiting_for_room_ends_at_the_deadline_and_definitely() {
     first.abort();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn submit_refuses_operations_above_the_limit_until_there_is_room() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let client = Client::builder().in_flight_ops_max(100).connect([nodes[0].address.as_str()]).await.unwrap();
     nodes[0].script(|_| Act::Delay(Duration::from_millis(50)));
     let group = client.group(1);

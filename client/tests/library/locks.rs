@@ -22,9 +22,9 @@ async fn lock(nodes: &[FakeNode]) -> Lock {
     client(nodes).await.group(1).lock("l").unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_holder_at_a_time_in_the_order_of_asking() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let (first, second, third) = (lock(&nodes).await, lock(&nodes).await, lock(&nodes).await);
     let token = first.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     assert_eq!((first.state(), first.token().as_ref()), (LockState::Locked, Some(&token)));
@@ -48,9 +48,9 @@ async fn one_holder_at_a_time_in_the_order_of_asking() {
     assert!(third_waits.await.unwrap().unwrap().unwrap().fencing_token() > second_token.fencing_token());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn client_leaves_the_queue_after_the_wait_when_dropped_and_by_unlock() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let (holder, waiter) = (lock(&nodes).await, lock(&nodes).await);
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     assert_eq!(waiter.try_lock(LONG, Duration::from_millis(100)).await.unwrap(), None);
@@ -69,9 +69,9 @@ async fn client_leaves_the_queue_after_the_wait_when_dropped_and_by_unlock() {
     assert_eq!(world.owners.lock().places(1, "l"), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn waiter_that_loses_its_place_to_a_quota_names_the_quota() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let (holder, waiter) = (lock(&nodes).await, lock(&nodes).await);
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let has_asked = AtomicBool::new(false);
@@ -87,9 +87,9 @@ async fn waiter_that_loses_its_place_to_a_quota_names_the_quota() {
     assert_eq!(waiter.state(), LockState::NotLocked);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn client_that_waits_longer_than_its_hold_keeps_its_place() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let (holder, early, late) = (lock(&nodes).await, lock(&nodes).await, lock(&nodes).await);
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let short = Duration::from_secs(1);
@@ -118,9 +118,9 @@ async fn queue(
     (holder, waits)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn grant_arrives_without_polling() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let (holder, waits) = queue(&world, &nodes).await;
     until("a watch", || !nodes[0].watches_seen().is_empty()).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -131,18 +131,18 @@ async fn grant_arrives_without_polling() {
     assert_eq!(reads(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn grant_is_found_without_a_working_watch() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     nodes[0].script_watches(dtkv_fake_node::WatchScript::Mute);
     let (holder, waits) = queue(&world, &nodes).await;
     holder.unlock().await.unwrap();
     assert!(waits.await.unwrap().is_some());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn waiter_asks_again_for_a_grant_from_before_its_request() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     nodes[0].script_watches(dtkv_fake_node::WatchScript::Mute);
     // The waiter must outlive the count, or its unlock may be counted too.
     let (holder, waiter) = (lock(&nodes).await, lock(&nodes).await);
@@ -155,9 +155,9 @@ async fn waiter_asks_again_for_a_grant_from_before_its_request() {
     assert_eq!(nodes[0].seen().iter().filter(|frame| !frame.read).count(), 3, "the waiter has asked twice");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn hold_ends_by_the_local_clock_and_is_reported_once() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let lock = lock(&nodes).await;
     let lost = Arc::new(AtomicUsize::new(0));
     lock.on_lost({
@@ -178,9 +178,9 @@ async fn hold_ends_by_the_local_clock_and_is_reported_once() {
     assert_eq!(lock.update_lease(LONG).await.unwrap_err().kind(), ErrorKind::InvalidRequest);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn renewal_detects_a_lost_lock() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let lock = lock(&nodes).await;
     let is_lost = Arc::new(AtomicBool::new(false));
     lock.on_lost({
@@ -194,9 +194,9 @@ async fn renewal_detects_a_lost_lock() {
     assert_eq!(lock.state(), LockState::NotLocked);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lock_with_an_unknown_outcome_is_found_again() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let client = Client::builder().exactly_once(false).connect([nodes[0].address.as_str()]).await.unwrap();
     let lock = client.group(1).lock("l").unwrap();
     let unknown = Failure { outcome_unknown: true, ..failure(Reason::Timeout) };
@@ -208,9 +208,9 @@ async fn lock_with_an_unknown_outcome_is_found_again() {
     assert!(lock.try_lock(LONG, Duration::ZERO).await.unwrap().is_some(), "it holds the lock already");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn keep_alive_does_not_renew_a_lock_whose_hold_has_ended() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let client = client(&nodes).await;
     let first = client.group(1).lock("l").unwrap();
     let hold = Duration::from_secs(1);
@@ -221,9 +221,9 @@ async fn keep_alive_does_not_renew_a_lock_whose_hold_has_ended() {
     assert_eq!(first.state(), LockState::NotLocked);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn call_without_a_wait_removes_the_entry_of_a_failed_call() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let holder = lock(&nodes).await;
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let client = Client::builder().exactly_once(false).connect([nodes[0].address.as_str()]).await.unwrap();
@@ -237,9 +237,9 @@ async fn call_without_a_wait_removes_the_entry_of_a_failed_call() {
     assert_eq!((world.owners.lock().places(1, "l"), waiter.state()), (1, LockState::NotLocked));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn shorter_hold_takes_effect_with_the_call() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let lock = lock(&nodes).await;
     lock.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     nodes[0].script(|_| Act::Swallow);
@@ -252,9 +252,9 @@ fn gives_up(frame: &Frame) -> bool {
     dtkv_client::packed::ops(&frame.ops).flatten().any(|op| op.kind == Kind::Unlock)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn late_unlock_does_not_release_the_next_grant() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let client = client(&nodes).await;
     let first = client.group(1).lock("l").unwrap();
     let token = first.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
@@ -276,9 +276,9 @@ async fn late_unlock_does_not_release_the_next_grant() {
     assert!(next.fencing_token() > token.fencing_token());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lock_is_released_after_its_client_is_dropped() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     for _ in 0..20 {
         let lock = lock(&nodes).await;
         lock.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
@@ -287,9 +287,9 @@ async fn lock_is_released_after_its_client_is_dropped() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lock_is_found_again_by_a_new_client_of_the_same_id() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let connect = || Client::builder().client_id([5; 16]).connect([nodes[0].address.clone()]);
     let first = connect().await.unwrap().group(1).lock("l").unwrap();
     let token = first.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
@@ -297,9 +297,9 @@ async fn lock_is_found_again_by_a_new_client_of_the_same_id() {
     assert_eq!(second.try_lock(LONG, Duration::ZERO).await.unwrap(), Some(token));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_lock_has_one_object_until_it_is_closed_or_dropped() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let client = client(&nodes).await;
     let lock = client.group(1).lock("l").unwrap();
     assert_eq!(client.group(1).lock("l").unwrap_err().kind(), ErrorKind::InvalidRequest);
@@ -329,9 +329,9 @@ fn alternate(reported: &[Leadership]) -> bool {
     reported.iter().enumerate().all(|(at, event)| matches!(event, Leadership::Acquired(_)) == (at % 2 == 0))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn leadership_is_kept_by_renewals_and_handed_over_by_stopping() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let hold = Duration::from_secs(2);
     let (first, first_events) = elect(lock(&nodes).await, hold);
     until("leadership", || first_events.lock().len() == 1).await;
@@ -345,9 +345,9 @@ async fn leadership_is_kept_by_renewals_and_handed_over_by_stopping() {
     assert!(alternate(&first_events.lock()) && alternate(&second_events.lock()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lost_leadership_is_reported_and_acquired_again() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let (election, reported) = elect(lock(&nodes).await, Duration::from_secs(1));
     until("the next change of leadership", || reported.lock().len() == 1).await;
     nodes[0].script(|_| Act::Fail(failure(Reason::GroupNotReady)));
@@ -363,26 +363,32 @@ async fn lost_leadership_is_reported_and_acquired_again() {
     assert_eq!(world.owners.lock().places(1, "l"), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn next_grant_is_requested_after_the_callback_for_the_loss() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let lock = lock(&nodes).await;
     let reported = Arc::new(Mutex::new(Vec::new()));
     let (resume, resumed) = std::sync::mpsc::channel();
+    let (block, mut blocked) = tokio::sync::mpsc::unbounded_channel();
     let election = AutoRenewalLock::start(lock.clone(), Duration::from_millis(1500), {
         let reported = reported.clone();
         move |event: Leadership| {
             reported.lock().push((event.clone(), lock.token()));
             if reported.lock().len() <= 2 {
+                block.send(()).unwrap();
                 resumed.recv().unwrap();
             }
         }
     });
-    until("the next change of leadership", || reported.lock().len() == 1).await;
-    world.owners.lock().steal(1, "l");
     for count in 1..=2 {
-        until("the next change of leadership", || reported.lock().len() == count).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        blocked.recv().await.unwrap();
+        if count == 1 {
+            world.owners.lock().steal(1, "l");
+        }
+        // The paused clock does not advance by itself while a callback blocks.
+        for _ in 0..2_000 {
+            tokio::time::advance(Duration::from_millis(1)).await;
+        }
         assert_eq!((reported.lock().len(), world.owners.lock().places(1, "l")), (count, 0));
         resume.send(()).unwrap();
     }
@@ -399,18 +405,18 @@ async fn next_grant_is_requested_after_the_callback_for_the_loss() {
     assert!(alternate(&events) && events.len() == 4, "{events:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn panicking_callback_ends_the_election() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let election = AutoRenewalLock::start(lock(&nodes).await, LONG, |_| panic!("on purpose")).unwrap();
     let error = tokio::time::timeout(LONG, election.failed()).await.unwrap();
     assert!(error.message().contains("panicked"), "{error}");
     until("the release", || world.owners.lock().places(1, "l") == 0).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn election_reports_why_it_cannot_acquire_its_lock() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let lock = client(&nodes).await.group(1).lock("absent.l").unwrap();
     let (election, reported) = elect(lock.clone(), LONG);
     let refused = tokio::time::timeout(LONG, election.failed()).await.unwrap();
@@ -423,9 +429,9 @@ async fn election_reports_why_it_cannot_acquire_its_lock() {
     assert!(reported.lock().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn election_renews_a_late_grant_in_time_and_reports_its_loss_when_the_hold_ends() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let (hold, is_first) = (Duration::from_secs(4), AtomicBool::new(true));
     nodes[0].script(move |_| match is_first.swap(false, Ordering::SeqCst) {
         true => Act::Delay(hold * 7 / 10),

@@ -1,4 +1,7 @@
 //! Tests of the client against fake nodes in the same process.
+//!
+//! Tests with `start_paused = true` run in simulated time on an in-memory network. Their sleeps take no real time and
+//! end only after all other work is done, and elapsed times do not depend on the machine.
 #![allow(clippy::unwrap_used, reason = "helpers of tests, outside of test functions")]
 
 mod admin;

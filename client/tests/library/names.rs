@@ -6,12 +6,14 @@ use dtkv_client::Client;
 use dtkv_client::admin::{ClusterInit, InitProgress};
 use dtkv_client::v1::failure::Reason;
 use dtkv_fake_node::World;
+use dtkv_fake_node::network::{Port, connect, simulate};
+use dtkv_host::network::Duplex;
 use futures::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
-use tokio::net::{TcpListener, TcpStream};
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// What happens to one connection.
 #[derive(Clone)]
@@ -23,7 +25,7 @@ enum Fate {
     ReachesSlowly(String),
 }
 
-async fn serve(mut caller: TcpStream, fate: Fate) {
+async fn serve(mut caller: Box<dyn Duplex>, fate: Fate) {
     let address = match fate {
         Fate::Closed => return,
         Fate::Hangs => std::future::pending().await,
@@ -33,25 +35,27 @@ async fn serve(mut caller: TcpStream, fate: Fate) {
             address
         }
     };
-    let mut node = TcpStream::connect(address).await.unwrap();
+    let mut node = connect(&address).await;
     let _ = tokio::io::copy_bidirectional(&mut caller, &mut node).await;
 }
 
 /// Returns a name whose connections have these fates.
 async fn name(mut fates: impl Iterator<Item = Fate> + Send + 'static) -> String {
-    let balancer = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let name = format!("localhost:{}", balancer.local_addr().unwrap().port());
+    let mut balancer = Port::bind(0);
+    let name = format!("localhost:{}", balancer.address.port());
     tokio::spawn(async move {
-        while let Ok((caller, _)) = balancer.accept().await {
+        loop {
+            let caller = balancer.accept().await;
             tokio::spawn(serve(caller, fates.next().unwrap_or(Fate::Hangs)));
         }
     });
     name
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_is_found_behind_closed_hanging_and_empty_nodes() {
     use Fate::{Closed, Hangs, Reaches};
+    simulate();
     let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
     let (member, empty) = (Reaches(members[0].address.clone()), Reaches(empty[0].address.clone()));
     let slow = Fate::ReachesSlowly(members[0].address.clone());
@@ -75,8 +79,9 @@ async fn a_member_is_found_behind_closed_hanging_and_empty_nodes() {
     join_all(orders.map(find_behind)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_first_call_does_not_believe_an_empty_node() {
+    simulate();
     let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
     let [member, empty] = [&members[0], &empty[0]].map(|node| Fate::Reaches(node.address.clone()));
     let name = name([empty].into_iter().chain(std::iter::repeat(member))).await;
@@ -99,8 +104,9 @@ async fn a_name_leads_to_one_node_while_the_cluster_is_initialized() {
     assert_eq!(world.bootstrapped.lock().len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_slow_connection_is_kept_while_further_ones_hang() {
+    simulate();
     let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
     let slow = || name([Fate::ReachesSlowly(members[0].address.clone())].into_iter());
     Client::connect([slow().await]).await.unwrap();
@@ -110,8 +116,9 @@ async fn a_slow_connection_is_kept_while_further_ones_hang() {
     client.group(1).put("a", "1").await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_name_that_leads_only_to_empty_nodes_is_tried_again_but_seldom() {
+    simulate();
     let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
     let (change, present) = watch::channel(Fate::Reaches(empty[0].address.clone()));
     let (began, connections) = (Instant::now(), Arc::new(AtomicU64::new(0)));

@@ -2,17 +2,18 @@
 
 use dtkv_client::{Change, Client, Group};
 use dtkv_fake_node::World;
+use dtkv_fake_node::network::{Port, connect};
+use dtkv_host::network::Duplex;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Passes requests on at once, and answers at 40 kB/s.
-async fn relay(client: TcpStream, node: String) -> io::Result<()> {
-    let (mut from_client, mut to_client) = client.into_split();
-    let (mut from_node, mut to_node) = TcpStream::connect(node).await?.into_split();
+async fn relay(client: Box<dyn Duplex>, node: String) -> io::Result<()> {
+    let (mut from_client, mut to_client) = tokio::io::split(client);
+    let (mut from_node, mut to_node) = tokio::io::split(connect(&node).await);
     tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_node).await });
     let mut part = [0; 2_000];
     while let bytes @ 1.. = from_node.read(&mut part).await? {
@@ -27,21 +28,21 @@ async fn behind_narrow_link(node: &str, value: &[u8], timeout: Duration) -> Grou
     let address = node.to_owned();
     let direct = Client::builder().connect([node]).await.unwrap();
     direct.group(1).put("large", value.to_vec()).await.unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let narrow = listener.local_addr().unwrap().to_string();
+    let mut port = Port::bind(0);
+    let narrow = port.address.to_string();
     let builder = Client::builder().request_timeout(timeout);
     let builder = builder.address_map([(address.clone(), narrow)]);
     tokio::spawn(async move {
-        while let Ok((client, _)) = listener.accept().await {
-            tokio::spawn(relay(client, address.clone()));
+        loop {
+            tokio::spawn(relay(port.accept().await, address.clone()));
         }
     });
     builder.connect([node]).await.unwrap().group(1)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn callers_that_give_up_add_nothing_to_a_link_that_still_carries_their_calls() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let group = behind_narrow_link(&nodes[0].address, &vec![7; 160_000], PATIENCE).await;
     let before = nodes[0].seen().len();
     for timeout in [1_500, 200, 200] {
@@ -57,9 +58,9 @@ async fn callers_that_give_up_add_nothing_to_a_link_that_still_carries_their_cal
     assert_eq!(nodes[0].seen().len(), before + 3, "{:?}", nodes[0].seen());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_answer_that_takes_longer_than_a_ping_may_wait_arrives_and_is_asked_for_once() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let value = vec![7; 240_000];
     let group = behind_narrow_link(&nodes[0].address, &value, PATIENCE).await;
     let before = nodes[0].seen().len();
@@ -72,9 +73,9 @@ async fn an_answer_that_takes_longer_than_a_ping_may_wait_arrives_and_is_asked_f
     assert_eq!(nodes[0].seen().len(), before + 2, "{:?}", nodes[0].seen());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_watch_gets_a_state_that_takes_longer_than_the_timeout_of_its_client() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let group = behind_narrow_link(&nodes[0].address, &vec![7; 100_000], Duration::from_secs(2)).await;
     let mut watch = group.watch_events("large").with_state().start();
     let change = tokio::time::timeout(2 * PATIENCE, watch.next()).await.unwrap().unwrap();

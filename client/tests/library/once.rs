@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 async fn start(nodes: u64) -> (Arc<World>, Vec<FakeNode>, Client) {
-    let (world, nodes) = World::start(nodes, 2);
+    let (world, nodes) = World::simulate(nodes, 2);
     let client = Client::builder().exactly_once(true).connect([nodes[0].address.as_str()]).await.unwrap();
     (world, nodes, client)
 }
@@ -33,7 +33,7 @@ pub fn puts(world: &World, key: &str) -> usize {
     world.puts.lock().get(key.as_bytes()).copied().unwrap_or(0)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_with_a_lost_answer_gets_its_first_answer() {
     let (world, nodes, client) = start(1).await;
     once(&nodes[0], || Act::ServeAndBreak);
@@ -47,7 +47,7 @@ async fn write_with_a_lost_answer_gets_its_first_answer() {
     assert_eq!(seen[0].client_id, client.client_id());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn retry_in_a_group_that_was_created_again_is_refused() {
     let (world, nodes, client) = start(1).await;
     let group = client.group(1);
@@ -71,7 +71,7 @@ async fn retry_in_a_group_that_was_created_again_is_refused() {
     assert_eq!(puts(&world, "a"), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_that_was_lost_before_it_happened_happens_once() {
     let (world, nodes, client) = start(1).await;
     for act in
@@ -83,17 +83,13 @@ async fn write_that_was_lost_before_it_happened_happens_once() {
     assert_eq!(puts(&world, "a"), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_is_repeated_at_the_next_leader() {
     let (world, mut nodes, client) = start(3).await;
-    let (failing, leader_failed) = std::sync::mpsc::channel();
-    nodes[0].script(move |_| {
-        failing.send(()).unwrap();
-        Act::ServeAndFail(unknown(Reason::NotLeader))
-    });
+    nodes[0].script(|_| Act::ServeAndFail(unknown(Reason::NotLeader)));
     let group = client.group(1).with_timeout(Duration::from_secs(20));
     let write = tokio::spawn(async move { group.put("a", "1").await });
-    tokio::task::spawn_blocking(move || leader_failed.recv().unwrap()).await.unwrap();
+    until("the first attempt", || !nodes[0].seen().is_empty()).await;
     nodes[0].kill();
     world.lead(1, 2);
     let written = write.await.unwrap().unwrap();
@@ -102,7 +98,7 @@ async fn write_is_repeated_at_the_next_leader() {
     assert!(scopes(&nodes[1]).iter().all(|scope| scope.is_retry && scope.sequence == 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn definite_failure_keeps_the_number_and_is_no_retry() {
     let (_world, nodes, client) = start(1).await;
     once(&nodes[0], || Act::Fail(failure(Reason::GroupNotReady)));
@@ -111,7 +107,7 @@ async fn definite_failure_keeps_the_number_and_is_no_retry() {
     assert_eq!(seen, [(1, false), (1, false)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn groups_are_numbered_apart_and_answers_are_acknowledged() {
     let (world, nodes, client) = start(1).await;
     for i in 0..3 {
@@ -124,7 +120,7 @@ async fn groups_are_numbered_apart_and_answers_are_acknowledged() {
     assert_eq!(world.sessions.lock().answers(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn forgotten_session_leaves_a_retried_write_unknown() {
     let (world, nodes, client) = start(1).await;
     once(&nodes[0], {
@@ -141,7 +137,7 @@ async fn forgotten_session_leaves_a_retried_write_unknown() {
     client.group(1).put("a", "1").await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn client_with_a_forgotten_session_can_write() {
     let (world, nodes, client) = start(1).await;
     client.group(1).put("a", "1").await.unwrap();
@@ -150,9 +146,9 @@ async fn client_with_a_forgotten_session_can_write() {
     assert_eq!(scopes(&nodes[0]).last().unwrap().sequence, 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn two_clients_with_the_same_id_can_write() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let builder = || Client::builder().client_id([7; 16]).exactly_once(true);
     let first = builder().connect([nodes[0].address.as_str()]).await.unwrap();
     first.group(1).put("a", "1").await.unwrap();
@@ -173,10 +169,10 @@ async fn restart(world: &World, node: &FakeNode, sequence: u64) -> Client {
     Client::builder().client_id(client_id).connect([node.address.as_str()]).await.unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn client_that_restarts_with_a_slower_clock_writes_once() {
     for behind in [Duration::from_secs(60), Duration::from_secs(50 * 365 * 86_400)] {
-        let (world, nodes) = World::start(1, 1);
+        let (world, nodes) = World::simulate(1, 1);
         let earlier = (SystemTime::now() + behind).duration_since(UNIX_EPOCH).unwrap();
         let sequence = (earlier.as_millis() as u64) << 20;
         let group = restart(&world, &nodes[0], sequence).await.group(1);
@@ -190,9 +186,9 @@ async fn client_that_restarts_with_a_slower_clock_writes_once() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn client_whose_numbers_are_all_refused_names_the_cause() {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let group = restart(&world, &nodes[0], u64::MAX).await.group(1).with_timeout(Duration::from_secs(1));
     // The deadline may also pass while an attempt is under way.
     let error = loop {
@@ -205,7 +201,7 @@ async fn client_whose_numbers_are_all_refused_names_the_cause() {
     assert!(error.message().contains("same id has used higher numbers"), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn large_batch_with_a_lost_answer_happens_once() {
     let (world, nodes, client) = start(1).await;
     let large = vec![b'x'; 50_000];
@@ -218,7 +214,7 @@ async fn large_batch_with_a_lost_answer_happens_once() {
     assert_eq!((next.sequence, next.acknowledged_below), (2, 2), "batches and frames share their numbers");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_unanswered_frame_limits_the_numbers_of_others() {
     let (_world, nodes, client) = start(1).await;
     let (writes, reads) = (AtomicUsize::new(0), AtomicUsize::new(0));
@@ -254,7 +250,7 @@ async fn one_unanswered_frame_limits_the_numbers_of_others() {
     stuck.await.unwrap().unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_moves_from_a_stalled_node_to_the_next_leader_in_time() {
     let (world, nodes, client) = start(3).await;
     client.group(1).put("a", "1").await.unwrap();
@@ -264,7 +260,7 @@ async fn write_moves_from_a_stalled_node_to_the_next_leader_in_time() {
     assert!(group.put("b", "1").await.unwrap().created);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn large_batch_moves_from_a_stalled_node_to_the_next_leader_in_time() {
     let (world, nodes, client) = start(3).await;
     client.group(1).put("a", "1").await.unwrap();
@@ -276,7 +272,7 @@ async fn large_batch_moves_from_a_stalled_node_to_the_next_leader_in_time() {
     assert_eq!((puts(&world, "b"), nodes[1].unary_batches()), (1, 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unknown_outcome_stays_unknown_after_the_group_is_destroyed() {
     let (world, nodes, client) = start(1).await;
     let gone = world.clone();
@@ -289,7 +285,7 @@ async fn unknown_outcome_stays_unknown_after_the_group_is_destroyed() {
     assert_eq!(error.kind(), ErrorKind::OutcomeUnknown, "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn writes_happen_once_while_leaders_move_and_answers_get_lost() {
     let (world, nodes, client) = start(3).await;
     for node in &nodes {

@@ -13,13 +13,13 @@ use std::time::Duration;
 const TTL: Duration = Duration::from_secs(30);
 
 async fn start() -> (Arc<World>, Vec<FakeNode>, Client, Group) {
-    let (world, nodes) = World::start(1, 1);
+    let (world, nodes) = World::simulate(1, 1);
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
     let group = client.group(1);
     (world, nodes, client, group)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn temporary_values_have_an_owner_and_a_ttl() {
     let (_world, _nodes, client, group) = start().await;
     assert!(group.put_temp("t", "1", TTL).await.unwrap().created);
@@ -37,9 +37,9 @@ async fn temporary_values_have_an_owner_and_a_ttl() {
     assert!(group.get("t").await.unwrap().is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn owner_is_named_without_numbers_as_well() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let client = Client::builder().exactly_once(false).connect([nodes[0].address.as_str()]).await.unwrap();
     client.group(1).put_temp("t", "1", TTL).await.unwrap();
     assert_eq!(client.group(1).keep_alive().await.unwrap().count, 1);
@@ -47,7 +47,7 @@ async fn owner_is_named_without_numbers_as_well() {
     assert_eq!(node.owner, Some(client.client_id()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ttls_out_of_range_are_not_sent() {
     let (_world, nodes, _client, group) = start().await;
     for ttl in [Duration::ZERO, Duration::from_micros(900), Duration::from_secs(36_501 * 86_400)] {
@@ -58,7 +58,7 @@ async fn ttls_out_of_range_are_not_sent() {
     assert!(nodes[0].seen().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn renewals_continue_until_the_handle_is_dropped() {
     let (_world, nodes, _client, group) = start().await;
     let ttl = Duration::from_secs(2);
@@ -76,7 +76,7 @@ async fn renewals_continue_until_the_handle_is_dropped() {
     assert!(group.keep_alive_every(ttl, ttl).is_err());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failing_renewals_are_reported_after_the_ttl() {
     let (_world, nodes, _client, group) = start().await;
     let alive = group.keep_alive_every(Duration::from_millis(100), Duration::from_secs(1)).unwrap();
@@ -88,7 +88,7 @@ async fn failing_renewals_are_reported_after_the_ttl() {
     assert!(alive.status().is_lost, "a loss remains reported");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_loss_is_reported_at_the_ttl_while_a_renewal_is_under_way() {
     let (_world, nodes, _client, group) = start().await;
     let (period, ttl) = (Duration::from_millis(2900), Duration::from_secs(3));
@@ -100,7 +100,7 @@ async fn a_loss_is_reported_at_the_ttl_while_a_renewal_is_under_way() {
     assert!((ttl..ttl + period / 2).contains(&after), "{after:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn put_requires_the_expected_index() {
     let (_world, _nodes, _client, group) = start().await;
     let expect = |index| PutOptions { expect_index: Some(index), ..PutOptions::default() };
@@ -112,7 +112,7 @@ async fn put_requires_the_expected_index() {
     assert_eq!(batch.kind(), ErrorKind::InvalidRequest);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn guarded_writes_need_the_latest_grant() {
     let (_world, _nodes, _client, group) = start().await;
     let lock = group.lock("l").unwrap();
@@ -126,7 +126,7 @@ async fn guarded_writes_need_the_latest_grant() {
     assert_eq!(group.get("a").await.unwrap().unwrap().value.as_deref(), Some(&b"1"[..]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn conditions_select_the_branch_of_a_transaction() {
     let (_world, _nodes, _client, group) = start().await;
     let txn = || {
@@ -149,7 +149,7 @@ async fn conditions_select_the_branch_of_a_transaction() {
     assert!(refused.message().starts_with("operation 1 of the then branch"), "{refused}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_transactions_are_not_sent() {
     let (_world, nodes, _client, group) = start().await;
     assert_eq!(group.txn().commit().await.unwrap_err().kind(), ErrorKind::InvalidRequest);

@@ -13,7 +13,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 const SLOW: Duration = Duration::from_millis(2_500);
 
 async fn three_nodes() -> (Arc<World>, Vec<FakeNode>, Client) {
-    let (world, nodes) = World::start(3, 2);
+    let (world, nodes) = World::simulate(3, 2);
     let client = Client::builder().request_timeout(DEADLINE);
     let client = client.connect([nodes[0].address.as_str()]).await.unwrap();
     (world, nodes, client)
@@ -23,7 +23,7 @@ async fn in_time<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, what).await.expect("in time")
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_leave_a_hanging_leader_once_another_node_leads() {
     let (world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -42,7 +42,7 @@ async fn calls_leave_a_hanging_leader_once_another_node_leads() {
     assert_eq!(world.puts.lock()[&b"b"[..]], 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn other_groups_of_a_hanging_node_leave_with_the_first() {
     let (world, nodes, client) = three_nodes().await;
     client.group(2).put("a", "1").await.unwrap();
@@ -54,7 +54,7 @@ async fn other_groups_of_a_hanging_node_leave_with_the_first() {
     assert_eq!(nodes[0].seen().iter().filter(|seen| seen.group == 2).count(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_slow_leader_gets_nothing_twice_and_others_few_questions() {
     let (_world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -73,7 +73,7 @@ async fn a_slow_leader_gets_nothing_twice_and_others_few_questions() {
     assert!((1..=16).contains(&questions), "{questions} questions");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_that_may_not_be_repeated_waits_for_its_answer() {
     let (world, nodes, _) = three_nodes().await;
     let client = Client::builder().exactly_once(false).request_timeout(DEADLINE);
@@ -86,7 +86,7 @@ async fn a_write_that_may_not_be_repeated_waits_for_its_answer() {
     assert_eq!((nodes[0].seen().len(), nodes[1].seen().len()), (2, 0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_answer_that_arrives_after_all_is_ignored() {
     let (world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -99,7 +99,7 @@ async fn an_answer_that_arrives_after_all_is_ignored() {
     assert_eq!((nodes[0].seen().len(), nodes[1].seen().len()), (2, 2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn stale_reads_leave_a_hanging_replica_but_not_a_slow_one() {
     let (_world, nodes, client) = three_nodes().await;
     client.group(1).put("a", "1").await.unwrap();

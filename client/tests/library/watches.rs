@@ -6,12 +6,13 @@ use dtkv_client::v1::{Code, Consistency};
 use dtkv_client::{Change, Client, Error, EventWatch, StateWatch, StateWatchOptions};
 use dtkv_fake_node::{Act, FakeNode, WatchScript, World, failure};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
 async fn three_nodes() -> (Arc<World>, Vec<FakeNode>, Client) {
-    let (world, nodes) = World::start(3, 1);
+    let (world, nodes) = World::simulate(3, 1);
     let client = Client::connect(nodes.iter().map(|node| node.address.as_str())).await.unwrap();
     (world, nodes, client)
 }
@@ -44,7 +45,7 @@ fn home(nodes: &[FakeNode]) -> usize {
     asked[0]
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn identical_watches_share_a_registration_at_a_follower() {
     let (_world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -70,7 +71,7 @@ async fn identical_watches_share_a_registration_at_a_follower() {
     assert_eq!(nodes[home].watches_seen().len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn broken_streams_lose_and_repeat_no_event() {
     let (_world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -88,7 +89,7 @@ async fn broken_streams_lose_and_repeat_no_event() {
     assert_eq!(values(&mut watch, expected.len()).await, expected);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watches_leave_a_mute_node() {
     let (_world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -104,7 +105,7 @@ async fn watches_leave_a_mute_node() {
     assert_eq!(values(&mut events, 1).await, ["2"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watches_avoid_a_stalled_node() {
     let (_world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -123,7 +124,7 @@ async fn watches_avoid_a_stalled_node() {
     assert_eq!(seen[1].len(), 1, "after {:?}: {seen:?}", begun.elapsed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watches_leave_a_replica_without_its_leader() {
     let (_world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -137,7 +138,7 @@ async fn watches_leave_a_replica_without_its_leader() {
     assert_eq!(values(&mut events, 1).await, ["1"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watches_move_when_their_node_stops_or_fails() {
     let (_world, mut nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -158,7 +159,7 @@ async fn watches_move_when_their_node_stops_or_fails() {
     assert_eq!(values(&mut events, 1).await, ["2"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unread_watch_delays_no_other_and_catches_up() {
     let (_world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -178,7 +179,7 @@ async fn an_unread_watch_delays_no_other_and_catches_up() {
     assert!(asked > 2, "it was paused and resumed");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_states_after_the_known_one_are_returned() {
     let (_world, _nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -191,7 +192,7 @@ async fn only_states_after_the_known_one_are_returned() {
     assert_eq!(value(&mut watch).await.unwrap(), "2");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_key_can_be_watched_again_after_its_watch_was_dropped() {
     let (_world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -205,7 +206,7 @@ async fn a_key_can_be_watched_again_after_its_watch_was_dropped() {
     assert!(nodes[home].watches_seen().len() <= 2 && nodes.iter().all(|node| node.watches_seen().len() <= 2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replica_with_enough_history_is_preferred_to_a_resync() {
     let (_world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -226,7 +227,7 @@ async fn a_replica_with_enough_history_is_preferred_to_a_resync() {
     assert_eq!(event.index, last);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_replica_does_not_prevent_a_resync() {
     let (_world, mut nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -244,9 +245,9 @@ async fn a_lost_replica_does_not_prevent_a_resync() {
     assert_eq!(values(&mut watch, 1).await, ["3"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watches_use_more_streams_if_one_is_full() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     nodes[0].script_watches(WatchScript::AtMost(4));
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
     let group = client.group(1);
@@ -266,9 +267,9 @@ async fn watches_use_more_streams_if_one_is_full() {
     assert_eq!(nodes[0].watch_streams(), 8, "there was room");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn progress_of_one_stream_skips_no_events_of_another() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     nodes[0].script_watches(WatchScript::Backlog("slow"));
     let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
     let group = client.group(1);
@@ -284,9 +285,9 @@ async fn progress_of_one_stream_skips_no_events_of_another() {
     assert_eq!(values(&mut slow, 1).await, ["1"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_resync_never_uses_stale_reads() {
-    let (_world, nodes) = World::start(1, 1);
+    let (_world, nodes) = World::simulate(1, 1);
     let builder = Client::builder().consistency(Consistency::Stale);
     let group = builder.connect([nodes[0].address.as_str()]).await.unwrap().group(1);
     let first = group.put("k", "1").await.unwrap().index;
@@ -299,7 +300,7 @@ async fn a_resync_never_uses_stale_reads() {
     assert!(matches!(in_time(watch.next()).await.unwrap(), Change::Resynced(_)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_watch_that_joins_another_receives_all_events_after_its_index() {
     let (_world, _nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -313,7 +314,7 @@ async fn a_watch_that_joins_another_receives_all_events_after_its_index() {
     assert_eq!(values(&mut second, 1).await, ["2"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watches_restart_after_their_group_was_created_again() {
     let (world, nodes, client) = three_nodes().await;
     let group = client.group(1);
@@ -337,7 +338,7 @@ async fn watches_restart_after_their_group_was_created_again() {
     assert_eq!(values(&mut events, 1).await, ["3"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watches_ahead_of_their_group_end_with_its_index() {
     let (_world, _nodes, client) = three_nodes().await;
     let group = client.group(1);

@@ -112,8 +112,8 @@ fn a_refused_frame_gives_up_its_renewals_first_and_then_its_locks() {
     assert_eq!(answers.each_mut().map(|answer| answer.try_recv().is_ok()), [false, true, false, true]);
 }
 
-#[test]
-fn a_frame_that_is_set_aside_holds_up_no_other_and_keeps_its_deadline() {
+#[tokio::test(start_paused = true)]
+async fn a_frame_that_is_set_aside_holds_up_no_other_and_keeps_its_deadline() {
     let (lane, pipe) = lane_and_pipe(1);
     let (_first, second) = (put(&lane, TIMEOUT), Duration::from_secs(1));
     lane.set_aside(cut(&lane, &pipe).unwrap(), second);
@@ -125,8 +125,8 @@ fn a_frame_that_is_set_aside_holds_up_no_other_and_keeps_its_deadline() {
     assert_eq!(lane.tick(Instant::now() + TIMEOUT).0.len(), 1);
 }
 
-#[test]
-fn paused_lane_sends_nothing() {
+#[tokio::test(start_paused = true)]
+async fn paused_lane_sends_nothing() {
     let (lane, pipe) = lane_and_pipe(4);
     let _first = put(&lane, TIMEOUT);
     let frame = cut(&lane, &pipe).unwrap();
