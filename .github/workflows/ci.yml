@@ -1,4 +1,4 @@
-# The quick run on every pull request, all tests on main, and the long run with new seeds at night.
+# The quick run on every pull request, e2e/test --all on main, and at night all parts of the long run and new seeds.
 name: CI
 
 on:
@@ -18,24 +18,28 @@ concurrency:
 
 jobs:
   test:
+    if: github.event_name == 'pull_request' || github.event_name == 'push'
     runs-on: ubuntu-24.04
-    timeout-minutes: 350
-    env:
+    timeout-minutes: 180
+    env: &environment
       # The builds need more space than the runner's first disk has.
       XDG_CACHE_HOME: /mnt/cache
     steps:
-      - uses: actions/checkout@v4
+      - &checkout
+        uses: actions/checkout@v4
         with:
           # The upgrades build earlier releases, and the packages are also installed from the clone.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - &micromamba
+        uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - name: Make room for the cache
+      - &cache-directory
+        name: Create the directory of the cache
         run: sudo install -d -o "$USER" "$XDG_CACHE_HOME"
       - uses: actions/cache@v4
-        with:
+        with: &cache
           path: |
             ~/.cargo/registry
             /mnt/cache/dtkv/rocksdb
@@ -48,17 +52,59 @@ jobs:
         if: github.event_name == 'pull_request'
         run: e2e/test
       # The test cluster needs root.
-      - name: All tests
+      - name: Full run
         if: github.event_name == 'push'
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
-      - name: Long run
-        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash -c 'e2e/test --long && e2e/simulate --for 30m --keep-going'
-      - name: Make the cache and the logs readable
+      - &make-readable
+        name: Make the cache and the logs readable
         if: always()
         run: sudo chown -R "$USER" "$XDG_CACHE_HOME" ~/.cargo
-      - uses: actions/upload-artifact@v4
+      - &upload-logs
+        uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: test-logs
+          name: test-logs-${{ strategy.job-index }}
           path: /mnt/cache/dtkv/target/tmp/**/*.log
+
+  # Asks e2e/test for the parts, so that a new one cannot be forgotten here.
+  parts:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      commands: ${{ steps.list.outputs.commands }}
+    steps:
+      - *checkout
+      - id: list
+        shell: bash
+        run: |
+          commands=$(e2e/test --parts | awk '{ print "e2e/test --long " $1 }' | jq --raw-input . | jq --slurp --compact-output .)
+          echo "commands=$commands" >>"$GITHUB_OUTPUT"
+
+  night:
+    needs: parts
+    name: ${{ matrix.command }}
+    runs-on: ubuntu-24.04
+    # A part takes an hour at most, but its builds come on top.
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        command: ${{ fromJSON(needs.parts.outputs.commands) }}
+        include:
+          - command: e2e/simulate --for 30m --keep-going
+          - command: e2e/simulate --for 30m --load light --mix --keep-going
+    env: *environment
+    steps:
+      - *checkout
+      - *micromamba
+      - *cache-directory
+      # Only the runs on main save the cache. Each part builds something else, and the first to end would fill it.
+      - uses: actions/cache/restore@v4
+        with: *cache
+      - name: Run
+        env:
+          COMMAND: ${{ matrix.command }}
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash -c "$COMMAND"
+      - *make-readable
+      - *upload-logs

@@ -63,15 +63,20 @@ use_rocksdb() {
 }
 print_to() { "${@:2}" >"$1"; }
 
-# Comes before every build. Arguments: the GiB that builds and tools take in the end, and --trial if nothing is optimized.
-prepare() {
+# Suffices for crates that do not link RocksDB.
+prepare_cargo() {
   say "checking build requirements"
   install_packages
   check_rust
   choose_target
   take_turn
-  ! is_outermost || check_room "$1"
   mark_changed_files
+}
+
+# Comes before every build. Arguments: the GiB that builds and tools take in the end, and --trial if nothing is optimized.
+prepare() {
+  prepare_cargo
+  ! is_outermost || check_room "$1"
   use_rocksdb "${@:2}"
 }
 
@@ -85,13 +90,16 @@ build_optimized() { cargo build --release --locked "${shipped[@]/#/--package=}" 
 # The same for the build with assertions, which selects the whole workspace.
 build_quickly() { cargo build --workspace --locked "$@"; }
 
-# Fills a directory with the optimized programs, and all others from the build with assertions.
+# Fills a directory with optimized programs, and all others from the build with assertions. Further arguments name the
+# optimized ones; the default is all that are shipped.
 collect_programs() {
   local directory=$1 program
+  shift
+  [ $# -gt 0 ] || set -- "${shipped[@]}"
   rm -rf "$directory"
   mkdir -p "$directory"
   find "$CARGO_TARGET_DIR/debug" -maxdepth 1 -type f -executable -exec cp -t "$directory" {} + || return
-  for program in "${shipped[@]}"; do
+  for program in "$@"; do
     cp "$CARGO_TARGET_DIR/release/$program" "$directory" || return
   done
 }

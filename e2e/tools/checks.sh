@@ -44,9 +44,6 @@ check_pages() { RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --keep-g
 # The crates whose pages users read.
 check_library_pages() { check_pages --lib --package=dtkv-{client,contract,credentials,crds,health,text}; }
 
-# `when_idle` starts a new shell for them.
-export -f check_pages check_library_pages
-
 # With --workspace, a crate also gets the features that only other crates ask for. With `cargo test -p CRATE`, it does not.
 check_crates_alone() {
   local packages package
@@ -56,9 +53,5 @@ check_crates_alone() {
   done
 }
 
-# Runs the tests on clusters again, with a node that is optimized by a profile.
-check_tuned_node() {
-  local programs=$CARGO_TARGET_DIR/tested
-  bash e2e/measure/tune-node "$programs" &&
-    "$CARGO_TARGET_DIR/debug/dtkv-run-tests" --all --programs "$programs" --skipped "$DTKV_SKIPPED" -- "dtkv-e2e cluster::"
-}
+# Arguments go to the test runner.
+run_tests() { "$CARGO_TARGET_DIR/debug/dtkv-run-tests" --skipped "$DTKV_SKIPPED" "$@"; }

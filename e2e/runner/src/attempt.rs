@@ -55,11 +55,17 @@ impl Drop for Group {
     }
 }
 
-/// Runs a test. The name of its log contains the `number` of the attempt.
+/// Runs a test, for `time_max` at most. The name of its log contains the `number` of the attempt.
 ///
 /// # Errors
 /// When it cannot be started.
-pub async fn run(test: &Test, environment: &[(String, String)], logs: &Path, number: u32) -> Result<Attempt> {
+pub async fn run(
+    test: &Test,
+    environment: &[(String, String)],
+    logs: &Path,
+    number: u32,
+    time_max: Duration,
+) -> Result<Attempt> {
     let log = logs.join(format!("{}.{number}.log", test.full_name().replace([' ', ':'], "-")));
     let output = File::create(&log).with_context(|| format!("create {}", log.display()))?;
     let program = &test.program;
@@ -71,7 +77,7 @@ pub async fn run(test: &Test, environment: &[(String, String)], logs: &Path, num
     let mut child = command.spawn().with_context(|| format!("start {}", program.path.display()))?;
     let id = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
     let group = Group(id.context("the process has no id")?);
-    let ended = tokio::time::timeout(test.kind.time_max(), child.wait()).await;
+    let ended = tokio::time::timeout(time_max, child.wait()).await;
     drop(group);
     let took = began.elapsed();
     let is_success = match ended {
@@ -152,7 +158,7 @@ mod tests {
         let test = all.iter().find(|test| test.name.ends_with("prints_why_it_is_skipped")).expect("the test");
         let logs = tempfile::tempdir().expect("a directory");
         let environment = [("REASON_TO_SKIP".to_owned(), "this is an example".to_owned())];
-        let attempt = run(test, &environment, logs.path(), 1).await.expect("it runs");
+        let attempt = run(test, &environment, logs.path(), 1, test.kind.time_max(1)).await.expect("it runs");
         assert_eq!(attempt.outcome, TestResult::Skipped, "{}", end_of(&attempt.log, 50));
         assert!(end_of(&attempt.log, 50).contains("this is an example"));
     }

@@ -1,6 +1,6 @@
 //! Has cargo build the tests and the programs that they start, all with the dev profile.
 
-use super::kind::{END_TO_END, Kind};
+use super::kind::END_TO_END;
 use super::program::{self, Program};
 use super::workspace::{Package, Target};
 use anyhow::{Context, Result, ensure};
@@ -25,14 +25,14 @@ pub fn output(command: &mut Command) -> Result<String> {
     String::from_utf8(output.stdout).context("the output of cargo is not UTF-8")
 }
 
-/// Builds the tests of these packages. Those on Kubernetes are left out unless `with_kubernetes` is set.
+/// Builds the tests of these packages. `is_wanted` gets the names of a package and of a program in its `tests`.
 ///
 /// # Errors
 /// When the build fails.
-pub fn tests(packages: &[&Package], with_kubernetes: bool) -> Result<Vec<Program>> {
+pub fn tests(packages: &[&Package], is_wanted: impl Fn(&str, &str) -> bool) -> Result<Vec<Program>> {
     let mut command = cargo();
     command.args(["test", "--no-run", "--package", ALL_FEATURES]);
-    command.args(selection(packages, with_kubernetes));
+    command.args(selection(packages, is_wanted));
     let mut programs = build(&mut command)?;
     programs.retain(|program| packages.iter().any(|package| package.name == program.package));
     // Its tests start the programs of other packages.
@@ -43,16 +43,15 @@ pub fn tests(packages: &[&Package], with_kubernetes: bool) -> Result<Vec<Program
 }
 
 /// The arguments that select these packages and their tests.
-fn selection(packages: &[&Package], with_kubernetes: bool) -> Vec<String> {
+fn selection(packages: &[&Package], is_wanted: impl Fn(&str, &str) -> bool) -> Vec<String> {
     let mut arguments = Vec::new();
     for package in packages {
         arguments.push(format!("--package={}", package.name));
-        let is_left_out = |name| !with_kubernetes && Kind::of(&package.name, name, "") == Kind::Kubernetes;
         for target in &package.tested {
             let argument = match target {
                 Target::Library => "--lib".to_owned(),
                 Target::Program(name) => format!("--bin={name}"),
-                Target::Test(name) if is_left_out(name) => continue,
+                Target::Test(name) if !is_wanted(&package.name, name) => continue,
                 Target::Test(name) => format!("--test={name}"),
             };
             if !arguments.contains(&argument) {
@@ -71,20 +70,18 @@ fn build(command: &mut Command) -> Result<Vec<Program>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::path::PathBuf;
 
     #[test]
-    fn tests_on_kubernetes_are_built_only_on_request() {
+    fn only_wanted_test_programs_are_built() {
         let test = |name: &str| Target::Test(name.to_owned());
-        let package =
-            |name: &str, tested| Package { name: name.to_owned(), directory: PathBuf::new(), tested };
+        let package = |name: &str, tested| Package { name: name.to_owned(), tested, ..Package::default() };
         let e2e =
             package(END_TO_END, vec![Target::Library, test("cluster"), test("docs"), test("kubernetes")]);
         let cli = package("dtkv", vec![Target::Library, Target::Program("dtkv".to_owned())]);
         assert_eq!(
-            selection(&[&e2e, &cli], false),
+            selection(&[&e2e, &cli], |_, program| program != "kubernetes"),
             ["--package=dtkv-e2e", "--lib", "--test=cluster", "--test=docs", "--package=dtkv", "--bin=dtkv"]
         );
-        assert!(selection(&[&e2e], true).contains(&"--test=kubernetes".to_owned()));
+        assert!(selection(&[&e2e], |_, _| true).contains(&"--test=kubernetes".to_owned()));
     }
 }

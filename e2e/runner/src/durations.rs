@@ -2,7 +2,7 @@
 //! test.
 
 use super::attempt::TestResult;
-use super::program::Test;
+use super::program::{LONG, Test};
 use super::report::Run;
 use anyhow::{Context, Result};
 use std::collections::HashMap;
@@ -11,6 +11,11 @@ use std::path::Path;
 /// Durations of the longest tests, for the first run. Outdated names are ignored.
 const LONGEST: &str = include_str!("longest.times");
 
+/// The durations assumed for a test that has never run, in milliseconds. If it turns out to be slow, an early start
+/// saves its whole duration; if it is quick, an early start costs nothing.
+const UNKNOWN_MS: u128 = 29_000;
+const UNKNOWN_LONG_MS: u128 = 200_000;
+
 /// Milliseconds by the name of the test.
 fn read(file: &Path) -> HashMap<String, u128> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
@@ -18,10 +23,14 @@ fn read(file: &Path) -> HashMap<String, u128> {
     pairs.map(|(ms, name)| (name.to_owned(), ms.parse().unwrap_or(0))).collect()
 }
 
-/// Sorts tests by duration, longest first. New tests come last.
+/// Sorts tests by duration, longest first.
 pub fn sort(tests: &mut [Test], file: &Path) {
     let known = read(file);
-    tests.sort_by_key(|test| std::cmp::Reverse(known.get(&test.full_name()).copied().unwrap_or(0)));
+    tests.sort_by_cached_key(|test| {
+        let name = test.full_name();
+        let assumed = if name.contains(LONG) { UNKNOWN_LONG_MS } else { UNKNOWN_MS };
+        std::cmp::Reverse(known.get(&name).copied().unwrap_or(assumed))
+    });
 }
 
 /// Saves the duration of the last attempt of each test that has run, and keeps the durations of other tests.
@@ -48,7 +57,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn the_longest_of_the_last_run_begins_first() {
+    fn the_longest_of_the_last_run_begins_first_and_new_tests_before_short_ones() {
         let program = Arc::new(Program {
             package: "p".to_owned(),
             name: "n".to_owned(),
@@ -69,17 +78,17 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("times");
         let order = || {
-            let mut tests = ["new", "short", "long"].map(test);
+            let mut tests = ["new", "short", "long", "long::new"].map(test);
             sort(&mut tests, &file);
             tests.map(|test| test.name)
         };
-        assert_eq!(order(), ["new", "short", "long"], "no durations are known");
+        assert_eq!(order(), ["long::new", "new", "short", "long"], "no durations are known");
         save(&[run("short", 1), run("long", 1)], &file).expect("written");
-        save(&[run("long", 9)], &file).expect("written");
+        save(&[run("long", 90)], &file).expect("written");
         let mut left_out = run("long", 0);
         left_out.attempts[0].outcome = TestResult::LeftOut;
         save(&[left_out], &file).expect("written");
-        assert_eq!(order(), ["long", "short", "new"]);
+        assert_eq!(order(), ["long::new", "long", "new", "short"]);
         assert!(
             read(Path::new("/no/such/file")).values().all(|ms| *ms >= 30_000),
             "the first run knows the longest tests"

@@ -49,10 +49,11 @@ impl Kind {
         }
     }
 
-    /// Time limit after which a test is killed.
-    pub fn time_max(self) -> Duration {
+    /// Time limit after which a test is killed. Randomized tests take longer by the factor for their `seeds`.
+    pub fn time_max(self, seeds: u32) -> Duration {
         Duration::from_secs(match self {
-            Kind::Process | Kind::Store => 600,
+            Kind::Process => 600 * u64::from(seeds),
+            Kind::Store => 600,
             Kind::Kubernetes | Kind::KubernetesAlone => 1_500,
         })
     }

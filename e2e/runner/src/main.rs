@@ -3,6 +3,7 @@
 
 mod attempt;
 mod build;
+mod changes;
 mod cluster;
 mod durations;
 mod kind;
@@ -12,10 +13,12 @@ mod schedule;
 mod workspace;
 
 use anyhow::{Context, Result};
+use changes::{Explanation, Selection};
 use clap::Parser;
-use program::Program;
+use kind::Kind;
+use program::{LONG, Program, Test};
 use report::Report;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
@@ -52,6 +55,15 @@ struct Arguments {
     /// Build and run only the tests of the crate in this directory
     #[arg(long = "crate", value_name = "DIRECTORY")]
     crates: Vec<PathBuf>,
+    /// Build and run only the tests that a change of the paths in this file can affect. Each path ends with a zero byte
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["crates", "filters"])]
+    changes: Option<PathBuf>,
+    /// Only print what the changes select, and write the checks and tools that they need to this file
+    #[arg(long, value_name = "FILE", requires = "changes")]
+    needs: Option<PathBuf>,
+    /// Run only the tests that need no cluster
+    #[arg(long, conflicts_with = "all")]
+    without_clusters: bool,
     /// Build the tests, but do not run them
     #[arg(long)]
     no_run: bool,
@@ -64,8 +76,16 @@ struct Arguments {
 }
 
 impl Arguments {
+    fn allows(&self, kind: Kind) -> bool {
+        match kind {
+            Kind::Process => true,
+            Kind::Store => !self.without_clusters,
+            Kind::Kubernetes | Kind::KubernetesAlone => self.all,
+        }
+    }
+
     fn selects(&self, test: &str) -> bool {
-        let is_allowed = |filter: &str| self.long || !test.contains("::long::") || filter.contains("long::");
+        let is_allowed = |filter: &str| self.long || !test.contains(LONG) || filter.contains("long::");
         if self.filters.is_empty() {
             return is_allowed("");
         }
@@ -86,15 +106,23 @@ fn main() -> ExitCode {
 /// Returns whether all tests passed.
 fn build_and_run(arguments: &Arguments) -> Result<bool> {
     let workspace = Workspace::read()?;
-    let programs = build::tests(&workspace.select(&arguments.crates)?, arguments.all)?;
+    let selection = arguments.changes.as_deref().map(|file| read_changes(file, &workspace)).transpose()?;
+    if let (Some(selection), Some(file)) = (&selection, &arguments.needs) {
+        print!("{}", Explanation { selection, packages: &workspace.packages });
+        let needs = selection.needs().join(" ");
+        std::fs::write(file, needs).with_context(|| format!("write {}", file.display()))?;
+        return Ok(true);
+    }
+    let programs = build(arguments, selection.as_ref(), &workspace)?;
     if arguments.no_run {
         return Ok(true);
     }
+    let tests = list(arguments, selection.as_ref(), programs)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let report = runtime.context("start the async runtime")?.block_on(async {
         // Dropping the future of the run kills the tests and stops shared clusters.
         tokio::select! {
-            report = run(arguments, programs, &workspace) => report,
+            report = run(arguments, tests, &workspace) => report,
             signal = interrupted() => signal.and_then(|()| anyhow::bail!("interrupted")),
         }
     })?;
@@ -103,6 +131,40 @@ fn build_and_run(arguments: &Arguments) -> Result<bool> {
         attempt::append(file, &report.skipped())?;
     }
     Ok(report.is_success())
+}
+
+fn read_changes(file: &Path, workspace: &Workspace) -> Result<Selection> {
+    let bytes = std::fs::read(file).with_context(|| format!("read {}", file.display()))?;
+    let text = String::from_utf8_lossy(&bytes);
+    let paths: Vec<&str> = text.split_terminator('\0').collect();
+    anyhow::ensure!(!paths.is_empty(), "{} names no path", file.display());
+    Ok(Selection::new(&workspace.packages, &paths))
+}
+
+fn build(
+    arguments: &Arguments,
+    selection: Option<&Selection>,
+    workspace: &Workspace,
+) -> Result<Vec<Program>> {
+    let is_affected = |prefix: String| selection.is_none_or(|selection| selection.overlaps(&prefix));
+    let mut packages = workspace.select(&arguments.crates)?;
+    packages.retain(|package| is_affected(format!("{} ", package.name)));
+    build::tests(&packages, |package, program| {
+        arguments.allows(Kind::of(package, program, "")) && is_affected(format!("{package} {program}::"))
+    })
+}
+
+fn list(arguments: &Arguments, selection: Option<&Selection>, programs: Vec<Program>) -> Result<Vec<Test>> {
+    let mut tests = Vec::new();
+    for program in programs {
+        tests.extend(program::tests(&Arc::new(program))?);
+    }
+    tests.retain(|test| arguments.selects(&test.full_name()));
+    if let Some(selection) = selection {
+        tests.retain(|test| selection.contains(&test.full_name()));
+    }
+    anyhow::ensure!(!tests.is_empty(), "no test has a name that contains one of {:?}", arguments.filters);
+    Ok(tests)
 }
 
 async fn interrupted() -> Result<()> {
@@ -120,13 +182,7 @@ fn seeds(times: u32) -> Vec<(String, String)> {
     all.map(|(name, value)| (name.to_owned(), value.to_string())).to_vec()
 }
 
-async fn run(arguments: &Arguments, programs: Vec<Program>, workspace: &Workspace) -> Result<Report> {
-    let mut tests = Vec::new();
-    for program in programs {
-        tests.extend(program::tests(&Arc::new(program))?);
-    }
-    tests.retain(|test| arguments.selects(&test.full_name()));
-    anyhow::ensure!(!tests.is_empty(), "no test has a name that contains one of {:?}", arguments.filters);
+async fn run(arguments: &Arguments, mut tests: Vec<Test>, workspace: &Workspace) -> Result<Report> {
     // A long run starts this program several times, and needs the logs of all. `e2e/test` removes those of earlier runs.
     let logs = workspace.target.join(format!("tmp/test-logs/{}", std::process::id()));
     std::fs::create_dir_all(&logs).with_context(|| format!("create {}", logs.display()))?;
@@ -141,7 +197,7 @@ async fn run(arguments: &Arguments, programs: Vec<Program>, workspace: &Workspac
     }
     let dev_programs = workspace.target.join("debug");
     let programs = arguments.programs.clone().unwrap_or_else(|| dev_programs.clone());
-    let setup = schedule::Setup { logs, programs, dev_programs, environment };
+    let setup = schedule::Setup { logs, programs, dev_programs, environment, seeds: arguments.seeds };
     let report = schedule::run(&tests, &setup).await?;
     durations::save(&report.runs, &times)?;
     Ok(report)
@@ -156,5 +212,14 @@ mod tests {
         let selects = |line: &str| Arguments::parse_from(line.split(' ')).selects("cluster::long::six_nodes");
         assert!(!selects("run") && !selects("run six") && !selects("run --long other"));
         assert!(selects("run --long") && selects("run --long six") && selects("run long::six"));
+    }
+
+    #[test]
+    fn options_choose_the_kinds_of_tests() {
+        let kinds = [Kind::Process, Kind::Store, Kind::Kubernetes];
+        let allowed = |line: &str| kinds.map(|kind| Arguments::parse_from(line.split(' ')).allows(kind));
+        assert_eq!(allowed("run --without-clusters"), [true, false, false]);
+        assert_eq!(allowed("run"), [true, true, false]);
+        assert_eq!(allowed("run --all --programs tested"), [true, true, true]);
     }
 }

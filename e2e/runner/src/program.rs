@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
+/// Marks the full name of a test that takes many minutes.
+pub const LONG: &str = "::long::";
+
 /// A test program that cargo built.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Program {

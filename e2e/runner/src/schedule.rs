@@ -24,6 +24,8 @@ pub struct Setup {
     pub dev_programs: PathBuf,
     /// Environment variables for every test.
     pub environment: Vec<(String, String)>,
+    /// The factor for the number of seeds in randomized tests.
+    pub seeds: u32,
 }
 
 /// Runs all tests. Those without a cluster come first, because they are quick.
@@ -94,8 +96,9 @@ async fn all_of_a_kind(
         // Tests start in their order, the longest first.
         for test in waiting.by_ref().take(at_once - running.len()) {
             let (environment, logs) = (environment.to_vec(), setup.logs.clone());
+            let time_max = test.kind.time_max(setup.seeds);
             running.spawn(async move {
-                let attempt = attempt::run(&test, &environment, &logs, 1).await?;
+                let attempt = attempt::run(&test, &environment, &logs, 1, time_max).await?;
                 anyhow::Ok(Run { test, attempts: vec![attempt] })
             });
         }
@@ -115,7 +118,8 @@ async fn repeat_failed(runs: &mut [Run], environment: &[(String, String)], setup
         return Ok(());
     }
     for run in failed {
-        run.attempts.push(attempt::run(&run.test, environment, &setup.logs, 2).await?);
+        let time_max = run.test.kind.time_max(setup.seeds);
+        run.attempts.push(attempt::run(&run.test, environment, &setup.logs, 2, time_max).await?);
         show(run);
     }
     Ok(())

@@ -14,6 +14,7 @@ pub struct Workspace {
 }
 
 /// A member of the workspace.
+#[derive(Default)]
 pub struct Package {
     /// Its name in cargo.
     pub name: String,
@@ -21,6 +22,10 @@ pub struct Package {
     pub directory: PathBuf,
     /// Its targets with tests.
     pub tested: Vec<Target>,
+    /// The packages that its library, programs and build script use.
+    pub dependencies: Vec<String>,
+    /// The packages that only its tests and benchmarks use.
+    pub dev_dependencies: Vec<String>,
 }
 
 /// A cargo target.
@@ -73,16 +78,24 @@ fn parse(metadata: &Value) -> Option<Workspace> {
     let package = |package: &Value| {
         let directory = Path::new(package["manifest_path"].as_str()?).parent()?.strip_prefix(root).ok()?;
         let tested = package["targets"].as_array()?.iter().filter(|target| target["test"] == true);
+        let (for_tests, others): (Vec<_>, Vec<_>) =
+            package["dependencies"].as_array()?.iter().partition(|dependency| dependency["kind"] == "dev");
         Some(Package {
             name: package["name"].as_str()?.to_owned(),
             directory: directory.to_owned(),
             tested: tested.map(target).collect::<Option<_>>()?,
+            dependencies: names(&others)?,
+            dev_dependencies: names(&for_tests)?,
         })
     };
     Some(Workspace {
         packages: metadata["packages"].as_array()?.iter().map(package).collect::<Option<_>>()?,
         target: metadata["target_directory"].as_str()?.into(),
     })
+}
+
+fn names(dependencies: &[&Value]) -> Option<Vec<String>> {
+    dependencies.iter().map(|dependency| dependency["name"].as_str().map(str::to_owned)).collect()
 }
 
 fn target(target: &Value) -> Option<Target> {
