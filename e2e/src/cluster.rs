@@ -12,6 +12,7 @@ mod process;
 mod program;
 mod security;
 mod shared;
+mod target;
 pub mod wall_clock;
 
 pub use fault::LeaderFault;
@@ -20,14 +21,15 @@ pub use process::{NodeProcess, Ports};
 pub use program::{Output, run_program, run_program_with};
 pub use security::{Keys, RELOAD_MS};
 pub use shared::SHARED;
+pub use target::{KEYSPACE, Target};
 
 use anyhow::{Context, Result, bail};
 use cut::{Cuts, Port, Proxied};
 use dtkv_checker::ports::free_ports;
 use dtkv_client::Client;
 use dtkv_client::admin::{ClusterInit, NodeAdmin};
-use dtkv_client::v1::NodeAddress;
 use dtkv_client::v1::kv_client::KvClient;
+use dtkv_client::v1::{Keyspace, NodeAddress};
 use dtkv_credentials::connect::Connector;
 use dtkv_credentials::names::Role;
 use dtkv_credentials::{Credentials, Files};
@@ -45,8 +47,10 @@ const GRPC_BYTES_MAX: usize = 64 << 20;
 pub struct ClusterOptions {
     /// Number of nodes; their ids start at 1.
     pub nodes: u64,
-    /// Number of groups; their ids start at 1.
+    /// Number of groups. The ids of numbered groups start at 1.
     pub groups: u32,
+    /// Whether the groups are the shards of [`KEYSPACE`], and not numbered groups.
+    pub has_keyspace: bool,
     /// Number of voters in each group.
     pub replicas: usize,
     /// Settings of every node: `section.key` and a TOML value.
@@ -68,11 +72,12 @@ pub struct ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// Groups have three replicas, or one on each node if there are fewer nodes.
+    /// Numbered groups. They have three replicas, or one on each node if there are fewer nodes.
     pub fn new(nodes: u64, groups: u32) -> ClusterOptions {
         ClusterOptions {
             nodes,
             groups,
+            has_keyspace: false,
             replicas: nodes.min(3) as usize,
             settings: Vec::new(),
             can_be_cut: false,
@@ -83,6 +88,12 @@ impl ClusterOptions {
             tls: "peers",
             has_rules: false,
         }
+    }
+
+    /// A catalog and one keyspace, without numbered groups. With one shard, its partition depth is 0; with several, take
+    /// the keys from [`Cluster::target`].
+    pub fn keyspace(nodes: u64, shards: u32) -> ClusterOptions {
+        ClusterOptions { has_keyspace: true, ..ClusterOptions::new(nodes, shards) }
     }
 
     /// Switches TLS off.
@@ -138,6 +149,7 @@ pub struct Cluster {
     client: Client,
     cluster_id: String,
     groups: Vec<u32>,
+    keyspace: Option<Keyspace>,
     directory: Option<TempDir>,
     cuts: Option<Cuts>,
     keys: Option<Keys>,
@@ -186,6 +198,7 @@ impl Cluster {
             client,
             cluster_id: String::new(),
             groups: Vec::new(),
+            keyspace: None,
             directory: Some(directory),
             cuts,
             keys: Some(keys),
@@ -200,10 +213,14 @@ impl Cluster {
         if self.options.groups == 0 {
             return Ok(());
         }
-        let init = ClusterInit::new(self.options.groups, self.options.replicas);
+        let numbered = if self.options.has_keyspace { 0 } else { self.options.groups };
+        let init = ClusterInit::new(numbered, self.options.replicas);
         let report = self.client.admin().cluster_init(init, |_| {}).await.context("cluster init")?;
         self.cluster_id = report.cluster_id;
-        self.groups = (1..=self.options.groups).collect();
+        self.groups = (1..=numbered).collect();
+        if self.options.has_keyspace {
+            self.create_keyspace().await?;
+        }
         Ok(())
     }
 
@@ -272,7 +289,7 @@ impl Cluster {
         self.nodes.values().filter_map(|node| Some((node.id, node.external_address()?))).collect()
     }
 
-    /// The groups of this test: all groups of a separate cluster, some groups of a shared one.
+    /// The groups of this test: the numbered groups or the shards of a separate cluster, some groups of a shared one.
     pub fn groups(&self) -> Vec<u32> {
         self.groups.clone()
     }
@@ -298,9 +315,11 @@ impl Cluster {
         self.nodes.get_mut(&id).unwrap_or_else(|| panic!("n{id} does not exist"))
     }
 
-    /// Administrative calls to one node.
+    /// Administrative calls to one node. If the groups of the test are shards, its lists include them and the catalog.
     pub fn admin(&self, id: u64) -> NodeAdmin {
-        self.client.admin().node(self.node(id).client_address())
+        let admin = self.client.admin();
+        let admin = if self.options.has_keyspace { admin.with_shards() } else { admin };
+        admin.node(self.node(id).client_address())
     }
 
     /// The generated stub for one node, without the checks of the client library.

@@ -11,7 +11,7 @@ pub use client::INSERTS;
 pub use pace::Pace;
 pub use verify::Verdict;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Target};
 use crate::history::{History, Operation};
 use anyhow::{Result, bail};
 use dtkv_client::ClientBuilder;
@@ -26,7 +26,7 @@ use tokio::time::Instant;
 /// Parameters of a workload.
 #[derive(Clone, Debug)]
 pub struct WorkloadOptions {
-    /// Groups to read and write.
+    /// Groups to read and write. Clients reach shards through their keyspace.
     pub groups: Vec<u32>,
     /// Number of clients for each group.
     pub clients: u32,
@@ -77,6 +77,7 @@ struct Records {
 /// State that all clients share.
 struct Shared {
     options: WorkloadOptions,
+    targets: Vec<Target>,
     origin: Instant,
     stop: AtomicBool,
     pace: Pace,
@@ -107,10 +108,11 @@ impl Workload {
     /// # Errors
     /// When the cluster cannot be reached.
     pub async fn start(cluster: &Cluster, options: WorkloadOptions) -> Result<Workload> {
-        Workload::start_with(|| cluster.builder(), cluster.endpoints(), options).await
+        let targets = options.groups.iter().map(|group| cluster.target(*group)).collect();
+        Workload::launch(|| cluster.builder(), cluster.endpoints(), Shared::new(options, targets)).await
     }
 
-    /// The same with other clients.
+    /// Like [`Workload::start`], with other clients and only for numbered groups.
     ///
     /// # Errors
     /// When the cluster cannot be reached.
@@ -119,20 +121,29 @@ impl Workload {
         endpoints: Vec<String>,
         options: WorkloadOptions,
     ) -> Result<Workload> {
+        let targets = options.groups.iter().copied().map(Target::numbered).collect();
+        Workload::launch(builder, endpoints, Shared::new(options, targets)).await
+    }
+
+    async fn launch(
+        builder: impl Fn() -> ClientBuilder,
+        endpoints: Vec<String>,
+        shared: Shared,
+    ) -> Result<Workload> {
         let client = builder().connect(endpoints.clone()).await?;
-        for &group in &options.groups {
-            let group = client.group(group).with_timeout(Duration::from_secs(20));
-            group.mkdir(client::REGISTERS).await?;
-            group.mkdir(client::INSERTS).await?;
+        for target in &shared.targets {
+            let store = target.store(&client).with_timeout(Duration::from_secs(20));
+            store.mkdir(target.key(client::REGISTERS)).await?;
+            store.mkdir(target.key(client::INSERTS)).await?;
         }
-        let shared = Arc::new(Shared::new(options));
+        let shared = Arc::new(shared);
         let mut tasks = JoinSet::new();
         for number in 0..shared.options.clients {
             // Half of the clients share a connection, the others have separate ones.
             let client =
                 if number % 2 == 0 { client.clone() } else { builder().connect(endpoints.clone()).await? };
-            for &group in &shared.options.groups {
-                tasks.spawn(client::run(shared.clone(), client.clone(), group, number));
+            for target in &shared.targets {
+                tasks.spawn(client::run(shared.clone(), client.clone(), target.clone(), number));
             }
         }
         Ok(Workload { shared, tasks })
@@ -182,7 +193,7 @@ impl Workload {
 }
 
 impl Shared {
-    fn new(options: WorkloadOptions) -> Shared {
+    fn new(options: WorkloadOptions, targets: Vec<Target>) -> Shared {
         Shared {
             origin: Instant::now(),
             stop: AtomicBool::new(false),
@@ -194,6 +205,7 @@ impl Shared {
             records: options.groups.iter().map(|&group| (group, Mutex::default())).collect(),
             last_failures: Mutex::default(),
             options,
+            targets,
         }
     }
 

@@ -1,5 +1,8 @@
 //! Tests on clusters of real processes. All of them are in one program, because linking many programs takes longer than
 //! running the tests.
+//!
+//! The tests in `disks`, `faults`, `limits`, `owners` and `watches` use a keyspace, because users do. Each of these modules
+//! also has a test on a numbered group.
 
 mod cluster {
     /// How clients find nodes, and what they do when an address leads elsewhere.

@@ -1,7 +1,9 @@
-//! A cluster for all tests that do not start, stop or configure nodes. Each test gets separate groups.
+//! A cluster for all tests that do not start, stop or configure nodes. Each test gets separate groups, and
+//! may create keyspaces.
 
 use super::{Cluster, ClusterOptions, NodeProcess, Ports, security};
 use anyhow::{Context, Result};
+use dtkv_client::admin::NewKeyspace;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -33,7 +35,20 @@ fn options(groups: u32) -> ClusterOptions {
 impl Cluster {
     /// Starts the cluster that tests share.
     pub(crate) async fn start_shared() -> Result<Cluster> {
-        Cluster::launch("shared", options(1)).await
+        Cluster::launch_shareable("shared", 1).await
+    }
+
+    /// The cluster has a catalog and a keyspace from the start, like those of users. Otherwise it would depend on the order
+    /// of the tests whether one runs beside a catalog.
+    async fn launch_shareable(name: &str, groups: u32) -> Result<Cluster> {
+        let cluster = Cluster::launch(name, options(groups)).await?;
+        cluster
+            .client
+            .admin()
+            .keyspace_create(&NewKeyspace::new("shared"))
+            .await
+            .context("create a keyspace")?;
+        Ok(cluster)
     }
 
     /// Creates groups for this test on the shared cluster that `DTKV_TEST_STORE` describes. If the variable is not set,
@@ -44,7 +59,7 @@ impl Cluster {
     pub async fn share(name: &str, groups: u32) -> Result<Cluster> {
         let Some(file) = std::env::var_os(SHARED) else {
             eprintln!("{name}: starting a separate cluster because {SHARED} is not set");
-            return Cluster::launch(name, options(groups)).await;
+            return Cluster::launch_shareable(name, groups).await;
         };
         let text = std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?;
         let Description { cluster_id, credentials, nodes } = serde_json::from_str(&text)?;
@@ -62,6 +77,7 @@ impl Cluster {
             client,
             cluster_id,
             groups: (first..first + groups).collect(),
+            keyspace: None,
             directory: None,
             cuts: None,
             keys: None,
@@ -83,6 +99,11 @@ impl Cluster {
     /// The first group of this test.
     pub fn group(&self) -> u32 {
         self.groups[0]
+    }
+
+    /// A name for a keyspace that no other test uses.
+    pub fn keyspace_name(&self) -> String {
+        format!("{}-{}", self.name, self.group())
     }
 
     /// The id after the groups of this test, which no other test uses.

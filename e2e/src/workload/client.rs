@@ -3,6 +3,7 @@
 use super::Shared;
 use crate::checker::promise;
 use crate::checker::promise::Broken;
+use crate::cluster::Target;
 use crate::history::{Action, Answer, Key, Operation, Outcome, Value};
 use anyhow::{Result, bail};
 use dtkv_client::v1::Consistency;
@@ -19,8 +20,8 @@ pub const REGISTERS: &str = "register";
 pub const INSERTS: &str = "insert";
 
 /// Name of a key for the checker.
-pub fn register(key: Key) -> String {
-    format!("{REGISTERS}.{key:04}")
+pub fn register(target: &Target, key: Key) -> String {
+    target.key(&format!("{REGISTERS}.{key:04}"))
 }
 
 const DIGITS: usize = 20;
@@ -45,7 +46,8 @@ pub fn from_bytes(bytes: &[u8]) -> Result<Value> {
 /// A client of one group.
 struct Worker {
     shared: Arc<Shared>,
-    group: Group,
+    target: Target,
+    store: Group,
     number: u32,
     rng: SmallRng,
     /// The last value that it read or wrote, by key.
@@ -54,12 +56,13 @@ struct Worker {
 }
 
 /// Runs operations until the workload stops.
-pub async fn run(shared: Arc<Shared>, client: Client, group: u32, number: u32) -> Result<()> {
+pub async fn run(shared: Arc<Shared>, client: Client, target: Target, number: u32) -> Result<()> {
     let uses_lease = shared.options.lease_reads && number.is_multiple_of(2);
     let consistency = if uses_lease { Consistency::Lease } else { Consistency::Linearizable };
-    let group = client.group(group).with_timeout(shared.options.timeout).with_consistency(consistency);
-    let rng = SmallRng::seed_from_u64(u64::from(group.id()) << 32 | u64::from(number));
-    let mut worker = Worker { shared: shared.clone(), group, number, rng, seen: HashMap::new(), inserts: 0 };
+    let store = target.store(&client).with_timeout(shared.options.timeout).with_consistency(consistency);
+    let rng = SmallRng::seed_from_u64(u64::from(target.group()) << 32 | u64::from(number));
+    let mut worker =
+        Worker { shared: shared.clone(), target, store, number, rng, seen: HashMap::new(), inserts: 0 };
     while !worker.shared.stop.load(Ordering::Relaxed) {
         let _turn = shared.turn.read().await;
         match worker.rng.random_range(0..5) {
@@ -75,8 +78,9 @@ impl Worker {
     async fn operate(&mut self) -> Result<()> {
         let key = self.rng.random_range(0..self.shared.options.keys);
         let action = self.choose(key);
+        let name = register(&self.target, key);
         let invoked_ns = self.shared.now_ns();
-        let result = perform(&self.group, key, action, self.shared.options.value_bytes).await;
+        let result = perform(&self.store, &name, action, self.shared.options.value_bytes).await;
         let at_ns = self.shared.now_ns();
         let answer = match result {
             Ok(Ok((index, outcome))) => Some(Answer { at_ns, index: Some(index), outcome }),
@@ -87,7 +91,7 @@ impl Worker {
         self.shared.acknowledged.fetch_add(u64::from(answer.is_some()), Ordering::Relaxed);
         self.remember(key, action, answer);
         let operation = Operation { client: self.number, key, action, invoked_ns, answer };
-        self.shared.record(self.group.id(), operation);
+        self.shared.record(self.target.group(), operation);
         Ok(())
     }
 
@@ -116,19 +120,19 @@ impl Worker {
 
     /// Writes a new key that no other client uses.
     async fn insert(&mut self) -> Result<()> {
-        let key = format!("{INSERTS}.{:02}-{:08}", self.number, self.inserts);
+        let key = self.target.key(&format!("{INSERTS}.{:02}-{:08}", self.number, self.inserts));
         self.inserts += 1;
-        let result = self.group.put(&key, &key).await;
+        let result = self.store.put(&key, &key).await;
         match result {
             Ok(written) if written.created => {
                 self.shared.acknowledged.fetch_add(1, Ordering::Relaxed);
-                self.shared.records[&self.group.id()].lock().inserted.push(key);
+                self.shared.records[&self.target.group()].lock().inserted.push(key);
             }
             Ok(_) => {
                 promise!(false, "{key} was written only once, but the put reported that it existed before")
             }
             Err(error) if self.definitely_failed(&error)? => {}
-            Err(_) => self.shared.records[&self.group.id()].lock().insert_unknown.push(key),
+            Err(_) => self.shared.records[&self.target.group()].lock().insert_unknown.push(key),
         }
         Ok(())
     }
@@ -160,23 +164,22 @@ type Answered = Result<(u64, Outcome), Error>;
 ///
 /// # Errors
 /// The outer error is a response that a correct store never gives.
-pub async fn perform(group: &Group, key: Key, action: Action, value_bytes: usize) -> Result<Answered> {
-    let name = register(key);
+pub async fn perform(group: &Group, name: &str, action: Action, value_bytes: usize) -> Result<Answered> {
     Ok(match action {
-        Action::Get => return read(group, &name).await,
+        Action::Get => return read(group, name).await,
         Action::Put(value) => {
-            let written = group.put(&name, to_bytes(value, value_bytes)).await;
+            let written = group.put(name, to_bytes(value, value_bytes)).await;
             written.map(|w| (w.index, Outcome::Put { created: w.created }))
         }
         Action::Remove => {
-            group.remove(&name).await.map(|r| (r.index, Outcome::Removed { existed: r.existed }))
+            group.remove(name).await.map(|r| (r.index, Outcome::Removed { existed: r.existed }))
         }
         Action::CompareAndSet { expect, new } => {
             let expect = expect.map(|value| to_bytes(value, value_bytes));
             let new = new.map(|value| to_bytes(value, value_bytes));
             let expect = expect.as_deref().map_or(Expect::Absent, Expect::Value);
             let new = new.as_deref().map_or(New::Delete, New::Value);
-            group.compare_and_set(&name, expect, new).await.map(|outcome| match outcome {
+            group.compare_and_set(name, expect, new).await.map(|outcome| match outcome {
                 CasOutcome::Swapped { index } => (index, Outcome::CompareAndSet { swapped: true }),
                 CasOutcome::Mismatch { index } => (index, Outcome::CompareAndSet { swapped: false }),
             })

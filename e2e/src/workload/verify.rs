@@ -2,6 +2,7 @@
 
 use super::{Records, Shared, client};
 use crate::checker::{self, promise};
+use crate::cluster::Target;
 use crate::history::{Action, Answer, History, Operation};
 use anyhow::{Context, Result};
 use dtkv_client::{Client, Group, ListOptions};
@@ -55,11 +56,13 @@ impl Verdict {
     /// # Errors
     /// When an acknowledged write is missing, a key exists that no client wrote, or a history is not linearizable.
     pub async fn verify(&self, client: &Client) -> Result<()> {
-        for (&id, records) in &self.shared.records {
-            let group = client.group(id).with_timeout(Duration::from_secs(20));
-            self.read_all(&group).await.with_context(|| format!("final reads of g{id}"))?;
+        for target in &self.shared.targets {
+            let id = target.group();
+            let records = &self.shared.records[&id];
+            let store = target.store(client).with_timeout(Duration::from_secs(20));
+            self.read_all(&store, target).await.with_context(|| format!("final reads of g{id}"))?;
             let inserts =
-                check_inserts(&group, records).await.with_context(|| format!("inserts of g{id}"))?;
+                check_inserts(&store, target, records).await.with_context(|| format!("inserts of g{id}"))?;
             let history = self.history(id);
             let writes = history.acknowledged_writes() + inserts;
             let summary = checker::check(&history).with_context(|| format!("history of g{id}"))?;
@@ -69,24 +72,29 @@ impl Verdict {
         Ok(())
     }
 
-    async fn read_all(&self, group: &Group) -> Result<()> {
+    async fn read_all(&self, store: &Group, target: &Target) -> Result<()> {
         for key in 0..self.shared.options.keys {
+            let name = client::register(target, key);
             let invoked_ns = self.shared.now_ns();
-            let (index, outcome) = client::perform(group, key, Action::Get, 0).await??;
+            let (index, outcome) = client::perform(store, &name, Action::Get, 0).await??;
             let answer = Some(Answer { at_ns: self.shared.now_ns(), index: Some(index), outcome });
             let read = Operation { client: VERIFIER, key, action: Action::Get, invoked_ns, answer };
-            self.shared.record(group.id(), read);
+            self.shared.record(target.group(), read);
         }
         Ok(())
     }
 }
 
 /// Checks that all acknowledged inserts exist, and otherwise only inserts with an unknown outcome.
-async fn check_inserts(group: &Group, records: &parking_lot::Mutex<Records>) -> Result<usize> {
+async fn check_inserts(
+    store: &Group,
+    target: &Target,
+    records: &parking_lot::Mutex<Records>,
+) -> Result<usize> {
     let mut there: BTreeSet<String> = BTreeSet::new();
     let mut options = ListOptions { keys_only: true, ..ListOptions::default() };
     loop {
-        let page = group.list(client::INSERTS, options.clone()).await?;
+        let page = store.list(target.key(client::INSERTS), options.clone()).await?;
         there.extend(page.nodes.iter().map(|node| String::from_utf8_lossy(&node.key).into_owned()));
         match page.continuation {
             Some(continuation) => options.continuation = Some(continuation),

@@ -7,7 +7,7 @@ use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::v1::{Failure, PutRequest, WatchEventsResponse, WatchedEvent};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::PATIENCE;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, KEYSPACE};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
@@ -47,9 +47,9 @@ pub fn steady_options() -> ClusterOptions {
         .with("peers.connect_timeout_ms", 20_000)
 }
 
-/// The node without a replica.
+/// The node without a replica of the test's first group.
 pub async fn outsider(cluster: &Cluster) -> Result<u64> {
-    let voters = cluster.status(cluster.leader(1).await?, 1).await?.voters;
+    let voters = cluster.status(cluster.leader(cluster.group()).await?, cluster.group()).await?.voters;
     cluster.node_ids().into_iter().find(|node| !voters.contains(node)).context("every node has a replica")
 }
 
@@ -61,6 +61,11 @@ pub fn with<T>(name: &'static str, value: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(name, value.parse().expect("valid metadata"));
     request
+}
+
+/// A request for the keyspace of [`ClusterOptions::keyspace`]. The `group_id` of the message must be 0.
+pub fn in_keyspace<T>(message: T) -> Request<T> {
+    with(dtkv_client::metadata::KEYSPACE, KEYSPACE, message)
 }
 
 /// The failure of a call. Checks what Go and Python check, and the table in `kv.proto`.

@@ -1,10 +1,11 @@
 //! Nodes on real small file systems refuse growth instead of dying, start again, and can be emptied.
 
+use crate::cluster::plain_client::in_keyspace;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use dtkv_client::RemoveOptions;
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::v1::{Failure, PutRequest};
+use dtkv_client::v1::{Failure, PutRequest, Role};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use futures::future::join_all;
@@ -53,14 +54,16 @@ impl Drop for Volume {
 /// Writes through n1, and returns the refusal, if any.
 async fn put(cluster: &Cluster, number: usize) -> Result<Option<Failure>> {
     let (key, value) = (format!("data.{number}").into(), Bytes::from(vec![b'v'; VALUE_BYTES]));
-    let request = PutRequest { group_id: 1, key, value, create_parents: true, ..Default::default() };
-    let Err(status) = cluster.kv(1).await?.put(request).await else { return Ok(None) };
+    let request = PutRequest { key, value, create_parents: true, ..Default::default() };
+    let Err(status) = cluster.kv(1).await?.put(in_keyspace(request)).await else { return Ok(None) };
     Failure::decode(status.details()).map(Some).with_context(|| format!("{status:?}"))
 }
 
 async fn let_n1_lead(cluster: &Cluster) -> Result<()> {
     let admin = cluster.client().admin();
-    wait_until("n1 leads", WITHIN, async || Ok(admin.transfer_leader(1, Some(1)).await)).await.map(drop)
+    wait_until("n1 leads", WITHIN, async || Ok(admin.transfer_leader(cluster.group(), Some(1)).await))
+        .await
+        .map(drop)
 }
 
 /// Writes until `is_done` with the MiB that were stored, and with the refusal if the disk is full.
@@ -90,8 +93,9 @@ async fn fill(
             return Ok(());
         }
         ensure!(stored_at.elapsed() < WITHIN, "after {stored} bytes: {:?}", refusals.last());
-        // Any node may win an election. Following it could make n2 the leader, which has to stay a follower.
-        if refusals.iter().any(|refusal| refusal.reason() == Reason::NotLeader) {
+        // Any node may win an election, and n1 would forward to it. But n2 has to stay a follower.
+        let status = cluster.status(1, cluster.group()).await;
+        if !status.is_ok_and(|status| status.role() == Role::Leader) {
             let_n1_lead(cluster).await?;
         }
         if !refusals.is_empty() {
@@ -108,7 +112,7 @@ fn names_full_disk(refusal: &Failure) -> bool {
 /// n1 leads while keys are written. n2 has the least room, of which the data must get at least `usable_mib`.
 async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usize) -> Result<()> {
     let Some(volumes) = Volume::mount_all(commands) else { return Ok(()) };
-    let options = ClusterOptions::new(3, 1).in_plaintext();
+    let options = ClusterOptions::keyspace(3, 1).in_plaintext();
     let mut cluster = Cluster::start(name, "its disks are small", options).await?;
     cluster.kill_all()?;
     for (node, volume) in (1..).zip(&volumes) {
@@ -123,11 +127,10 @@ async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usi
 
     cluster.kill_all()?;
     cluster.restart_all().await?;
-    let (group, recursive) =
-        (cluster.client().group(1), RemoveOptions { recursive: true, ..Default::default() });
+    let (group, recursive) = (cluster.store(), RemoveOptions { recursive: true, ..Default::default() });
     wait_until("the removal", WITHIN, async || Ok(group.remove_with("data", recursive).await)).await?;
     fill(&mut cluster, usable_mib, |mib, _| mib >= usable_mib).await?;
-    cluster.same_digest(1, &[1, 2, 3]).await?;
+    cluster.same_digest(cluster.group(), &[1, 2, 3]).await?;
     cluster.finish()
 }
 

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::Integrity;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, KEYSPACE};
 use prost::Message;
 use rocksdb::{DB, Options};
 use serde_json::Value;
@@ -52,44 +52,48 @@ impl Family {
     }
 }
 
-/// The key of a record of group 1. Epoch 0 has only the progress record.
-fn state_key(epoch: u64, key: &str) -> Vec<u8> {
-    [&1_u32.to_be_bytes()[..], &epoch.to_be_bytes(), key.as_bytes()].concat()
+/// The key of a record of the test's group. Epoch 0 has only the progress record.
+fn state_key(cluster: &Cluster, epoch: u64, key: &str) -> Vec<u8> {
+    [&cluster.group().to_be_bytes()[..], &epoch.to_be_bytes(), key.as_bytes()].concat()
 }
 
 async fn stop_and_open(cluster: &mut Cluster, node: u64) -> Result<(Family, Progress)> {
     cluster.node_mut(node).terminate(PATIENCE).await?;
     let state = Family::open(&cluster.node(node).data_path().join("state"), "state")?;
-    let progress = Progress::decode(&state.get(&state_key(0, ""))?[1..])?;
+    let progress = Progress::decode(&state.get(&state_key(cluster, 0, ""))?[1..])?;
     Ok((state, progress))
 }
 
 /// Stops a node and appends to a value, which is the end of its record.
 async fn append(cluster: &mut Cluster, node: u64, key: &str, text: &str) -> Result<()> {
     let (state, progress) = stop_and_open(cluster, node).await?;
-    state.edit(&state_key(progress.epoch, key), |record| Some([record, text.as_bytes()].concat()))
+    state.edit(&state_key(cluster, progress.epoch, key), |record| Some([record, text.as_bytes()].concat()))
 }
 
-/// Stops a node and loses keys as 0.9.0 could, which kept neither figures nor the verdict of a comparison.
+/// Stops a node and loses keys as 0.9.0 could, which kept neither figures nor the verdict of a comparison. That release
+/// had only numbered groups.
 async fn lose_unnoticed(cluster: &mut Cluster, node: u64, keys: &[&str]) -> Result<()> {
     let (state, progress) = stop_and_open(cluster, node).await?;
     for key in keys {
-        state.edit(&state_key(progress.epoch, key), |_| None)?;
+        state.edit(&state_key(cluster, progress.epoch, key), |_| None)?;
     }
-    state.edit(&state_key(0, ""), |record| Some([&record[..1], &progress.encode_to_vec()].concat()))?;
+    state.edit(&state_key(cluster, 0, ""), |record| {
+        Some([&record[..1], &progress.encode_to_vec()].concat())
+    })?;
     Family::open(&cluster.node(node).data_path().join("db"), "meta")?.edit(VERDICT_KEY, |_| None)
 }
 
 /// Three sound replicas, in which the value of each key is its name.
 async fn start(name: &str, options: ClusterOptions) -> Result<Cluster> {
+    let options = options.with("raft.compare_interval_ms", 1_000);
     let cluster = Cluster::start(name, "disks are damaged", options).await?;
     let mut index = 0;
     for key in KEYS {
-        index = cluster.client().group(1).put(key, key).await?.index;
+        index = cluster.store().put(key, key).await?.index;
     }
     for node in NODES {
         wait_until("a comparison of all keys", PATIENCE, async || {
-            let status = cluster.status(node, 1).await?;
+            let status = cluster.status(node, cluster.group()).await?;
             Ok(if status.compared_index >= index { Ok(()) } else { Err(status) })
         })
         .await?;
@@ -97,16 +101,12 @@ async fn start(name: &str, options: ClusterOptions) -> Result<Cluster> {
     Ok(cluster)
 }
 
-fn options() -> ClusterOptions {
-    ClusterOptions::new(3, 1).with("raft.compare_interval_ms", 1_000)
-}
-
 /// Waits until every replica is ready with this integrity, and the nodes keep this many states set aside.
 async fn wait_for(cluster: &Cluster, integrity: Integrity, set_aside: [u32; 3]) -> Result<()> {
     wait_until(&format!("{integrity:?} replicas, and {set_aside:?} states set aside"), PATIENCE, async || {
         for (node, wanted) in NODES.into_iter().zip(set_aside) {
             let kept = cluster.admin(node).identity().await?.states_set_aside;
-            let status = cluster.status(node, 1).await?;
+            let status = cluster.status(node, cluster.group()).await?;
             if (status.integrity(), status.ready, kept) != (integrity, true, wanted) {
                 return Ok(Err((kept, status)));
             }
@@ -133,16 +133,16 @@ async fn set_aside(cluster: &Cluster, node: u64) -> Result<(String, String)> {
     let name = state["name"].as_str().context("a name")?;
     let text = dtkv(cluster, &format!("set-aside show {node} {name}")).await?;
     let lines = text.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
-    ensure!(lines[0]["group"] == 1 && lines[0]["reason"] == state["reason"], "{text}");
+    ensure!(lines[0]["group"] == cluster.group() && lines[0]["reason"] == state["reason"], "{text}");
     let pair = |line: &Value| Some(format!("{}={}", line["key"].as_str()?, line["value"].as_str()?));
     Ok((name.to_owned(), lines.iter().filter_map(pair).collect::<Vec<_>>().join(" ")))
 }
 
 /// Checks that all replicas are equal, and have exactly these keys.
 async fn has_keys(cluster: &Cluster, keys: &[&str]) -> Result<()> {
-    cluster.same_digest(1, &NODES).await?;
+    cluster.same_digest(cluster.group(), &NODES).await?;
     for key in KEYS {
-        let value = cluster.client().group(1).get(key).await?.and_then(|node| node.value);
+        let value = cluster.store().get(key).await?.and_then(|node| node.value);
         promise!(value.as_deref() == keys.contains(&key).then_some(key.as_bytes()), "{key} is {value:?}");
     }
     Ok(())
@@ -150,7 +150,7 @@ async fn has_keys(cluster: &Cluster, keys: &[&str]) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_changed_value_is_found_at_the_start_and_kept_aside_until_a_person_removes_it() -> Result<()> {
-    let mut cluster = start("changed-value", options()).await?;
+    let mut cluster = start("changed-value", ClusterOptions::keyspace(3, 1)).await?;
     append(&mut cluster, 2, "b", "-damaged").await?;
     cluster.restart(2).await?;
     wait_for(&cluster, Integrity::Sound, [0, 1, 0]).await?;
@@ -172,7 +172,7 @@ async fn a_changed_value_is_found_at_the_start_and_kept_aside_until_a_person_rem
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_that_an_earlier_release_has_lost_are_found_by_comparison() -> Result<()> {
-    let mut cluster = start("lost-keys", options()).await?;
+    let mut cluster = start("lost-keys", ClusterOptions::new(3, 1)).await?;
     lose_unnoticed(&mut cluster, 3, &["a", "c"]).await?;
     cluster.restart(3).await?;
     wait_for(&cluster, Integrity::Sound, [0, 0, 1]).await?;
@@ -184,7 +184,7 @@ async fn keys_that_an_earlier_release_has_lost_are_found_by_comparison() -> Resu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_majority_nothing_is_replaced_until_a_person_chooses() -> Result<()> {
-    let mut cluster = start("disputed", options()).await?;
+    let mut cluster = start("disputed", ClusterOptions::new(3, 1)).await?;
     for (node, key) in NODES.into_iter().zip(KEYS) {
         lose_unnoticed(&mut cluster, node, &[key]).await?;
     }
@@ -192,10 +192,10 @@ async fn without_a_majority_nothing_is_replaced_until_a_person_chooses() -> Resu
     wait_for(&cluster, Integrity::Disputed, [0, 0, 0]).await?;
     status_warns(&cluster, "no majority agrees; choose a state with dtkv group repair").await?;
     ensure!(cluster.metric(1, "dtkv_node_groups_disputed").await? == 1.0);
-    ensure!(cluster.client().group(1).get("d").await?.is_some(), "a disputed group serves");
+    ensure!(cluster.store().get("d").await?.is_some(), "a disputed group serves");
 
     // A follower, so that the leader's own state must be replaced.
-    let source = cluster.follower(1).await?;
+    let source = cluster.follower(cluster.group()).await?;
     dtkv(&cluster, &format!("group repair 1 --from {source} --yes --wait 1m")).await?;
     let lost = KEYS[source as usize - 1];
     has_keys(&cluster, &KEYS.into_iter().filter(|key| *key != lost).collect::<Vec<_>>()).await?;
@@ -207,7 +207,7 @@ async fn without_a_majority_nothing_is_replaced_until_a_person_chooses() -> Resu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_without_a_sound_replica_serves_nothing_until_a_person_accepts_one() -> Result<()> {
-    let mut cluster = start("all-damaged", options()).await?;
+    let mut cluster = start("all-damaged", ClusterOptions::keyspace(3, 1)).await?;
     for node in NODES {
         append(&mut cluster, node, "a", &node.to_string()).await?;
     }
@@ -217,11 +217,12 @@ async fn a_group_without_a_sound_replica_serves_nothing_until_a_person_accepts_o
     })
     .await?;
     ensure!(cluster.metric(1, "dtkv_node_groups_damaged").await? == 1.0);
-    let read = cluster.dtkv(&["get", "a", "--consistency", "stale", "--timeout", "1s"]).await?;
+    let read =
+        cluster.dtkv(&["-K", KEYSPACE, "get", "a", "--consistency", "stale", "--timeout", "1s"]).await?;
     promise!(read.code == Some(3), "a damaged replica has answered: {read:?}");
 
-    dtkv(&cluster, "group repair 1 --from 2 --yes --wait 1m").await?;
-    cluster.same_digest(1, &NODES).await?;
-    promise!(dtkv(&cluster, "get a").await? == "a2\n", "another state was kept");
+    dtkv(&cluster, &format!("group repair {} --from 2 --yes --wait 1m", cluster.group())).await?;
+    cluster.same_digest(cluster.group(), &NODES).await?;
+    promise!(dtkv(&cluster, &format!("-K {KEYSPACE} get a")).await? == "a2\n", "another state was kept");
     cluster.finish()
 }

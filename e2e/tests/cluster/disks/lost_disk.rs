@@ -2,6 +2,7 @@
 //! with its old id, and returns as a new node.
 
 use anyhow::{Context, Result, ensure};
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -20,17 +21,18 @@ async fn replace(cluster: &Cluster, group: u32, old: u64, new: u64) -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_lost_its_disk_comes_back_as_a_new_node() -> Result<()> {
-    let mut cluster = Cluster::start("lost-disk", "a node loses its disk", ClusterOptions::new(3, 2)).await?;
+    let mut cluster =
+        Cluster::start("lost-disk", "a node loses its disk", ClusterOptions::keyspace(3, 2)).await?;
     let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
     workload.progress(500).await?;
-    let (old, new) = (cluster.follower(1).await?, 4);
+    let (old, new) = (cluster.follower(cluster.group()).await?, 4);
     let incarnation = cluster.admin(old).identity().await?.incarnation;
     cluster.node_mut(old).kill()?;
     cluster.node(old).wipe()?;
     ensure!(!cluster.node(old).data_path().exists(), "the disk is still there");
     workload.progress(300).await?;
     cluster.add_node(new).await?;
-    for group in cluster.groups() {
+    for group in cluster.groups().into_iter().chain([CATALOG_GROUP]) {
         replace(&cluster, group, old, new).await.with_context(|| format!("n{new} for n{old} in g{group}"))?;
     }
     let rest: Vec<u64> = cluster.running().collect();
@@ -55,12 +57,13 @@ async fn a_follower_that_lost_its_disk_comes_back_as_a_new_node() -> Result<()> 
         let refused = cluster.admin(node).add_nodes(vec![cluster.address(old)]).await;
         promise!(refused.is_err(), "n{node} takes the old id back");
     }
-    let refused = cluster.client().admin().add_learner(1, cluster.address(old), None, false).await;
+    let refused =
+        cluster.client().admin().add_learner(cluster.group(), cluster.address(old), None, false).await;
     ensure!(refused.is_err(), "the old id is a learner again");
     workload.progress(300).await?;
     let verdict = workload.stop().await?;
     verdict.verify(cluster.client()).await?;
-    for group in cluster.groups() {
+    for group in cluster.groups().into_iter().chain([CATALOG_GROUP]) {
         cluster.same_digest(group, &rest).await?;
     }
     cluster.finish()
@@ -69,9 +72,9 @@ async fn a_follower_that_lost_its_disk_comes_back_as_a_new_node() -> Result<()> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_an_empty_disk_gets_no_vote_under_its_old_id() -> Result<()> {
     let mut cluster =
-        Cluster::start("lost-disk-vote", "a node loses its disk", ClusterOptions::new(3, 1)).await?;
-    let group = cluster.client().group(1);
-    let (leader, victim) = (cluster.leader(1).await?, cluster.follower(1).await?);
+        Cluster::start("lost-disk-vote", "a node loses its disk", ClusterOptions::keyspace(3, 1)).await?;
+    let group = cluster.store();
+    let (leader, victim) = (cluster.leader(cluster.group()).await?, cluster.follower(cluster.group()).await?);
     let other = cluster.running().find(|node| ![leader, victim].contains(node)).context("a third node")?;
     // Only the leader and the victim have acknowledged the write.
     cluster.node_mut(other).kill()?;
@@ -87,7 +90,7 @@ async fn a_node_with_an_empty_disk_gets_no_vote_under_its_old_id() -> Result<()>
     // The node may accept or reject this call, but it must not vote.
     let _ = cluster.admin(victim).join_cluster(&id, known.to_vec()).await;
     tokio::time::sleep(Duration::from_secs(6)).await;
-    let status = cluster.status(other, 1).await?;
+    let status = cluster.status(other, cluster.group()).await?;
     // It may still report the old leader, but neither of the two nodes may become leader.
     let leads = [other, victim].contains(&status.leader_id);
     promise!(!leads, "a quorum was formed with an empty disk: {status:?}");

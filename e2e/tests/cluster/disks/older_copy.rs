@@ -7,6 +7,7 @@ use dtkv_client::v1::WatchEventsRequest;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get, run_program};
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,14 +25,14 @@ fn copy_of_n2(cluster: &Cluster) -> PathBuf {
 
 /// n1 and n2 acknowledge a write. Then n1 is gone, and n2 and n3 run without the write.
 async fn lose_a_write(cluster: &mut Cluster, value: &'static str) -> Result<()> {
-    let group = cluster.client().group(1);
+    let group = cluster.store();
     cluster.node_mut(2).kill()?;
     copy(&cluster.node(2).data_path(), &copy_of_n2(cluster)).await?;
     cluster.restart(2).await?;
     cluster.wait_ready().await?;
     // n3 has answered n2 since then, and saves what it knows when it stops.
-    cluster.client().admin().transfer_leader(1, Some(3)).await?;
-    cluster.same_digest(1, &[1, 2, 3]).await?;
+    cluster.client().admin().transfer_leader(cluster.group(), Some(3)).await?;
+    cluster.same_digest(cluster.group(), &[1, 2, 3]).await?;
     cluster.node_mut(3).terminate(PATIENCE).await?;
     group.put("key", value).await?;
     cluster.kill_all()?;
@@ -39,37 +40,47 @@ async fn lose_a_write(cluster: &mut Cluster, value: &'static str) -> Result<()> 
     std::fs::rename(copy_of_n2(cluster), cluster.node(2).data_path())?;
     cluster.restart(2).await?;
     cluster.restart(3).await?;
-    wait_gone_back(cluster, 1.0).await
+    wait_gone_back(cluster, true).await
 }
 
-async fn wait_gone_back(cluster: &Cluster, replicas: f64) -> Result<()> {
-    wait_until(&format!("{replicas} replicas of n2 to have gone back"), PATIENCE, async || {
-        let found = cluster.metric(2, GONE_BACK).await?;
-        Ok(if found == replicas { Ok(()) } else { Err(found) })
+/// Waits until the shard on n2 is rolled back, or until no replica is. The metric must agree with the replicas.
+///
+/// Whether the catalog is rolled back too depends on its elections since the copy was made.
+async fn wait_gone_back(cluster: &Cluster, is_wanted: bool) -> Result<()> {
+    wait_until(&format!("n2 to be rolled back: {is_wanted}"), PATIENCE, async || {
+        let replicas = cluster.admin(2).list_groups().await?.groups;
+        let ids: Vec<u32> = replicas.iter().filter(|it| it.gone_back).map(|it| it.group_id).collect();
+        let counted = cluster.metric(2, GONE_BACK).await?;
+        let is_reached = if is_wanted { ids.contains(&cluster.group()) } else { ids.is_empty() };
+        Ok(if is_reached && counted == ids.len() as f64 { Ok(()) } else { Err((ids, counted)) })
     })
     .await
 }
 
 async fn expect(cluster: &Cluster, expected: &str) -> Result<()> {
-    let value =
-        cluster.client().group(1).with_timeout(PATIENCE).get("key").await?.and_then(|node| node.value);
+    let value = cluster.store().with_timeout(PATIENCE).get("key").await?.and_then(|node| node.value);
     promise!(value.as_deref() == Some(expected.as_bytes()), "the key is {value:?}, not {expected}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_copy_waits_for_a_majority_or_for_a_person() -> Result<()> {
-    let options = ClusterOptions::new(3, 1).in_plaintext();
+    let options = ClusterOptions::keyspace(3, 1).in_plaintext();
     let mut cluster = Cluster::start("older-copy", "a disk goes back in time", options).await?;
+    let shard = cluster.group();
     lose_a_write(&mut cluster, "kept").await?;
-    let read = cluster.client().group(1).with_timeout(Duration::from_secs(4)).get("key").await;
+    let read = cluster.store().with_timeout(Duration::from_secs(4)).get("key").await;
     promise!(read.is_err(), "a quorum was formed with an older copy: {read:?}");
     let status = cluster.dtkv(&["status"]).await?;
     ensure!(status.code == Some(1) && status.stdout.contains("accept-loss"), "{status:?}");
     let (_, status) = http_get(&cluster.node(3).client_address(), "/v1/status").await?;
-    ensure!(status.contains("g1 cannot serve, because disks went back in time"), "{status}");
+    let status: Value = serde_json::from_str(&status)?;
+    let problem = &status["problems"][0];
+    let text = problem["text"].as_str().context("a problem")?;
+    ensure!(text.contains("cannot serve, because disks went back in time"), "{status}");
+    ensure!(problem["groups"].as_array().is_some_and(|groups| groups.contains(&shard.into())), "{status}");
     cluster.restart(1).await?;
-    wait_gone_back(&cluster, 0.0).await?;
+    wait_gone_back(&cluster, false).await?;
     expect(&cluster, "kept").await?;
 
     lose_a_write(&mut cluster, "lost").await?;
@@ -79,8 +90,8 @@ async fn an_older_copy_waits_for_a_majority_or_for_a_person() -> Result<()> {
     ensure!(refused.code != Some(0) && refused.stderr.contains("--without 1"), "{refused:?}");
     ensure!(accept(&["--without", "1", "--confirm", "another"]).await?.code != Some(0));
     let shown = accept(&["--without", "1"]).await?.success()?;
-    ensure!(shown.contains("g1: accept the loss on n2"), "{shown}");
-    promise!(cluster.metric(2, GONE_BACK).await? == 1.0, "the loss was accepted without --confirm");
+    ensure!(shown.contains(&format!("g{shard}: accept the loss on n2")), "{shown}");
+    promise!(cluster.status(2, shard).await?.gone_back, "the loss was accepted without --confirm");
     accept(&["--without", "1", "--confirm", &id]).await?.success()?;
     expect(&cluster, "kept").await?;
     for node in [2, 3] {

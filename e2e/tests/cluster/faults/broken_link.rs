@@ -1,6 +1,6 @@
 //! Links that are broken while the group works: nodes relay calls, and the Rust client takes detours.
 
-use crate::cluster::plain_client::{events_through, outsider, put};
+use crate::cluster::plain_client::{events_through, in_keyspace, outsider};
 use crate::cluster::security::callers::{self, refused, rules};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
@@ -9,14 +9,15 @@ use dtkv_client::{Change, Group};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::cut::{CLIENT, Cut, Port};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, KEYSPACE};
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
+use tonic::Request;
 
 /// More than the 5 s that are promised, for a busy machine, and less than it takes to close a silent peer connection.
 const DELAY_MAX: Duration = Duration::from_secs(9);
 
-/// One group on three of four nodes. The token `app` may write the keys below `app`.
+/// One shard on three of four nodes. The token `app` may write the keys below `app`.
 struct Stage {
     cluster: Cluster,
     leader: u64,
@@ -26,21 +27,29 @@ struct Stage {
 
 async fn start(name: &str) -> Result<Stage> {
     let options =
-        ClusterOptions::new(4, 1).with_rules().with_cuts().with("limits.request_timeout_ms", 60_000);
+        ClusterOptions::keyspace(4, 1).with_rules().with_cuts().with("limits.request_timeout_ms", 60_000);
     let cluster = Cluster::start(name, "the test cuts its network", options).await?;
-    let allow = [("token:app", "app", "read"), ("token:app", "app", "write")];
-    cluster.set_rules(&rules("enforce", &allow, &[&cluster.keys().token("app")?])).await?;
-    callers::client(&cluster, "app").await?.group(1).mkdir("app").await?;
-    let (leader, outsider) = (cluster.leader(1).await?, outsider(&cluster).await?);
+    let rules = rules("enforce", &[("token:app", "app", "read write")], &[&cluster.keys().token("app")?]);
+    cluster.set_rules(&format!("{rules}keyspaces = [{KEYSPACE:?}]")).await?;
+    cluster.store_of(&callers::client(&cluster, "app").await?).mkdir("app").await?;
+    let (leader, outsider) = (cluster.leader(cluster.group()).await?, outsider(&cluster).await?);
     let followers: Vec<u64> = cluster.running().filter(|node| ![leader, outsider].contains(node)).collect();
     Ok(Stage { followers: followers[..].try_into()?, cluster, leader, outsider })
+}
+
+fn put(key: &str, bytes: usize) -> Request<PutRequest> {
+    in_keyspace(PutRequest {
+        key: key.to_owned().into(),
+        value: vec![b'v'; bytes].into(),
+        ..Default::default()
+    })
 }
 
 impl Stage {
     /// Writes a new key through a node, without a sequence, so that a second application would show. Returns its index.
     async fn write(&self, node: u64, key: &str, bytes: usize) -> Result<u64> {
         let mut kv = callers::kv(&self.cluster, node, "app").await?;
-        let (request, began) = (PutRequest { value: vec![b'v'; bytes].into(), ..put(key) }, Instant::now());
+        let (request, began) = (put(key, bytes), Instant::now());
         let written = kv.put(request).await.context(key.to_owned())?.into_inner();
         promise!(written.code() == Code::Success, "{key}: {written:?}");
         println!("{key} took {:?}", began.elapsed());
@@ -82,9 +91,9 @@ async fn nodes_relay_calls_around_broken_links_with_the_rights_of_the_caller() -
     stage.let_lanes_idle().await;
     stage.write(outsider, "app.two_relays", 1).await?;
     let mut kv = callers::kv(&stage.cluster, outsider, "app").await?;
-    refused(kv.put(put("other")).await, Reason::Forbidden, "may not write")?;
-    let request = WatchEventsRequest { group_id: 1, keys: vec!["app".into()], ..Default::default() };
-    let mut watch = kv.watch_events(request).await?.into_inner();
+    refused(kv.put(put("other", 1)).await, Reason::Forbidden, "may not write")?;
+    let request = WatchEventsRequest { keys: vec!["app".into()], ..Default::default() };
+    let mut watch = kv.watch_events(in_keyspace(request)).await?.into_inner();
     let index = stage.write(near, "app.without_leader", 1).await?;
     ensure!(
         events_through(&mut watch, index).await?.iter().map(|event| &event.key).eq(["app.without_leader"])
@@ -137,8 +146,8 @@ async fn the_rust_client_goes_through_other_nodes_and_returns_to_the_leader() ->
     let stage = start("detour").await?;
     let (cluster, cuts) = (&stage.cluster, stage.cluster.cuts());
     let builder = cluster.builder_as("app").address_map(cuts.address_map());
-    let group = builder.connect(cluster.endpoints()).await?.group(1);
-    let other = callers::client(cluster, "app").await?.group(1);
+    let group = cluster.store_of(&builder.connect(cluster.endpoints()).await?);
+    let other = cluster.store_of(&callers::client(cluster, "app").await?);
     group.put("app.direct", "1").await?;
 
     // The leader applies the write, and its answer is lost.

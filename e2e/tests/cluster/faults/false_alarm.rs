@@ -27,7 +27,7 @@ async fn write_without_an_election(cluster: &Cluster, before: &[(u32, u64)]) -> 
     let (end, mut written) = (Instant::now() + SLOW_FOR, 0_u32);
     while Instant::now() < end {
         for group in cluster.groups() {
-            cluster.client().group(group).put("key", written.to_string()).await?;
+            cluster.store().put(cluster.target(group).key("key"), written.to_string()).await?;
             written += 1;
         }
         sleep(Duration::from_millis(20)).await;
@@ -40,7 +40,8 @@ async fn write_without_an_election(cluster: &Cluster, before: &[(u32, u64)]) -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn busy_cores_cause_no_election() -> Result<()> {
-    let cluster = Cluster::start("busy", "the test keeps all cores busy", ClusterOptions::new(3, 6)).await?;
+    let cluster =
+        Cluster::start("busy", "the test keeps all cores busy", ClusterOptions::keyspace(3, 6)).await?;
     let before = terms(&cluster).await?;
     let is_over = Arc::new(AtomicBool::new(false));
     let busy = (0..std::thread::available_parallelism()?.get()).map(|_| {
@@ -60,7 +61,7 @@ async fn busy_cores_cause_no_election() -> Result<()> {
 /// The link is down for longer than it takes to lose a node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flapping_link_causes_no_election() -> Result<()> {
-    let options = ClusterOptions::new(3, 6).with_cuts();
+    let options = ClusterOptions::keyspace(3, 6).with_cuts();
     let cluster = Cluster::start("flaps", "the test cuts its network", options).await?;
     let before = terms(&cluster).await?;
     let flap = async {
@@ -78,7 +79,7 @@ async fn a_flapping_link_causes_no_election() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_stalls_for_a_second_causes_no_election() -> Result<()> {
     let cluster =
-        Cluster::start("stalls", "the test delays a node's disk", ClusterOptions::new(3, 6)).await?;
+        Cluster::start("stalls", "the test delays a node's disk", ClusterOptions::keyspace(3, 6)).await?;
     let before = terms(&cluster).await?;
     let slow = cluster.node(cluster.leader(cluster.group()).await?).pid().context("a running node")?;
     let output = tempfile::NamedTempFile::new()?;

@@ -27,7 +27,7 @@ async fn a_rolling_restart_loses_nothing_and_costs_no_election_timeout() -> Resu
     let mut cluster = Cluster::start(
         "graceful",
         "the test stops every node",
-        ClusterOptions::new(3, 6).with_long_elections(),
+        ClusterOptions::keyspace(3, 6).with_long_elections(),
     )
     .await?;
     let options = WorkloadOptions { clients: 3, ..WorkloadOptions::new(cluster.groups()) };
@@ -35,9 +35,9 @@ async fn a_rolling_restart_loses_nothing_and_costs_no_election_timeout() -> Resu
     workload.progress(500).await?;
     for node in cluster.node_ids() {
         // The node needs a leadership to hand over.
-        cluster.client().admin().transfer_leader(1, Some(node)).await?;
-        let led = cluster.groups_led_by(node).await?.len();
-        ensure!(led > 0, "n{node} leads nothing");
+        cluster.client().admin().transfer_leader(cluster.group(), Some(node)).await?;
+        let led = cluster.groups_led_by(node).await?;
+        ensure!(led.contains(&cluster.group()), "n{node} leads only {led:?}");
         workload.progress(100).await?;
         let status = cluster.node_mut(node).terminate(Duration::from_secs(15)).await?;
         ensure!(status.success(), "n{node} exited with {status}");
@@ -46,7 +46,7 @@ async fn a_rolling_restart_loses_nothing_and_costs_no_election_timeout() -> Resu
         cluster.restart(node).await?;
         cluster.wait_ready().await?;
         wait_caught_up(&cluster, node).await?;
-        println!("n{node} stopped and started again; it led {led} groups");
+        println!("n{node} stopped and started again; it led {} groups", led.len());
     }
     let verdict = workload.stop().await?;
     verdict.verify(cluster.client()).await?;
@@ -62,16 +62,18 @@ async fn a_rolling_restart_loses_nothing_and_costs_no_election_timeout() -> Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_node_stops_as_well_and_keeps_everything() -> Result<()> {
     let mut cluster =
-        Cluster::start("graceful-one", "the test stops its only node", ClusterOptions::new(1, 3)).await?;
+        Cluster::start("graceful-one", "the test stops its only node", ClusterOptions::keyspace(1, 3))
+            .await?;
     for group in cluster.groups() {
-        cluster.client().group(group).put("key", "value").await?;
+        cluster.store().put(cluster.target(group).key("key"), "value").await?;
     }
     let status = cluster.node_mut(1).terminate(Duration::from_secs(15)).await?;
     ensure!(status.success(), "n1 exited with {status}");
     cluster.restart_all().await?;
     cluster.wait_ready().await?;
     for group in cluster.groups() {
-        promise!(cluster.client().group(group).get("key").await?.is_some(), "g{group} lost its key");
+        let key = cluster.target(group).key("key");
+        promise!(cluster.store().get(key).await?.is_some(), "g{group} lost its key");
     }
     cluster.finish()
 }

@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// Writes and reads until it is told to stop. Returns the longest time of a call.
-fn work(group: Group, is_over: &Arc<AtomicBool>) -> JoinHandle<Result<Duration>> {
+fn work(group: Group, key: String, is_over: &Arc<AtomicBool>) -> JoinHandle<Result<Duration>> {
     let is_over = is_over.clone();
     let group = group.with_timeout(PATIENCE * 2);
     tokio::spawn(async move {
@@ -25,10 +25,10 @@ fn work(group: Group, is_over: &Arc<AtomicBool>) -> JoinHandle<Result<Duration>>
                 break;
             }
             let begun = Instant::now();
-            let written = group.put("key", number.to_string()).await?;
+            let written = group.put(&key, number.to_string()).await?;
             longest = longest.max(begun.elapsed());
             let begun = Instant::now();
-            let read = group.read("key").await?;
+            let read = group.read(&key).await?;
             longest = longest.max(begun.elapsed());
             let node = read.node.context("the key was written")?;
             ensure!(node.update_index == written.index && node.value == Some(number.to_string().into()));
@@ -40,22 +40,25 @@ fn work(group: Group, is_over: &Arc<AtomicBool>) -> JoinHandle<Result<Duration>>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_leave_a_hanging_leader_before_its_connection_closes() -> Result<()> {
     // Elections are quick, to distinguish them from the delay of the client.
-    let options = ClusterOptions::new(3, 3)
+    let options = ClusterOptions::keyspace(3, 3)
         .with("raft.heartbeat_interval_ms", 100)
         .with("raft.election_timeout_min_ms", 500)
         .with("raft.election_timeout_max_ms", 1_000);
     let mut cluster = Cluster::start("hanging-leader", "the test pauses leaders", options).await?;
-    for round in 1..=3 {
+    for first in cluster.groups() {
         let (client, is_over) = (cluster.new_client().await?, Arc::new(AtomicBool::new(false)));
-        let leader = cluster.leader(round).await?;
+        let leader = cluster.leader(first).await?;
         for group in cluster.groups() {
             cluster.client().admin().transfer_leader(group, Some(leader)).await?;
         }
-        let workers: Vec<_> =
-            cluster.groups().into_iter().map(|group| work(client.group(group), &is_over)).collect();
+        let start = |group| work(cluster.store_of(&client), cluster.target(group).key("key"), &is_over);
+        let workers: Vec<_> = cluster.groups().into_iter().map(start).collect();
         let indexes = async |node: u64| -> Result<Vec<u64>> {
-            let groups = cluster.admin(node).list_groups().await?.groups;
-            Ok(groups.iter().map(|group| group.commit_index).collect())
+            let mut indexes = Vec::new();
+            for group in cluster.groups() {
+                indexes.push(cluster.status(node, group).await?.commit_index);
+            }
+            Ok(indexes)
         };
         let before = indexes(leader).await?;
         wait_until("all groups to be written", PATIENCE, async || {

@@ -6,15 +6,15 @@ use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use std::time::Duration;
 
-const KILLS: u64 = 5;
+const KILLS: usize = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_write_is_lost_when_leaders_are_killed() -> Result<()> {
-    kill_leaders(ClusterOptions { tls: "required", ..ClusterOptions::new(3, 2) }).await
+    kill_leaders(ClusterOptions { tls: "required", ..ClusterOptions::keyspace(3, 2) }).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_acknowledged_write_is_lost_in_plaintext_either() -> Result<()> {
+async fn no_acknowledged_write_is_lost_in_numbered_groups_and_plaintext_either() -> Result<()> {
     kill_leaders(ClusterOptions::new(3, 2).in_plaintext()).await
 }
 
@@ -24,7 +24,7 @@ async fn kill_leaders(options: ClusterOptions) -> Result<()> {
     workload.progress(500).await?;
     let mut kills = 0;
     for round in 0..KILLS {
-        let group = 1 + (round % 2) as u32;
+        let group = cluster.groups()[round % 2];
         let leader = cluster.leader(group).await?;
         let term = cluster.status(leader, group).await?.term;
         cluster.node_mut(leader).kill()?;
@@ -49,11 +49,12 @@ async fn kill_leaders(options: ClusterOptions) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_is_down_costs_its_leader_next_to_nothing() -> Result<()> {
     let mut cluster =
-        Cluster::start("follower-down", "the test kills a follower", ClusterOptions::new(3, 8)).await?;
-    let (leader, follower) = (cluster.leader(1).await?, cluster.follower(1).await?);
+        Cluster::start("follower-down", "the test kills a follower", ClusterOptions::keyspace(3, 8)).await?;
+    let (leader, follower) =
+        (cluster.leader(cluster.group()).await?, cluster.follower(cluster.group()).await?);
     cluster.node_mut(follower).kill()?;
     for group in cluster.groups() {
-        cluster.client().group(group).put("key", "value").await?;
+        cluster.store().put(cluster.target(group).key("key"), "value").await?;
     }
     let (cpu, lines) = (cluster.node(leader).cpu_ms()?, cluster.node(leader).log().lines().count());
     tokio::time::sleep(Duration::from_secs(4)).await;
@@ -68,13 +69,13 @@ async fn a_follower_that_is_down_costs_its_leader_next_to_nothing() -> Result<()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_paused_leader_serves_nothing_stale_when_it_resumes() -> Result<()> {
     let mut cluster =
-        Cluster::start("pause-leader", "the test pauses leaders", ClusterOptions::new(3, 1)).await?;
+        Cluster::start("pause-leader", "the test pauses leaders", ClusterOptions::keyspace(3, 1)).await?;
     let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
     workload.progress(500).await?;
     for _ in 0..2 {
-        let leader = cluster.leader(1).await?;
+        let leader = cluster.leader(cluster.group()).await?;
         cluster.node_mut(leader).pause()?;
-        let next = cluster.leader(1).await?;
+        let next = cluster.leader(cluster.group()).await?;
         ensure!(next != leader, "n{leader} is paused, but still the leader");
         workload.progress(300).await?;
         cluster.node_mut(leader).resume()?;
@@ -82,6 +83,6 @@ async fn a_paused_leader_serves_nothing_stale_when_it_resumes() -> Result<()> {
     }
     let verdict = workload.stop().await?;
     verdict.verify(cluster.client()).await?;
-    cluster.same_digest(1, &cluster.node_ids()).await?;
+    cluster.same_digest(cluster.group(), &cluster.node_ids()).await?;
     cluster.finish()
 }

@@ -47,8 +47,9 @@ impl Progress {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_whose_responses_were_lost_with_the_leader_happen_once() -> Result<()> {
     let mut cluster =
-        Cluster::start("once", "the test cuts its network", ClusterOptions::new(3, 1).with_cuts()).await?;
-    let setup = cluster.client().group(1).with_timeout(DEADLINE);
+        Cluster::start("once", "the test cuts its network", ClusterOptions::keyspace(3, 1).with_cuts())
+            .await?;
+    let setup = cluster.store().with_timeout(DEADLINE);
     setup.mkdir("once").await?;
     setup.put("once.shared", "0").await?;
     let progress = Arc::new(Progress::default());
@@ -77,14 +78,14 @@ async fn writes_whose_responses_were_lost_with_the_leader_happen_once() -> Resul
     }
     let shared: u64 = number_at(&setup, "once.shared").await?.0;
     increments.verify(shared)?;
-    cluster.same_digest(1, &cluster.node_ids()).await?;
+    cluster.same_digest(cluster.group(), &cluster.node_ids()).await?;
     println!("{FAULTS:?}; {sent_again} log entries without an answer, {shared} increments");
     cluster.finish()
 }
 
 async fn client_of(cluster: &Cluster) -> Result<Group> {
     let client = cluster.builder().request_timeout(DEADLINE).connect(cluster.endpoints()).await?;
-    Ok(client.group(1))
+    Ok(cluster.store_of(&client))
 }
 
 /// Injects the fault while a follower has log entries that the leader cannot have acknowledged, and returns their
@@ -94,14 +95,15 @@ async fn fail_with_writes_in_flight(
     progress: &Progress,
     fault: LeaderFault,
 ) -> Result<u64> {
+    let group = cluster.group();
     if fault == LeaderFault::Transfer {
-        let leader = fault.begin(cluster, 1).await?;
+        let leader = fault.begin(cluster, group).await?;
         fault.end(cluster, leader).await?;
         progress.more(100).await?;
         return Ok(0);
     }
     let (leader, in_flight) = loop {
-        let leader = cluster.leader(1).await?;
+        let leader = cluster.leader(group).await?;
         cluster.cuts().block_to(leader);
         match unanswered(cluster, leader).await {
             Ok(in_flight) => break (leader, in_flight),
@@ -115,7 +117,7 @@ async fn fail_with_writes_in_flight(
         _ => cluster.node_mut(leader).kill()?,
     }
     cluster.cuts().reconnect();
-    promise!(cluster.leader(1).await? != leader, "n{leader} is leader again");
+    promise!(cluster.leader(group).await? != leader, "n{leader} is leader again");
     progress.more(100).await?;
     fault.end(cluster, leader).await?;
     Ok(in_flight)
@@ -126,7 +128,7 @@ async fn unanswered(cluster: &Cluster, leader: u64) -> Result<u64> {
     let follower = cluster.node_ids().into_iter().find(|node| *node != leader).context("a follower")?;
     let mut seen = (0, 0);
     wait_until("writes without an answer", Duration::from_secs(2), async || {
-        let status = cluster.status(follower, 1).await?;
+        let status = cluster.status(follower, cluster.group()).await?;
         ensure!(status.leader_id == leader, "n{leader} is no longer the leader");
         let now = (status.last_index, status.commit_index);
         let is_quiet = std::mem::replace(&mut seen, now) == now;

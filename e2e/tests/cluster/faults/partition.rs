@@ -1,5 +1,6 @@
 //! Network partitions between nodes, while clients write and read, also with lease reads.
 
+use crate::cluster::plain_client::in_keyspace;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::{Consistency, GetRequest};
 use dtkv_e2e::checker::promise;
@@ -7,13 +8,14 @@ use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::cut::{Cut, Port};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
+use futures::future::try_join_all;
 use std::time::{Duration, Instant};
 
 const KEY: &str = "fence";
 
 async fn start(name: &str) -> Result<(Cluster, Workload)> {
     let cluster =
-        Cluster::start(name, "the test cuts its network", ClusterOptions::new(3, 1).with_cuts()).await?;
+        Cluster::start(name, "the test cuts its network", ClusterOptions::keyspace(3, 1).with_cuts()).await?;
     let options = WorkloadOptions::new(cluster.groups()).with_lease_reads();
     let workload = Workload::start(&cluster, options).await?;
     workload.progress(500).await?;
@@ -24,7 +26,7 @@ async fn verify(cluster: Cluster, workload: Workload) -> Result<()> {
     cluster.wait_ready().await?;
     let verdict = workload.stop().await?;
     verdict.verify(cluster.client()).await?;
-    cluster.same_digest(1, &cluster.node_ids()).await?;
+    cluster.same_digest(cluster.group(), &cluster.node_ids()).await?;
     println!("longest stall {} ms", verdict.longest_stall_ms());
     cluster.finish()
 }
@@ -34,7 +36,7 @@ async fn successor(cluster: &Cluster, old: u64) -> Result<u64> {
     let others: Vec<u64> = cluster.node_ids().into_iter().filter(|node| *node != old).collect();
     wait_until("another leader", PATIENCE, async || {
         for &node in &others {
-            let status = cluster.admin(node).group_status(1, true).await;
+            let status = cluster.admin(node).group_status(cluster.group(), true).await;
             if status.as_ref().is_ok_and(|status| status.confirmed && status.leader_id == node) {
                 return Ok(Ok(node));
             }
@@ -46,15 +48,15 @@ async fn successor(cluster: &Cluster, old: u64) -> Result<u64> {
 
 /// Retries a write of the key until it is acknowledged.
 async fn write(cluster: &Cluster, value: &str) -> Result<()> {
-    let group = cluster.client().group(1).with_timeout(Duration::from_secs(5));
+    let group = cluster.store().with_timeout(Duration::from_secs(5));
     wait_until("a write", PATIENCE, async || Ok(group.put(KEY, value).await)).await.map(drop)
 }
 
 /// The value that the node returns for a lease read of the key; none if it rejects the read.
 async fn lease_read(cluster: &Cluster, node: u64) -> Result<Option<String>> {
-    let request = GetRequest { group_id: 1, key: KEY.into(), consistency: Consistency::Lease.into() };
+    let request = GetRequest { group_id: 0, key: KEY.into(), consistency: Consistency::Lease.into() };
     let mut kv = cluster.kv(node).await?;
-    let answer = tokio::time::timeout(Duration::from_secs(1), kv.get(request)).await;
+    let answer = tokio::time::timeout(Duration::from_secs(1), kv.get(in_keyspace(request))).await;
     let Ok(Ok(answer)) = answer else { return Ok(None) };
     let value = answer.into_inner().node.and_then(|node| node.value).context("the key has a value")?;
     Ok(Some(String::from_utf8(value.into())?))
@@ -65,14 +67,14 @@ async fn a_leader_that_is_cut_off_is_replaced_and_answers_nothing_old() -> Resul
     let (cluster, workload) = start("partition").await?;
     for round in 0..2 {
         write(&cluster, &format!("before {round}")).await?;
-        let old = cluster.leader(1).await?;
+        let old = cluster.leader(cluster.group()).await?;
         cluster.cuts().isolate(old);
         let passed = cluster.cuts().passed(old);
         let new = successor(&cluster, old).await?;
-        promise!(cluster.status(new, 1).await?.term > cluster.status(old, 1).await?.term, "the term is old");
+        let term = async |node| cluster.status(node, cluster.group()).await.map(|status| status.term);
+        promise!(term(new).await? > term(old).await?, "the term is old");
         write(&cluster, &format!("after {round}")).await?;
-        for _ in 0..3 {
-            let read = lease_read(&cluster, old).await?;
+        for read in try_join_all((0..3).map(|_| lease_read(&cluster, old))).await? {
             promise!(read.is_none(), "n{old} is isolated, but answered a lease read with {read:?}");
         }
         workload.progress(300).await?;
@@ -87,7 +89,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_answers_nothing_old() -> Resul
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_cannot_send_is_replaced() -> Result<()> {
     let (cluster, workload) = start("leader-cannot-send").await?;
-    let old = cluster.leader(1).await?;
+    let old = cluster.leader(cluster.group()).await?;
     cluster.cuts().block_from(old);
     successor(&cluster, old).await?;
     write(&cluster, "after").await?;
@@ -115,7 +117,7 @@ async fn a_leader_whose_large_packets_are_dropped_is_replaced() -> Result<()> {
 /// Writes succeed again while the cut lasts, and none that was acknowledged is lost.
 async fn replaces_leader(name: &str, cut: impl Fn(u64) -> Cut) -> Result<()> {
     let (cluster, workload) = start(name).await?;
-    let (old, began) = (cluster.leader(1).await?, Instant::now());
+    let (old, began) = (cluster.leader(cluster.group()).await?, Instant::now());
     cluster.cuts().add(cut(old));
     let value = "v".repeat(100_000);
     write(&cluster, &value).await?;
@@ -123,7 +125,7 @@ async fn replaces_leader(name: &str, cut: impl Fn(u64) -> Cut) -> Result<()> {
     successor(&cluster, old).await?;
     workload.progress(300).await?;
     cluster.cuts().reconnect();
-    let read = cluster.client().group(1).with_timeout(PATIENCE).get(KEY).await?;
+    let read = cluster.store().with_timeout(PATIENCE).get(KEY).await?;
     promise!(read.and_then(|node| node.value).is_some_and(|read| read == value), "the write is lost");
     verify(cluster, workload).await
 }
@@ -133,7 +135,7 @@ async fn replaces_leader(name: &str, cut: impl Fn(u64) -> Cut) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_cannot_receive_acknowledges_nothing_and_recovers() -> Result<()> {
     let (cluster, workload) = start("leader-cannot-receive").await?;
-    let old = cluster.leader(1).await?;
+    let old = cluster.leader(cluster.group()).await?;
     cluster.cuts().block_to(old);
     tokio::time::sleep(Duration::from_secs(5)).await;
     let read = lease_read(&cluster, old).await?;
@@ -146,23 +148,23 @@ async fn a_leader_that_cannot_receive_acknowledges_nothing_and_recovers() -> Res
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_reads_that_waited_at_a_paused_leader_are_not_stale() -> Result<()> {
     let mut cluster =
-        Cluster::start("pause-lease", "the test pauses leaders", ClusterOptions::new(3, 1)).await?;
+        Cluster::start("pause-lease", "the test pauses leaders", ClusterOptions::keyspace(3, 1)).await?;
     let options = WorkloadOptions::new(cluster.groups()).with_lease_reads();
     let workload = Workload::start(&cluster, options).await?;
     workload.progress(500).await?;
     for round in 0..2 {
         write(&cluster, &format!("before {round}")).await?;
-        let old = cluster.leader(1).await?;
+        let old = cluster.leader(cluster.group()).await?;
         let kv = cluster.kv(old).await?;
         cluster.node_mut(old).pause()?;
         successor(&cluster, old).await?;
         let value = format!("after {round}");
         write(&cluster, &value).await?;
-        let request = GetRequest { group_id: 1, key: KEY.into(), consistency: Consistency::Lease.into() };
+        let request = GetRequest { group_id: 0, key: KEY.into(), consistency: Consistency::Lease.into() };
         let reads: Vec<_> = (0..20)
             .map(|_| {
                 let (mut kv, request) = (kv.clone(), request.clone());
-                tokio::spawn(async move { kv.get(request).await })
+                tokio::spawn(async move { kv.get(in_keyspace(request)).await })
             })
             .collect();
         tokio::time::sleep(Duration::from_millis(200)).await;

@@ -7,7 +7,7 @@ use dtkv_e2e::workload::{Workload, WorkloadOptions};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_writes_survive_when_all_nodes_are_killed_at_once() -> Result<()> {
     let mut cluster =
-        Cluster::start("restart-all", "the test kills all nodes", ClusterOptions::new(3, 4)).await?;
+        Cluster::start("restart-all", "the test kills all nodes", ClusterOptions::keyspace(3, 4)).await?;
     let options = WorkloadOptions { clients: 4, ..WorkloadOptions::new(cluster.groups()) };
     let timeout = options.timeout;
     let workload = Workload::start(&cluster, options).await?;
@@ -38,7 +38,7 @@ async fn acknowledged_writes_survive_when_all_nodes_are_killed_at_once() -> Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_alone_keeps_what_it_acknowledged_over_kills() -> Result<()> {
     let mut cluster =
-        Cluster::start("restart-one", "the test kills its node", ClusterOptions::new(1, 2)).await?;
+        Cluster::start("restart-one", "the test kills its node", ClusterOptions::keyspace(1, 2)).await?;
     let options = WorkloadOptions { value_bytes: 4096, ..WorkloadOptions::new(cluster.groups()) };
     let workload = Workload::start(&cluster, options).await?;
     for _ in 0..4 {

@@ -18,9 +18,10 @@ async fn wait_for_status(address: &str, path: &str, status: u16) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_keyspace_keeps_its_applications_alive_within_a_reserve() -> Result<()> {
-    let cluster = Cluster::start("reserve", "it creates a catalog", ClusterOptions::new(1, 1)).await?;
-    cluster.client().admin().keyspace_create(&NewKeyspace::new("full").quota_bytes(10_000)).await?;
-    let store = cluster.client().keyspace("full");
+    let cluster = Cluster::share("reserve", 1).await?;
+    let name = cluster.keyspace_name();
+    cluster.client().admin().keyspace_create(&NewKeyspace::new(&name).quota_bytes(10_000)).await?;
+    let store = cluster.client().keyspace(&name);
     store.put("flag", "false").await?;
     store.put("large", vec![0; 900_000]).await?;
 
@@ -41,6 +42,8 @@ async fn a_full_keyspace_keeps_its_applications_alive_within_a_reserve() -> Resu
     register(0).await?;
     store.put("flag", "true").await?;
     store.lock("leader")?.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
+    // The full quota is a warning in the status, which other tests expect to be clean.
+    cluster.client().admin().keyspace_destroy(&name).await?;
     cluster.finish()
 }
 
@@ -125,10 +128,11 @@ async fn a_watch_goes_on_without_a_stopped_shard_and_takes_it_up_again() -> Resu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn owners_and_removals_keep_to_their_partitions() -> Result<()> {
-    let cluster = Cluster::start("partitions", "it creates a catalog", ClusterOptions::new(1, 1)).await?;
+    let cluster = Cluster::share("partitions", 1).await?;
+    let name = cluster.keyspace_name();
     let admin = cluster.client().admin();
-    admin.keyspace_create(&NewKeyspace::new("k").partition_depth(3).shards(2)).await?;
-    let store = cluster.client().keyspace("k");
+    admin.keyspace_create(&NewKeyspace::new(&name).partition_depth(3).shards(2)).await?;
+    let store = cluster.client().keyspace(&name);
     let index = store.put("a.b.c", "v").await?.index;
     for _ in 0..20 {
         ensure!(store.keep_alive().await?.count == 0);
@@ -137,21 +141,22 @@ async fn owners_and_removals_keep_to_their_partitions() -> Result<()> {
     ensure!(store.put("a.b.c", "v").await?.index < index + 10, "the heartbeats were written");
 
     let curl = Curl::new(&cluster, 1).await?;
+    let path = |rest: &str| format!("/v1/keyspaces/{name}/{rest}");
     for number in 1..20 {
         store.put_temp(format!("rust.a.{number}"), "v", HOUR).await?;
-        curl.expect("-d v", &format!("/v1/keyspaces/k/keys/http.a.{number}?ttl=1h&owner=me"), 201).await?;
+        curl.expect("-d v", &path(&format!("keys/http.a.{number}?ttl=1h&owner=me")), 201).await?;
     }
     ensure!(store.in_partition("rust.a.1.below").drop_owner().await?.count == 1);
     ensure!(store.keep_alive().await?.count == 18);
     curl.steps(&[
-        ("-X DELETE", "/v1/keyspaces/k/owners/me?partition=http.a.1", 200, r#""count":1}"#),
-        ("-X POST", "/v1/keyspaces/k/locks/http.b.1.lock?parents&owner=me&hold=1h", 200, ""),
-        ("-X DELETE", "/v1/keyspaces/k/keys/http?recursive&owner=me", 409, "removed: 18"),
-        ("-X DELETE", "/v1/keyspaces/k/locks/http.b.1.lock?owner=me", 200, ""),
-        ("-X DELETE", "/v1/keyspaces/k/keys/http?recursive", 200, ""),
-        ("-X DELETE", "/v1/keyspaces/k/keys/http?recursive", 404, ""),
-        ("", "/v1/keyspaces/k/keys/http?count", 200, "0"),
-        ("", "/v1/keyspaces/k/keys/rust.a?count", 200, "18"),
+        ("-X DELETE", &path("owners/me?partition=http.a.1"), 200, r#""count":1}"#),
+        ("-X POST", &path("locks/http.b.1.lock?parents&owner=me&hold=1h"), 200, ""),
+        ("-X DELETE", &path("keys/http?recursive&owner=me"), 409, "removed: 18"),
+        ("-X DELETE", &path("locks/http.b.1.lock?owner=me"), 200, ""),
+        ("-X DELETE", &path("keys/http?recursive"), 200, ""),
+        ("-X DELETE", &path("keys/http?recursive"), 404, ""),
+        ("", &path("keys/http?count"), 200, "0"),
+        ("", &path("keys/rust.a?count"), 200, "18"),
     ])
     .await?;
     cluster.finish()

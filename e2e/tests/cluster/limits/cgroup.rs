@@ -1,6 +1,6 @@
 //! Nodes in real cgroups with different limits, where the system kills a node that takes too much.
 
-use crate::cluster::plain_client;
+use crate::cluster::plain_client::{self, in_keyspace};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use dtkv_client::v1::PutRequest;
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-const GROUPS: u32 = 4;
+const SHARDS: u32 = 4;
 const VALUE_BYTES: usize = 256 << 10;
 /// The limit of n3.
 const SMALLEST_MIB: u64 = 160;
@@ -76,22 +76,19 @@ impl Drop for Cgroup {
     }
 }
 
-/// Writes new keys to all groups at once, until each is refused because this node is full. Returns their number.
+/// Writes new keys to the first [`SHARDS`] shards at once, until each is refused because this node is full.
+/// Returns their number.
 async fn fill(cluster: &Cluster, directory: &str, full: u64) -> Result<usize> {
     let (cause, value) = (format!("memory of n{full}"), Bytes::from(vec![b'v'; VALUE_BYTES]));
-    let fill_group = async |group_id| {
+    let fill_group = async |group| {
+        let target = cluster.target(group);
         let (mut kv, mut written) = (plain_client::kv(cluster, 1), 0);
         wait_until(&format!("a refusal for the {cause}"), WITHIN, async || {
             loop {
-                let key = format!("data.{directory}.{written}").into();
-                let put = PutRequest {
-                    group_id,
-                    key,
-                    value: value.clone(),
-                    create_parents: true,
-                    ..Default::default()
-                };
-                let result = kv.put(put).await;
+                let key = target.key(&format!("data.{directory}.{written}")).into();
+                let put =
+                    PutRequest { key, value: value.clone(), create_parents: true, ..Default::default() };
+                let result = kv.put(in_keyspace(put)).await;
                 if result.is_ok() {
                     written += 1;
                     continue;
@@ -102,7 +99,8 @@ async fn fill(cluster: &Cluster, directory: &str, full: u64) -> Result<usize> {
         })
         .await
     };
-    Ok(futures::future::try_join_all((1..=GROUPS).map(fill_group)).await?.into_iter().sum())
+    let groups = cluster.groups().into_iter().take(SHARDS as usize);
+    Ok(futures::future::try_join_all(groups.map(fill_group)).await?.into_iter().sum())
 }
 
 async fn lead_all(cluster: &Cluster, node: u64) -> Result<()> {
@@ -129,7 +127,7 @@ async fn caught_up(cluster: &Cluster) -> Result<usize> {
 async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Result<()> {
     let Some(cgroups) = Cgroup::create_all(3) else { return Ok(()) };
     let mut cluster =
-        Cluster::start("cgroup", "its nodes have little memory", ClusterOptions::new(3, GROUPS)).await?;
+        Cluster::start("cgroup", "its nodes have little memory", ClusterOptions::keyspace(3, SHARDS)).await?;
     cluster.kill_all()?;
     for ((node, limit_mib), cgroup) in [(1, 512), (2, 352), (3, SMALLEST_MIB)].into_iter().zip(&cgroups) {
         cgroup.start(&mut cluster, node, limit_mib).await?;
@@ -157,13 +155,13 @@ async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Re
     wait_until("n3 reports what does not fit", WITHIN, async || Ok(caught_up(&cluster).await? > 0)).await?;
 
     let recursive = dtkv_client::RemoveOptions { recursive: true, ..Default::default() };
-    for group in 1..=GROUPS {
-        cluster.client().group(group).remove_with("data", recursive).await?;
+    for group in cluster.groups() {
+        cluster.store().remove_with(cluster.target(group).key("data"), recursive).await?;
     }
     wait_until("n3 has loaded all replicas", WITHIN, async || Ok(caught_up(&cluster).await? == 0)).await?;
-    for group in 1..=GROUPS {
-        wait_until("growth", WITHIN, async || Ok(cluster.client().group(group).put("new", "v").await))
-            .await?;
+    for group in cluster.groups() {
+        let key = cluster.target(group).key("new");
+        wait_until("growth", WITHIN, async || Ok(cluster.store().put(&key, "v").await)).await?;
         cluster.same_digest(group, &[1, 2, 3]).await?;
     }
     cluster.finish()
@@ -172,7 +170,7 @@ async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Re
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_leader_sends_snapshots_of_many_groups_with_large_values() -> Result<()> {
     let Some(cgroups) = Cgroup::create_all(1) else { return Ok(()) };
-    let options = ClusterOptions::new(3, 24).with("raft.log_bytes_max", "\"1MiB\"");
+    let options = ClusterOptions::keyspace(3, 24).with("raft.log_bytes_max", "\"1MiB\"");
     let mut cluster = Cluster::start("full-leader", "a node has little memory", options).await?;
     cluster.node_mut(2).kill()?;
     cgroups[0].start(&mut cluster, 2, 320).await?;
@@ -180,14 +178,17 @@ async fn a_full_leader_sends_snapshots_of_many_groups_with_large_values() -> Res
     cluster.node_mut(3).kill()?;
     // Half of it in one group, so that one snapshot is long as well.
     let value = Bytes::from(vec![b'v'; 1_000_000]);
-    for (key, id) in [cluster.groups().repeat(3), vec![1; 72]].concat().into_iter().enumerate() {
-        let group = cluster.client().group(id);
-        wait_until("a put", WITHIN, async || Ok(group.put(key.to_string(), value.clone()).await)).await?;
+    for (number, group) in
+        [cluster.groups().repeat(3), vec![cluster.group(); 72]].concat().into_iter().enumerate()
+    {
+        let key = cluster.target(group).key(&number.to_string());
+        wait_until("a put", WITHIN, async || Ok(cluster.store().put(&key, value.clone()).await)).await?;
     }
     lead_all(&cluster, 2).await?;
     fill(&cluster, "rest", 2).await?;
-    for group in cluster.groups() {
-        let first = cluster.client().group(group).get((group - 1).to_string()).await?.context("a key")?;
+    for (number, group) in cluster.groups().into_iter().enumerate() {
+        let key = cluster.target(group).key(&number.to_string());
+        let first = cluster.store().get(key).await?.context("a key")?;
         let is_purged = async || Ok(cluster.status(2, group).await?.purged_index >= first.create_index);
         wait_until("a purged log", WITHIN, is_purged).await?;
     }
@@ -206,7 +207,7 @@ async fn a_full_leader_sends_snapshots_of_many_groups_with_large_values() -> Res
 async fn hundreds_of_clients_with_large_values_do_not_kill_a_node() -> Result<()> {
     let Some(cgroups) = Cgroup::create_all(1) else { return Ok(()) };
     let mut cluster =
-        Cluster::start("crowd", "its node has little memory", ClusterOptions::new(1, 1)).await?;
+        Cluster::start("crowd", "its node has little memory", ClusterOptions::keyspace(1, 1)).await?;
     cluster.kill_all()?;
     cgroups[0].start(&mut cluster, 1, 192).await?;
     cluster.wait_ready().await?;
@@ -214,12 +215,12 @@ async fn hundreds_of_clients_with_large_values_do_not_kill_a_node() -> Result<()
     let put_and_get = async |_| {
         let client =
             dtkv_client::Client::builder().connect_timeout(WITHIN).connect([address.clone()]).await?;
-        let group = client.group(1);
+        let group = cluster.store_of(&client);
         wait_until("a put", WITHIN, async || Ok(group.put("key", value.clone()).await)).await?;
         wait_until("a get", WITHIN, async || Ok(group.get("key").await)).await?;
         anyhow::Ok(client)
     };
     let _connected = futures::future::try_join_all((0..200).map(put_and_get)).await?;
-    wait_until("growth", WITHIN, async || Ok(cluster.client().group(1).put("new", "v").await)).await?;
+    wait_until("growth", WITHIN, async || Ok(cluster.store().put("new", "v").await)).await?;
     cluster.finish()
 }

@@ -1,5 +1,6 @@
 //! A node whose memory is nearly full refuses growth instead of being killed, and recovers when keys are removed.
 
+use crate::cluster::plain_client::in_keyspace;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use dtkv_client::v1::failure::Reason;
@@ -9,18 +10,19 @@ use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use prost::Message;
 use std::time::Duration;
 use tokio::time::sleep;
+use tonic::Request;
 
 const LIMIT_BYTES: usize = 256 << 20;
 const VALUE_BYTES: usize = 512 << 10;
 const RECOVERY: Duration = Duration::from_secs(60);
 
-fn put(number: usize, value: &Bytes) -> PutRequest {
-    PutRequest { group_id: 1, key: format!("key{number}").into(), value: value.clone(), ..Default::default() }
+fn put(number: usize, value: &Bytes) -> Request<PutRequest> {
+    in_keyspace(PutRequest { key: format!("key{number}").into(), value: value.clone(), ..Default::default() })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_full_memory_refuses_growth_until_keys_are_removed() -> Result<()> {
-    let options = ClusterOptions::new(1, 1).with("node.memory_bytes", LIMIT_BYTES);
+    let options = ClusterOptions::keyspace(1, 1).with("node.memory_bytes", LIMIT_BYTES);
     let cluster = Cluster::start("memory", "it has little memory", options).await?;
     let mut kv = cluster.kv(1).await?;
     let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
@@ -53,7 +55,7 @@ async fn a_node_with_full_memory_refuses_growth_until_keys_are_removed() -> Resu
     let identity = cluster.admin(1).identity().await?;
     ensure!(identity.memory_limit_bytes == LIMIT_BYTES as u64, "{identity:?}");
 
-    let group = cluster.client().group(1);
+    let group = cluster.store();
     ensure!(group.get("key0").await?.is_some(), "reads continue");
     for number in 0..written {
         group.remove(format!("key{number}")).await?;

@@ -1,4 +1,5 @@
-//! A node with more idle connections than its limit of open files: the engine can still open files.
+//! A node with more idle connections than its limit of open files: the engine can still open files. The test uses a
+//! numbered group.
 
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};

@@ -1,5 +1,6 @@
 //! Requests beyond a node's limits are rejected early, with a time to wait, and do not increase its memory.
 
+use crate::cluster::plain_client::in_keyspace;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use dtkv_client::v1::failure::Reason;
@@ -18,7 +19,7 @@ const ROUNDS: usize = 4;
 const GROWTH_BYTES_MAX: u64 = 400 << 20;
 
 fn options() -> ClusterOptions {
-    ClusterOptions::new(3, 1)
+    ClusterOptions::keyspace(3, 1)
         .with("limits.inflight_bytes_max", "\"8MiB\"")
         .with("engine.queue_bytes_max", "\"8MiB\"")
         .with("raft.log_bytes_max", "\"8MiB\"")
@@ -28,7 +29,7 @@ fn options() -> ClusterOptions {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_is_rejected_early_and_acknowledged_writes_exist() -> Result<()> {
     let cluster = Cluster::start("overload", "it has low memory limits", options()).await?;
-    let leader = cluster.leader(1).await?;
+    let leader = cluster.leader(cluster.group()).await?;
     let before = cluster.node(leader).resident_bytes()?;
     let kv = cluster.kv(leader).await?;
     let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
@@ -38,13 +39,8 @@ async fn a_flood_is_rejected_early_and_acknowledged_writes_exist() -> Result<()>
             .map(|n| {
                 // Reuse a few keys, so that the stored data stays small.
                 let (mut kv, key) = (kv.clone(), format!("k{}", n % 16));
-                let put = PutRequest {
-                    group_id: 1,
-                    key: key.clone().into(),
-                    value: value.clone(),
-                    ..Default::default()
-                };
-                async move { (key, kv.put(put).await) }
+                let put = PutRequest { key: key.clone().into(), value: value.clone(), ..Default::default() };
+                async move { (key, kv.put(in_keyspace(put)).await) }
             })
             .collect();
         while let Some((key, answer)) = calls.next().await {
@@ -71,20 +67,17 @@ async fn a_flood_is_rejected_early_and_acknowledged_writes_exist() -> Result<()>
     ensure!(highest < before + GROWTH_BYTES_MAX, "the node grew by {} MiB", (highest - before) >> 20);
     ensure!(cluster.metric(leader, "dtkv_").await.is_ok());
     for key in acknowledged.keys() {
-        promise!(
-            cluster.client().group(1).get(key).await?.is_some(),
-            "{key} was acknowledged and is missing"
-        );
+        promise!(cluster.store().get(key).await?.is_some(), "{key} was acknowledged and is missing");
     }
-    cluster.client().group(1).put("after", "the flood").await?;
-    cluster.same_digest(1, &cluster.node_ids()).await?;
+    cluster.store().put("after", "the flood").await?;
+    cluster.same_digest(cluster.group(), &cluster.node_ids()).await?;
     cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_client_library_waits_its_turn_and_gets_everything_through() -> Result<()> {
     let cluster = Cluster::start("overload-client", "it has low memory limits", options()).await?;
-    let group = cluster.client().group(1).with_timeout(std::time::Duration::from_secs(30));
+    let group = cluster.store().with_timeout(std::time::Duration::from_secs(30));
     let value = vec![b'v'; VALUE_BYTES];
     let puts = (0..AT_ONCE).map(|n| {
         let (group, value) = (&group, &value);

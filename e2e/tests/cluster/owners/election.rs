@@ -19,7 +19,7 @@ impl Candidate {
     async fn start(cluster: &Cluster) -> Result<Candidate> {
         let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
         let events = Arc::new(Mutex::new(Vec::new()));
-        let election = AutoRenewalLock::start(client.group(1).lock("leader")?, TTL, {
+        let election = AutoRenewalLock::start(cluster.store_of(&client).lock("leader")?, TTL, {
             let events = events.clone();
             move |event| events.lock().unwrap_or_else(PoisonError::into_inner).push(event)
         })?;
@@ -59,7 +59,8 @@ async fn watch_over(locks: [Lock; 2]) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn there_is_never_more_than_one_leader_and_soon_another_one() -> Result<()> {
     let mut cluster =
-        Cluster::start("election", "the test makes leaders fail", ClusterOptions::new(3, 1)).await?;
+        Cluster::start("election", "the test makes leaders fail", ClusterOptions::keyspace(3, 1)).await?;
+    let group = cluster.group();
     let mut tokens = Vec::new();
     let faults = [LeaderFault::Kill, LeaderFault::Transfer];
     for fault in faults {
@@ -73,7 +74,7 @@ async fn there_is_never_more_than_one_leader_and_soon_another_one() -> Result<()
             .await
         };
         leads().await?;
-        let node = fault.begin(&mut cluster, 1).await?;
+        let node = fault.begin(&mut cluster, group).await?;
         // The elected candidate retires while a node is down, and the other one takes over.
         let first = leads().await?;
         tokens.extend(candidates.remove(first).stop().await?);

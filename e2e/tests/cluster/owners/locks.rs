@@ -25,7 +25,7 @@ const LONG: Duration = Duration::from_secs(300);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_under_a_lock_are_never_lost_when_leaders_fail_and_holders_stall() -> Result<()> {
     let mut cluster =
-        Cluster::start("locks", "the test makes leaders fail", ClusterOptions::new(3, 1)).await?;
+        Cluster::start("locks", "the test makes leaders fail", ClusterOptions::keyspace(3, 1)).await?;
     let setup = group_of(&cluster).await?;
     setup.mkdir("locks").await?;
     setup.put(NUMBER, "0").await?;
@@ -34,9 +34,10 @@ async fn writes_under_a_lock_are_never_lost_when_leaders_fail_and_holders_stall(
     for _ in 0..CONTENDERS {
         contenders.spawn(contend(group_of(&cluster).await?, stop.clone(), granted.clone()));
     }
+    let shard = cluster.group();
     for fault in LeaderFault::ALL {
         more(&granted, 20).await?;
-        let leader = fault.begin(&mut cluster, 1).await?;
+        let leader = fault.begin(&mut cluster, shard).await?;
         more(&granted, 20).await?;
         fault.end(&mut cluster, leader).await?;
     }
@@ -54,6 +55,7 @@ async fn writes_under_a_lock_are_never_lost_when_leaders_fail_and_holders_stall(
     cluster.finish()
 }
 
+/// This test uses a numbered group.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_is_served_in_order_while_its_leaders_fail() -> Result<()> {
     let mut cluster =
@@ -112,7 +114,7 @@ async fn queue_up(
 
 async fn group_of(cluster: &Cluster) -> Result<Group> {
     let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
-    Ok(client.group(1))
+    Ok(cluster.store_of(&client))
 }
 
 /// Waits for the lock and releases it immediately.

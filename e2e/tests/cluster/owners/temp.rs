@@ -18,14 +18,15 @@ const KEPT_TTL: Duration = Duration::from_secs(8);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn temporary_nodes_expire_after_their_ttl_and_never_before() -> Result<()> {
     let mut cluster =
-        Cluster::start("temp", "the test makes leaders fail", ClusterOptions::new(3, 1)).await?;
-    let setup = cluster.client().group(1).with_timeout(PATIENCE);
+        Cluster::start("temp", "the test makes leaders fail", ClusterOptions::keyspace(3, 1)).await?;
+    let setup = cluster.store().with_timeout(PATIENCE);
     setup.mkdir("temp").await?;
     let alive = group_of(&cluster).await?;
     alive.put_temp("temp.alive", "value", KEPT_TTL).await?;
     let renewals = alive.keep_alive_every(Duration::from_millis(200), KEPT_TTL)?;
     let started = Instant::now();
     let mut ended = Vec::new();
+    let group = cluster.group();
     for fault in LeaderFault::ALL {
         let mortal = group_of(&cluster).await?;
         let key = format!("temp.{fault:?}");
@@ -45,7 +46,7 @@ async fn temporary_nodes_expire_after_their_ttl_and_never_before() -> Result<()>
         }
         ended.push(watch_expiry(setup.clone(), key.clone(), sent));
         ended.push(watch_expiry(setup.clone(), format!("{key}_dir"), began));
-        let leader = fault.begin(&mut cluster, 1).await?;
+        let leader = fault.begin(&mut cluster, group).await?;
         fault.end(&mut cluster, leader).await?;
     }
     for end in ended {
@@ -60,7 +61,7 @@ async fn temporary_nodes_expire_after_their_ttl_and_never_before() -> Result<()>
     let status = renewals.status();
     ensure!(is_kept || status.is_lost, "the renewed node expired, but the status is {status:?}");
     println!("{:?}; the renewed node still exists: {is_kept}", LeaderFault::ALL);
-    cluster.same_digest(1, &cluster.node_ids()).await?;
+    cluster.same_digest(cluster.group(), &cluster.node_ids()).await?;
     cluster.finish()
 }
 
@@ -75,7 +76,8 @@ async fn jumps_of_wall_clocks_do_not_change_when_temporary_nodes_expire() -> Res
         writeln!(std::io::stderr(), "skipped: wall clocks that jump: libfaketime is not installed")?;
         return Ok(());
     };
-    let options = ClusterOptions { wall_clocks: Some(library), ..ClusterOptions::new(3, 1).in_plaintext() };
+    let options =
+        ClusterOptions { wall_clocks: Some(library), ..ClusterOptions::keyspace(3, 1).in_plaintext() };
     let cluster = Cluster::start("wall-clock", "the test changes the wall clocks of nodes", options).await?;
     let group = group_of(&cluster).await?;
     let lock = group_of(&cluster).await?.lock("lock")?;
@@ -92,7 +94,7 @@ async fn jumps_of_wall_clocks_do_not_change_when_temporary_nodes_expire() -> Res
             cluster.node(id).wall_clock.as_ref().context("the clock can be changed")?.set(offset)?;
         }
         // The new leader has another wall clock.
-        cluster.client().admin().transfer_leader(1, None).await?;
+        cluster.client().admin().transfer_leader(cluster.group(), None).await?;
         let node = group.get("lock").await?;
         ensure!(node.is_some() || asked.elapsed() >= TTL, "{token:?} was lost after {:?}", asked.elapsed());
         lock.released().await;
@@ -101,13 +103,13 @@ async fn jumps_of_wall_clocks_do_not_change_when_temporary_nodes_expire() -> Res
         end.await??;
     }
     println!("{} temporary nodes expired correctly while wall clocks jumped", JUMPS.len());
-    cluster.same_digest(1, &cluster.node_ids()).await?;
+    cluster.same_digest(cluster.group(), &cluster.node_ids()).await?;
     cluster.finish()
 }
 
 async fn group_of(cluster: &Cluster) -> Result<Group> {
     let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
-    Ok(client.group(1))
+    Ok(cluster.store_of(&client))
 }
 
 /// Reads a node until it has expired. A directory must lose all its children at once.

@@ -22,7 +22,7 @@ const FIRST: &str = "watch.k0_0";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watches_lose_double_and_reorder_nothing_when_leaders_fail_and_a_follower_dies() -> Result<()> {
     let mut cluster =
-        Cluster::start("watch", "the test makes leaders fail", ClusterOptions::new(3, 1)).await?;
+        Cluster::start("watch", "the test makes leaders fail", ClusterOptions::keyspace(3, 1)).await?;
     let setup = group_of(&cluster).await?;
     let from = setup.mkdir("watch").await?.index + 1;
     let mut events = JoinSet::new();
@@ -37,15 +37,16 @@ async fn watches_lose_double_and_reorder_nothing_when_leaders_fail_and_a_followe
     for writer in 0..WRITERS {
         writers.spawn(write(group_of(&cluster).await?, writer, stop.clone(), written.clone()));
     }
+    let group = cluster.group();
     for fault in LeaderFault::ALL {
         more(&written, 200).await?;
-        let leader = fault.begin(&mut cluster, 1).await?;
+        let leader = fault.begin(&mut cluster, group).await?;
         more(&written, 200).await?;
         fault.end(&mut cluster, leader).await?;
     }
     more(&written, 200).await?;
     // Clients prefer followers, so most watches are there.
-    let follower = cluster.follower(1).await?;
+    let follower = cluster.follower(group).await?;
     cluster.node_mut(follower).kill()?;
     more(&written, 200).await?;
     cluster.restart(follower).await?;
@@ -74,7 +75,7 @@ async fn watches_lose_double_and_reorder_nothing_when_leaders_fail_and_a_followe
 
 async fn group_of(cluster: &Cluster) -> Result<Group> {
     let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
-    Ok(client.group(1))
+    Ok(cluster.store_of(&client))
 }
 
 async fn more(written: &AtomicU64, more: u64) -> Result<()> {

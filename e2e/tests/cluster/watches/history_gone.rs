@@ -16,7 +16,7 @@ const UNTAKEN: usize = 3_000;
 const VALUE_BYTES: usize = 1_000;
 
 async fn cluster(name: &str) -> Result<Cluster> {
-    let options = ClusterOptions::new(3, 1)
+    let options = ClusterOptions::keyspace(3, 1)
         .with("watch.history_group_bytes_max", HISTORY)
         .with("watch.progress_interval_ms", 500);
     Cluster::start(name, "it keeps a short history", options).await
@@ -34,14 +34,14 @@ async fn compacted(cluster: &Cluster) -> Result<f64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watchers_whose_node_was_paused_for_too_long_learn_that_events_are_missing() -> Result<()> {
     let mut cluster = cluster("watch-history-node").await?;
-    let group = cluster.client().group(1);
+    let group = cluster.store();
     let from = group.mkdir("w").await?.index + 1;
-    let watching = cluster.new_client().await?.group(1);
+    let watching = cluster.store_of(&cluster.new_client().await?);
     let mut events = watching.watch_events("w").from(from).start();
     events.begun().await?;
     let states = tokio::spawn(all_states(watching.watch("w.k0")));
     let events = tokio::spawn(all_events(events, from));
-    let writer = Writer::start(cluster.new_client().await?.group(1), "w", 5);
+    let writer = Writer::start(cluster.store_of(&cluster.new_client().await?), "w", 5);
     writer.progress(50).await?;
     let server = serving(&cluster).await?;
     cluster.node_mut(server).pause()?;
@@ -64,9 +64,9 @@ async fn watchers_whose_node_was_paused_for_too_long_learn_that_events_are_missi
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watchers_that_read_nothing_for_too_long_learn_that_events_are_missing() -> Result<()> {
     let cluster = cluster("watch-history-watcher").await?;
-    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let group = cluster.store().with_timeout(PATIENCE);
     let from = group.mkdir("w").await?.index + 1;
-    let watching = cluster.new_client().await?.group(1);
+    let watching = cluster.store_of(&cluster.new_client().await?);
     let mut events = watching.watch_events("w").from(from).start();
     events.begun().await?;
     let mut states = watching.watch("w.k0");

@@ -25,7 +25,8 @@ pub struct Writer {
 
 impl Writer {
     /// Writes to the keys `DIRECTORY.k0`, `DIRECTORY.k1` and so on.
-    pub fn start(group: Group, directory: &'static str, keys: usize) -> Writer {
+    pub fn start(group: Group, directory: &str, keys: usize) -> Writer {
+        let directory = directory.to_owned();
         let (is_over, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let group = group.with_timeout(PATIENCE);
         let (over, count) = (is_over.clone(), acknowledged.clone());

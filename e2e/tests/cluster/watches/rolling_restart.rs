@@ -2,21 +2,28 @@
 
 use super::recording::{Writer, all_events, end};
 use anyhow::{Result, ensure};
+use dtkv_client::{Group, StateWatch};
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use tokio::time::{self, Instant, timeout};
 
-const GROUPS: u32 = 12;
-/// Watches of the client that watches all groups, in each of them.
+const SHARDS: u32 = 12;
+/// Watches of the client that watches all shards, in each of them.
 const WATCHES: usize = 20;
 /// Clients with one watch.
 const CLIENTS: usize = 24;
-/// Clients avoid a node for 45 s after its failure, look for a better one every 10 to 20 s, and then move gradually. So the
-/// test waits for about a minute.
+/// Clients avoid a node for 45 s after its failure, look for a better one every 10 to 20 s, and then move gradually. The
+/// limit is on their clock, which the test advances.
 const RETURN_MAX: Duration = Duration::from_secs(180);
-/// On a busy machine, a few watches begin on another node than the one to which they return.
-const STRAYS_MAX: usize = 3;
+/// Well below the second after which a client leaves a node that has not confirmed a new watch.
+const CLOCK_STEP: Duration = Duration::from_millis(200);
+/// The nodes' clocks are not advanced, so at the default interval the clients would take them for silent.
+const PROGRESS_INTERVAL_MS: u64 = 60_000;
 
+/// The number of watches on each node.
 async fn watches(cluster: &Cluster) -> Result<Vec<usize>> {
     let mut counts = Vec::new();
     for node in cluster.node_ids() {
@@ -25,8 +32,12 @@ async fn watches(cluster: &Cluster) -> Result<Vec<usize>> {
     Ok(counts)
 }
 
-fn are_alike(counts: &[usize], others: &[usize]) -> bool {
-    counts.iter().zip(others).all(|(count, other)| count.abs_diff(*other) <= STRAYS_MAX)
+async fn wait_for_total(cluster: &Cluster, total: usize) -> Result<Vec<usize>> {
+    wait_until(&format!("{total} watches"), PATIENCE, async || {
+        let counts = watches(cluster).await?;
+        Ok(if counts.iter().sum::<usize>() == total { Ok(counts) } else { Err(counts) })
+    })
+    .await
 }
 
 /// A watch avoids a replica that is not ready, and would then begin on another node than the one to which it returns.
@@ -41,47 +52,108 @@ async fn wait_for_replicas(cluster: &Cluster, group: u32, index: u64) -> Result<
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Lets a new client begin `count` watches on the nodes that it prefers, and adds them to `counts`.
+///
+/// A client leaves a node that takes a second to confirm a watch, as happens on a busy machine. Its watches then begin on
+/// another node than the one to which they return. Such a client has opened a stream to a node that has none of its
+/// watches, and is replaced.
+async fn begin_on_preferred_nodes<T>(
+    cluster: &Cluster,
+    counts: &mut Vec<usize>,
+    count: usize,
+    begin: impl AsyncFn(Group) -> Result<T>,
+) -> Result<T> {
+    let total: usize = counts.iter().sum();
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let streams = Arc::new(AtomicUsize::new(0));
+        let opened = streams.clone();
+        let builder = cluster.builder().interceptor(move |path, _| {
+            opened.fetch_add(usize::from(path == "/dtkv.v1.Kv/Watch"), Ordering::Relaxed);
+        });
+        let store = cluster.store_of(&builder.connect(cluster.endpoints()).await?);
+        let begun = timeout(PATIENCE, begin(store)).await??;
+        let now = wait_for_total(cluster, total + count).await?;
+        let nodes = now.iter().zip(counts.iter()).filter(|(now, before)| now > before).count();
+        let streams = streams.load(Ordering::Relaxed);
+        if streams == nodes {
+            *counts = now;
+            return Ok(begun);
+        }
+        println!("a client has opened {streams} streams, and has watches on {nodes} nodes");
+        ensure!(Instant::now() < deadline, "no client stays on the nodes that it prefers");
+        drop(begun);
+        *counts = wait_for_total(cluster, total).await?;
+    }
+}
+
+async fn watch_all_shards(cluster: &Cluster, store: Group) -> Result<Vec<StateWatch>> {
+    let mut watches = Vec::new();
+    for target in cluster.groups().into_iter().map(|group| cluster.target(group)) {
+        watches.extend((0..WATCHES).map(|key| store.watch(target.key(&format!("w.other{key}")))));
+    }
+    for watch in &mut watches {
+        watch.next().await?;
+    }
+    Ok(watches)
+}
+
+/// Advances the clock of the clients until the nodes have these numbers of watches. Every node answers the test between two
+/// steps, so the clock slows down with the machine.
+async fn advance_until(cluster: &Cluster, wanted: &[usize]) -> Result<()> {
+    let deadline = Instant::now() + RETURN_MAX;
+    loop {
+        let counts = watches(cluster).await?;
+        if counts == wanted {
+            return Ok(());
+        }
+        ensure!(Instant::now() < deadline, "the nodes have {counts:?} watches, and had {wanted:?}");
+        // The sockets are real, so the clock must run while the clients wait for them.
+        time::pause();
+        time::advance(CLOCK_STEP).await;
+        time::resume();
+        time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Tokio can advance the clock only of a runtime with one thread.
+#[tokio::test]
 async fn watches_return_after_a_rolling_restart_without_a_lost_or_repeated_event() -> Result<()> {
-    let mut cluster =
-        Cluster::start("watch-return", "the test restarts every node", ClusterOptions::new(3, GROUPS))
-            .await?;
-    let one = cluster.new_client().await?;
-    let mut many = Vec::new();
+    let options =
+        ClusterOptions::keyspace(3, SHARDS).with("watch.progress_interval_ms", PROGRESS_INTERVAL_MS);
+    let mut cluster = Cluster::start("watch-return", "the test restarts every node", options).await?;
     for group in cluster.groups() {
-        let made = cluster.client().group(group).mkdir("w").await?;
+        let made = cluster.store().mkdir(cluster.target(group).key("w")).await?;
         wait_for_replicas(&cluster, group, made.index).await?;
-        many.extend((0..WATCHES).map(|key| one.group(group).watch(format!("w.other{key}"))));
     }
-    let mut seen = Vec::new();
+    let directory = cluster.target(cluster.group()).key("w");
+    let mut before = watches(&cluster).await?;
+    let begin = async |store| watch_all_shards(&cluster, store).await;
+    let many = begin_on_preferred_nodes(&cluster, &mut before, SHARDS as usize * WATCHES, begin).await?;
+    let mut watchers = Vec::new();
     for _ in 0..CLIENTS {
-        let mut events = cluster.new_client().await?.group(1).watch_events("w").start();
-        let from = events.begun().await?;
-        seen.push(tokio::spawn(all_events(events, from)));
+        let begin = async |store: Group| {
+            let mut events = store.watch_events(&directory).start();
+            let from = events.begun().await?;
+            Ok((events, from))
+        };
+        watchers.push(begin_on_preferred_nodes(&cluster, &mut before, 1, begin).await?);
     }
-    let total = GROUPS as usize * WATCHES + CLIENTS;
-    let before = wait_until("all watches to be registered", PATIENCE, async || {
-        let counts = watches(&cluster).await?;
-        Ok(if counts.iter().sum::<usize>() == total { Ok(counts) } else { Err(counts) })
-    })
-    .await?;
-    let writer = Writer::start(cluster.client().group(1), "w", 5);
+    let writer = Writer::start(cluster.store(), &directory, 5);
+    let seen: Vec<_> =
+        watchers.into_iter().map(|(events, from)| tokio::spawn(all_events(events, from))).collect();
     for node in cluster.node_ids() {
         cluster.node_mut(node).terminate(Duration::from_secs(15)).await?;
         writer.progress(50).await?;
         cluster.restart(node).await?;
         cluster.wait_ready().await?;
     }
-    let after = watches(&cluster).await?;
-    ensure!(!are_alike(&after, &before), "the restart moved nothing");
-    wait_until("all watches to return", RETURN_MAX, async || {
-        let counts = watches(&cluster).await?;
-        Ok(if are_alike(&counts, &before) { Ok(()) } else { Err((before.clone(), counts)) })
-    })
-    .await?;
+    let after = wait_for_total(&cluster, before.iter().sum()).await?;
+    ensure!(after != before, "the restart moved nothing");
+    advance_until(&cluster, &before).await?;
     writer.progress(50).await?;
     let mut log = writer.stop().await?;
-    let below = end(&cluster.client().group(1), "w.k0", &mut log).await?;
+    let below = end(&cluster.store(), &format!("{directory}.k0"), &mut log).await?;
     for events in seen {
         let seen = events.await??;
         seen.verify(&log, below)?;
