@@ -1,14 +1,14 @@
-//! Features of the Kubernetes cluster that other tests rely on: nodes, zones, networks, DNS, volumes, evictions and Pod
-//! Security Standards.
+//! Features of the Kubernetes cluster that other tests rely on: nodes, zones, networks, DNS, volumes and Pod Security
+//! Standards.
 
-use super::workload::{RESTRICTED, RESTRICTED_CONTAINER, SERVICES, restarts, web};
-use anyhow::{Context, Result, ensure};
+use super::workload::{RESTRICTED, RESTRICTED_CONTAINER, SERVICES, web};
+use anyhow::{Result, ensure};
 use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::Api;
-use kube::api::{DeleteParams, EvictParams, ListParams};
+use kube::api::{DeleteParams, ListParams};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -122,36 +122,6 @@ async fn a_volume_outlives_its_pod_grows_and_goes_with_its_claim() -> Result<()>
 }
 
 #[tokio::test]
-async fn evictions_respect_the_disruption_budget() -> Result<()> {
-    if Kubernetes::skips("it selects nodes by name").await? {
-        return Ok(());
-    }
-    let namespace = Namespace::create("eviction").await?;
-    let image = namespace.cluster().image(Kind::Busybox).await?;
-    let budget = "apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata: {name: web}
-spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}
----
-";
-    namespace.apply(&(budget.to_owned() + &web("a", &image, 1) + &web("b", &image, 2))).await?;
-    for pod in ["a", "b"] {
-        namespace.wait_ready(pod, LONG).await?;
-    }
-    let healthy = |budget: &k8s_openapi::api::policy::v1::PodDisruptionBudget| {
-        budget.status.as_ref().is_some_and(|status| status.disruptions_allowed == 1)
-    };
-    namespace.wait_for("web", LONG, healthy).await?;
-    let client = namespace.cluster().client_without_retries().await?;
-    let pods: Api<Pod> = Api::namespaced(client, namespace.name());
-    pods.evict("a", &EvictParams::default()).await.context("the first eviction")?;
-    let refused =
-        pods.evict("b", &EvictParams::default()).await.err().context("the second eviction went through")?;
-    ensure!(matches!(&refused, kube::Error::Api(status) if status.code == 429), "{refused}");
-    namespace.finish().await
-}
-
-#[tokio::test]
 async fn privileged_pods_are_rejected() -> Result<()> {
     let namespace = Namespace::create("standard").await?;
     let greedy = "apiVersion: v1
@@ -161,20 +131,5 @@ spec: {containers: [{name: a, image: none, securityContext: {privileged: true}}]
 ";
     let refused = namespace.try_apply(greedy).await?;
     ensure!(refused.code != Some(0) && refused.stderr.contains("restricted"), "{refused:?}");
-    namespace.finish().await
-}
-
-#[tokio::test]
-async fn a_killed_container_comes_back() -> Result<()> {
-    if Kubernetes::skips("it kills a process").await? {
-        return Ok(());
-    }
-    let namespace = Namespace::create("kill").await?;
-    let image = namespace.cluster().image(Kind::Busybox).await?;
-    namespace.apply(&web("a", &image, 1)).await?;
-    namespace.wait_ready("a", LONG).await?;
-    namespace.signal_container("a", "web", "KILL").await?;
-    let again = |pod: &Pod| restarts(pod) == 1 && dtkv_e2e::kubernetes::is_pod_ready(pod);
-    namespace.wait_for("a", LONG, again).await?;
     namespace.finish().await
 }

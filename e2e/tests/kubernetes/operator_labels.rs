@@ -1,5 +1,8 @@
 //! Removed labels, and settings that running objects of earlier versions lack: the operator repairs the objects in
 //! place and replaces none of them.
+//!
+//! The operator's own tests check these decisions against a fake API server. Only a real one shows that a removed label
+//! triggers a reconcile, that a running pod accepts the patch, and what RBAC, server-side apply and field validation do.
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvClusterSpec, DtKvNode, names};
