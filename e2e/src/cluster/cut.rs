@@ -170,7 +170,7 @@ async fn accept(listener: TcpListener, proxied: Proxied, shared: Arc<Shared>) {
 
 async fn connect(near: TcpStream, proxied: Proxied, shared: Arc<Shared>) {
     let dialler = match proxied.port {
-        Port::Peer => near.peer_addr().ok().and_then(|peer| shared.owner(peer.port(), proxied.proxy_port)),
+        Port::Peer => find_dialler(&near, proxied.proxy_port, shared.clone()).await,
         Port::Client => Some(CLIENT),
     };
     // Without one, the connection is closed already, or not from a node of this cluster. Nodes retry.
@@ -187,6 +187,12 @@ async fn connect(near: TcpStream, proxied: Proxied, shared: Arc<Shared>) {
         () = forward(near_read, far_write, there, &shared) => {}
         () = forward(far_read, near_write, back, &shared) => {}
     }
+}
+
+/// Reading `/proc` is slow on a busy machine. On a thread of the runtime, it would delay the links that are not cut.
+async fn find_dialler(near: &TcpStream, proxy_port: u16, shared: Arc<Shared>) -> Option<u64> {
+    let port = near.peer_addr().ok()?.port();
+    tokio::task::spawn_blocking(move || shared.owner(port, proxy_port)).await.ok()?
 }
 
 /// Forwards bytes until one side closes. The close is an `empty` packet, which a cut delays like data.
