@@ -41,6 +41,13 @@ pub fn take(ops: &[u8], count: u32) -> Result<(Option<Scope>, &[u8]), Failure> {
         )
     };
     let scope = Scope::read(&op).ok_or_else(malformed)?;
+    // A session that drops an answer stores the next sequence as its lower limit, and this one has no next.
+    if scope.sequence == u64::MAX {
+        return Err(Failure::invalid(format!(
+            "the sequence must be below {}; start at 1, and add 1 for each write",
+            u64::MAX
+        )));
+    }
     if u32::from(scope.operations) != count {
         return Err(Failure::invalid(format!(
             "the scope covers {} operations and the frame says {count}",
@@ -95,4 +102,24 @@ pub fn of_session(session: &v1::Session) -> Result<([u8; 16], Option<Scope>), Fa
         .in_field("session.acknowledged_below"));
     }
     Ok((client_id, Some(Scope { client_id, sequence, acknowledged_below, operations: 1, is_retry })))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dtkv_contract::v1::failure::Reason;
+
+    fn frame(sequence: u64) -> Vec<u8> {
+        let mut ops = Vec::new();
+        Scope { client_id: [1; 16], sequence, acknowledged_below: 0, operations: 1, is_retry: false }
+            .pack(&mut ops);
+        Op::new(Kind::Put, b"key", b"value").pack(&mut ops);
+        ops
+    }
+
+    #[test]
+    fn the_sequence_that_a_session_could_not_deduplicate_is_refused() {
+        assert!(take(&frame(u64::MAX - 1), 1).is_ok());
+        assert_eq!(take(&frame(u64::MAX), 1).unwrap_err().reason, Reason::InvalidArgument);
+    }
 }
