@@ -3,6 +3,7 @@
 mod cgroup;
 pub mod clock;
 pub mod config;
+pub mod counter;
 pub mod disk_format;
 pub mod failure;
 pub mod ids;

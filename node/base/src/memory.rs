@@ -20,6 +20,7 @@ pub use limit::{is_small, is_tiny, memory_limit};
 pub use pages::{reclaim_buffers, release_pages};
 
 use crate::clock;
+use crate::counter::Subtract;
 use crate::planted::{self, Mistake};
 use parking_lot::Mutex;
 use prometheus::{IntGauge, Registry};
@@ -172,7 +173,7 @@ pub struct EntryRoom(Arc<MemoryWatch>, u64);
 
 impl Drop for EntryRoom {
     fn drop(&mut self) {
-        self.0.entries.fetch_sub(self.1, Relaxed);
+        self.0.entries.subtract(self.1, Relaxed);
     }
 }
 

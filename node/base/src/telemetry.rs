@@ -1,6 +1,7 @@
 //! Log output and the metrics registry.
 
 use crate::clock;
+use crate::counter::Subtract;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Encoder, IntGauge, Registry, TextEncoder};
@@ -142,7 +143,7 @@ impl MemoryShare {
 
 impl Drop for MemoryShare {
     fn drop(&mut self) {
-        NODES.fetch_sub(1, Ordering::Relaxed);
+        NODES.subtract(1, Ordering::Relaxed);
     }
 }
 

@@ -188,6 +188,13 @@ impl Journal {
         self.author = Bytes::new();
         self.later_authors.clear();
         let now_ms = self.latest().time_ms;
+        debug_assert!(self.held.is_none(), "a transaction must release its changes within its entry");
+        debug_assert!(
+            self.head.next_block >= self.first_new_block,
+            "block numbers must not go back: {} after {}",
+            self.head.next_block,
+            self.first_new_block
+        );
         let added = self.head.next_block.saturating_sub(self.first_new_block);
         for _ in 0..TRIMMED_AT_ONCE + added {
             let Some((&number, oldest)) = self.blocks.first_key_value() else { break };
@@ -264,6 +271,12 @@ impl Journal {
 
     fn append(&mut self, change: &Change<'_>) {
         let last = self.blocks.last_key_value().map(|(_, last)| last);
+        debug_assert!(
+            last.is_none_or(|last| last.last().index <= change.at.index),
+            "the journal must be in log order: {:?} follows {:?}",
+            change.at,
+            last.map(|last| last.last())
+        );
         if last.is_none_or(|last| self.is_closed(last, change.at)) {
             let next = Block::with_room_of(last.map(Arc::as_ref));
             self.bytes += next.bytes();

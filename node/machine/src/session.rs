@@ -222,6 +222,11 @@ impl Sessions {
         }
         let Some(client) = self.clients.get_mut(&scope.client_id) else { return Verdict::Expired };
         if client.used != at {
+            debug_assert!(
+                client.used.index <= at.index && client.used.clock_ms <= at.clock_ms,
+                "the uses of a session must not go back: {at:?} after {:?}",
+                client.used
+            );
             self.uses.remove(scope.client_id, client);
             if self.large.remove(&(client.used.index, scope.client_id)) {
                 self.large.insert((at.index, scope.client_id));
@@ -299,6 +304,7 @@ impl Sessions {
     /// Drops the sessions that exceed the limits, and returns them.
     pub(crate) fn make_room(&mut self) -> Vec<(ClientId, Displaced)> {
         let mut displaced = Vec::new();
+        debug_assert_eq!(self.uses.count(), self.clients.len(), "each session must have one last use");
         while self.clients.len() - self.uses.pinned() > self.bounds.clients || self.bytes > self.bounds.bytes
         {
             let Some((id, clock_ms)) = self.uses.oldest_unpinned() else { break };

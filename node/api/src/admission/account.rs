@@ -5,6 +5,7 @@
 //! closed only if memory is short and it has stopped reading.
 
 use crate::admission::{Access, RETRY_AFTER_MS};
+use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_base::planted::{self, Mistake};
@@ -271,7 +272,7 @@ pub(crate) struct Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        let before = self.account.held[self.direction as usize].fetch_sub(self.bytes, SeqCst);
+        let before = self.account.held[self.direction as usize].subtract(self.bytes, SeqCst);
         self.account.report(self.direction, before, before - self.bytes);
     }
 }

@@ -5,6 +5,7 @@
 
 use super::{Access, RETRY_AFTER_MS};
 use dtkv_contract::keyspace::numbers_of;
+use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
@@ -137,7 +138,9 @@ pub struct Hold {
 impl Hold {
     /// The bytes that all other requests and answers have in flight.
     pub fn of_others(&self) -> usize {
-        self.budget.used().saturating_sub(self.amount)
+        let used = self.budget.used();
+        debug_assert!(used >= self.amount, "the budget must include each hold: {used} < {}", self.amount);
+        used.saturating_sub(self.amount)
     }
 
     /// What its keyspace holds; None for a numbered group.
@@ -186,7 +189,7 @@ impl Hold {
         for sum in std::iter::once(&self.budget.used).chain(self.account.as_deref()) {
             match amount >= before {
                 true => sum.fetch_add(amount - before, Relaxed),
-                false => sum.fetch_sub(before - amount, Relaxed),
+                false => sum.subtract(before - amount, Relaxed),
             };
         }
     }

@@ -5,6 +5,7 @@
 //! filling disk stops the growth of its groups first, then takes no entries that grow the data, and at last no snapshots.
 
 use crate::{EngineMetrics, EngineOptions};
+use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::Mutex;
 use std::io;
@@ -147,7 +148,7 @@ impl SpaceWatch {
         self.copied.fetch_add(bytes, Ordering::Relaxed);
         let result = copy();
         self.take(bytes);
-        self.copied.fetch_sub(bytes, Ordering::Relaxed);
+        self.copied.subtract(bytes, Ordering::Relaxed);
         Some(result)
     }
 

@@ -220,6 +220,11 @@ impl Commit {
             state.writing = Some(clock::now());
             let (batch, bytes) = self.take_batch(&mut state.queue);
             state.unwritten_bytes -= bytes;
+            debug_assert!(
+                !state.queue.is_empty() || state.unwritten_bytes == 0,
+                "an empty queue must have no bytes, but has {}",
+                state.unwritten_bytes
+            );
             return Some(Role::Write(batch, bytes));
         }
         None
@@ -331,12 +336,18 @@ impl Commit {
     /// The other thread may sync while this one is still notifying callers.
     fn end_sync(&self) {
         let mut state = self.state.lock();
+        debug_assert!(state.syncing.is_some(), "only the thread with the sync role may end a sync");
         state.syncing = None;
         self.wake_one(&mut state);
     }
 
     fn release(&self, bytes: usize) {
         let before = self.queue_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        // A failure on the other thread resets the counter.
+        debug_assert!(
+            before >= bytes || self.state.lock().failed,
+            "the queue must count the {bytes} bytes of a sync, but has {before}"
+        );
         self.metrics.queue_bytes.set(before.saturating_sub(bytes) as i64);
         self.room.notify_waiters();
     }

@@ -61,6 +61,11 @@ impl Journal {
     }
 
     pub(crate) fn freeze_dirty(&mut self) {
+        debug_assert_eq!(
+            self.bytes,
+            self.blocks.values().map(|block| block.bytes()).sum::<u64>(),
+            "the size of the journal must be that of its blocks"
+        );
         self.stored.head = self.head_record().unwrap_or_default();
         for number in std::mem::take(&mut self.stored.changed) {
             self.stored.frozen.insert(number, self.blocks.get(&number).cloned());

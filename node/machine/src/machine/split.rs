@@ -92,6 +92,12 @@ impl Machine {
             Step::Begin(level) => {
                 self.child_at(level).filter(|_| self.split.shedding.is_none())?;
                 self.end_copy();
+                debug_assert!(
+                    at.index > self.split.attempt,
+                    "attempts must increase: {} after {}",
+                    at.index,
+                    self.split.attempt
+                );
                 self.split.attempt = at.index;
                 self.split.is_copying = true;
             }
@@ -122,7 +128,27 @@ impl Machine {
                 self.tree.shard().filter(|_| !self.is_closed())?;
             }
         }
+        self.debug_assert_split();
         Some(())
+    }
+
+    /// Checks that the stages of a split exclude each other, and that each level is left only once.
+    fn debug_assert_split(&self) {
+        let split = &self.split;
+        debug_assert!(
+            !split.is_copying || split.shedding.is_none(),
+            "a parent must finish shedding before it copies again: {split:?}"
+        );
+        debug_assert!(
+            !self.is_closed() || *split == SplitState { closed: split.closed, ..SplitState::default() },
+            "a closed child must take no step but pieces: {split:?}"
+        );
+        let left_levels = split.switched.iter().map(|switch| switch.level);
+        let level = self.tree.shard().map(|shard| shard.level);
+        debug_assert!(
+            left_levels.chain(level).is_sorted_by(|earlier, later| earlier < later),
+            "each switch must raise the level, which is {level:?}: {split:?}"
+        );
     }
 
     /// Sheds some of the journal or, after that, of the tree. None at the end.
@@ -155,6 +181,11 @@ impl Machine {
         if number < closed.pieces {
             return Some(());
         }
+        debug_assert!(
+            last_token >= self.tree.counters().last_token,
+            "a piece must not lower the fencing token to {last_token}: {:?}",
+            self.tree.counters()
+        );
         self.tree.copy_in(at, &piece.nodes)?;
         if !planted::has(Mistake::SessionsNotCopied) {
             self.sessions.copy_in(&piece.sessions)?;

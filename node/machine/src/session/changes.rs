@@ -64,11 +64,21 @@ impl Sessions {
     /// Freezes what [`Sessions::drain_frozen`] hands out: everything that changed since the last call, in its
     /// current state, and everything that has not been drained yet.
     pub fn freeze_dirty(&mut self) {
+        self.debug_assert_totals();
         let changes = &mut self.changes;
         // Sessions that were set aside have changed since, so they are in `dirty`.
         changes.aside = Changed::default();
         changes.frozen.append(&mut changes.dirty);
         changes.fixed += 1;
+    }
+
+    /// Recomputes the size of a small table. A large one would block the group.
+    fn debug_assert_totals(&self) {
+        const SESSIONS_MAX: usize = 1_024;
+        if cfg!(debug_assertions) && self.len() <= SESSIONS_MAX {
+            let bytes: usize = self.clients.values().map(|client| client.bytes()).sum();
+            debug_assert_eq!(self.bytes, bytes, "the size of the table must be that of its sessions");
+        }
     }
 
     /// Hands out at most `limit` frozen sessions, and those set aside. True if none are left.

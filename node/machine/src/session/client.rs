@@ -79,6 +79,11 @@ impl Client {
     fn pop(&mut self) -> Option<u64> {
         let answer = self.answers.pop_front()?;
         self.answer_bytes -= answer.bytes();
+        debug_assert!(
+            !self.answers.is_empty() || self.answer_bytes == 0,
+            "a session without answers must count no bytes for them, but counts {}",
+            self.answer_bytes
+        );
         Some(answer.sequence)
     }
 
@@ -120,6 +125,13 @@ impl Client {
 
     /// Keeps an answer. The lowest sequences are dropped to make room.
     pub(super) fn remember(&mut self, sequence: u64, index: u64, results: &[u8], bounds: &Bounds) {
+        debug_assert!(
+            sequence >= self.acknowledged_below && self.find(sequence).is_none()
+                || planted::has(Mistake::SessionIgnored)
+                || planted::has(Mistake::WrongShardRemembered),
+            "sequence {sequence} must be applied only once; acknowledged below {}",
+            self.acknowledged_below
+        );
         let fits = ANSWER_BYTES + results.len() <= bounds.client_bytes;
         self.push(StoredAnswer { sequence, index, results: fits.then(|| Arc::from(results)) });
         self.lose_while(|client| {
@@ -137,7 +149,8 @@ impl Client {
     fn lose_while(&mut self, is_too_large: impl Fn(&Client) -> bool) {
         while is_too_large(self) {
             let Some(lost) = self.pop() else { return };
-            self.lost_below = self.lost_below.max(lost + 1);
+            // Earlier releases admitted the highest sequence and wrapped around here, and replicas must stay equal.
+            self.lost_below = self.lost_below.max(lost.wrapping_add(1));
         }
     }
 }

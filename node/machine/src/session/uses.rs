@@ -20,11 +20,18 @@ impl Uses {
     }
 
     pub(super) fn add(&mut self, id: ClientId, client: &Client) {
-        self.order_of(client).insert((client.used.index, id), client.used.clock_ms);
+        let earlier = self.order_of(client).insert((client.used.index, id), client.used.clock_ms);
+        debug_assert!(earlier.is_none(), "the session of {id:?} must be in the order only once");
     }
 
     pub(super) fn remove(&mut self, id: ClientId, client: &Client) {
-        self.order_of(client).remove(&(client.used.index, id));
+        let removed = self.order_of(client).remove(&(client.used.index, id));
+        debug_assert!(removed.is_some(), "the session of {id:?} must be in the order at {:?}", client.used);
+    }
+
+    /// How many sessions there are.
+    pub(super) fn count(&self) -> usize {
+        self.unpinned.len() + self.pinned.len()
     }
 
     /// How many sessions are pinned.

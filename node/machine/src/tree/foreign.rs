@@ -56,6 +56,11 @@ impl Tree {
         }
         let passed = passed.cloned();
         leaves.into_iter().for_each(|slot| self.shed_leaf(at, slot));
+        debug_assert!(
+            !is_done || !Walk::new(self, ROOT, true).any(|node| self.is_foreign(node)),
+            "no foreign node may be left when {:?} has been shed",
+            self.shard()
+        );
         self.has_foreign = !is_done;
         (!is_done).then(|| passed.unwrap_or_else(|| after.into()))
     }

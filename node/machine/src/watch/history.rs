@@ -8,6 +8,7 @@ use crate::tree::{Event, EventKind};
 use bytes::Bytes;
 use dtkv_contract::limits::REQUEST_BYTES_MAX;
 use dtkv_node_base::clock;
+use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::planted::{self, Mistake};
 use prometheus::IntGauge;
 use std::collections::VecDeque;
@@ -131,8 +132,8 @@ impl NodeHistory {
     }
 
     pub(super) fn note_dequeued(&self, entry: &EntryEvents) {
-        if entry.queued.fetch_sub(1, Ordering::Relaxed) == 1 {
-            self.queued.fetch_sub(entry.bytes, Ordering::Relaxed);
+        if entry.queued.subtract(1, Ordering::Relaxed) == 1 {
+            self.queued.subtract(entry.bytes, Ordering::Relaxed);
         }
     }
 
@@ -148,7 +149,7 @@ impl NodeHistory {
     }
 
     fn forget(&self, bytes: u64) {
-        self.kept.fetch_sub(bytes, Ordering::Relaxed);
+        self.kept.subtract(bytes, Ordering::Relaxed);
         self.gauge.sub(bytes as i64);
     }
 
@@ -163,7 +164,7 @@ impl NodeHistory {
     }
 
     fn release(&self, bytes: u64) {
-        self.reserved.fetch_sub(bytes, Ordering::Relaxed);
+        self.reserved.subtract(bytes, Ordering::Relaxed);
         self.gauge.sub(bytes as i64);
     }
 }
@@ -210,7 +211,7 @@ impl History {
 
     /// Adds an entry. If it awaits a dispatch, call [`History::settle`] afterwards.
     pub(super) fn push(&mut self, batch: EntryEvents, awaits_dispatch: bool) {
-        self.applied = batch.index;
+        self.note_applied(batch.index);
         let may_wait = awaits_dispatch && !planted::has(Mistake::DroppedBeforeDispatch);
         if may_wait && self.node.reserve(batch.bytes) {
             self.waiting.push_back(Arc::new(batch));
@@ -229,6 +230,12 @@ impl History {
     }
 
     fn keep(&mut self, mut batch: Arc<EntryEvents>) {
+        debug_assert!(
+            self.batches.back().is_none_or(|last| last.index < batch.index),
+            "the history must be in log order: entry {} follows {:?}",
+            batch.index,
+            self.batches.back().map(|last| last.index)
+        );
         // The most that the group could keep if it dropped all its other entries.
         let share = self.bytes_max.min((self.node.free_bytes() + self.bytes) / 2);
         if batch.bytes > share
@@ -245,8 +252,13 @@ impl History {
         self.trim(now);
     }
 
-    /// Notes an applied entry without events.
+    /// Notes an applied entry. [`History::push`] adds its events.
     pub(super) fn note_applied(&mut self, index: u64) {
+        debug_assert!(
+            index >= self.applied,
+            "the applied index must not go back: {index} after {}",
+            self.applied
+        );
         self.applied = index;
     }
 
@@ -285,6 +297,11 @@ impl History {
         if let Some(first) = self.batches.pop_front() {
             self.floor = first.index;
             self.bytes -= first.bytes;
+            debug_assert!(
+                !self.batches.is_empty() || self.bytes == 0,
+                "an empty history must have no bytes, but has {}",
+                self.bytes
+            );
             self.node.forget(first.bytes);
         }
     }
@@ -295,7 +312,8 @@ impl History {
         while !self.batches.is_empty() {
             self.drop_first();
         }
-        (self.floor, self.applied) = (applied, applied);
+        self.note_applied(applied);
+        self.floor = applied;
         self.inherited_through = None;
     }
 

@@ -277,6 +277,11 @@ impl Hub {
             }
         };
         for batch in &batches {
+            debug_assert!(
+                !self.has_dispatched(batch.index),
+                "entry {} must be dispatched only once",
+                batch.index
+            );
             registry.fan_out(batch);
             self.completed.store(batch.index, Ordering::SeqCst);
         }

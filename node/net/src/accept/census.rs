@@ -124,6 +124,11 @@ impl Drop for Member {
         let mut state = census.state.lock();
         state.open.remove(&origin.id);
         state.uncount(counted.take());
+        debug_assert!(
+            !state.open.is_empty() || state.by_identity.is_empty(),
+            "only open connections may count for an identity: {:?}",
+            state.by_identity
+        );
         if is_client(origin) {
             state.left[usize::from(origin.is_tls)] = (clock::now(), Some(origin.address));
         }

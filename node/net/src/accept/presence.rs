@@ -1,5 +1,6 @@
 //! Notices that a caller has gone while its request is open.
 
+use dtkv_node_base::counter::Subtract;
 use futures::task::AtomicWaker;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
@@ -76,7 +77,7 @@ impl Presence {
 
 impl Drop for Probing<'_> {
     fn drop(&mut self) {
-        self.0.probing.fetch_sub(1, Ordering::Relaxed);
+        self.0.probing.subtract(1, Ordering::Relaxed);
         self.0.connection.wake();
     }
 }

@@ -222,6 +222,11 @@ impl Session {
             return Poll::Ready(Err(Failure::internal(format!("{peer} sent an answer without a request"))));
         };
         self.in_flight_bytes -= bytes;
+        debug_assert!(
+            !self.in_flight.is_empty() || self.in_flight_bytes == 0,
+            "a session without requests must have no bytes in flight, but has {}",
+            self.in_flight_bytes
+        );
         self.attached.link.budget.give(bytes);
         Poll::Ready(match body {
             Some(Body::AppendReply(reply)) => Ok(reply),
@@ -233,6 +238,11 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
+        debug_assert_eq!(
+            self.in_flight_bytes,
+            self.in_flight.iter().sum::<usize>(),
+            "a session must return the bytes of its unanswered requests"
+        );
         let budget = &self.attached.link.budget;
         budget.forget(self.attached.id);
         budget.give(self.in_flight_bytes);

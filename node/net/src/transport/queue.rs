@@ -2,6 +2,7 @@
 
 use super::Disks;
 use super::metrics::LaneMetrics;
+use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::peer_v1 as pb;
 use futures::Stream;
 use parking_lot::Mutex;
@@ -142,6 +143,11 @@ impl Outbound {
             return Poll::Pending;
         }
         let (messages, bytes) = state.cut(&self.limits);
+        debug_assert!(
+            !state.messages.is_empty() || state.bytes == 0,
+            "an empty queue must have no bytes, but has {}",
+            state.bytes
+        );
         state.has_yielded = !state.messages.is_empty();
         drop(state);
         self.metrics.queue_bytes.sub(bytes as i64);
@@ -250,7 +256,7 @@ impl AppendBudget {
     }
 
     pub fn give(&self, bytes: usize) {
-        let before = self.used.fetch_sub(bytes, Ordering::SeqCst);
+        let before = self.used.subtract(bytes, Ordering::SeqCst);
         if before >= self.bytes_max && before - bytes < self.bytes_max {
             let woken = std::mem::take(&mut *self.waiting.lock());
             woken.into_values().for_each(Waker::wake);

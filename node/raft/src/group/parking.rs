@@ -8,6 +8,7 @@
 use crate::group::Group;
 use crate::group::consensus::raft_handle::Rest;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::failure::Failure;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -26,7 +27,7 @@ pub struct InUse(Group);
 impl Drop for InUse {
     fn drop(&mut self) {
         self.0.touch();
-        self.0.0.parking.long_uses.fetch_sub(1, Ordering::SeqCst);
+        self.0.0.parking.long_uses.subtract(1, Ordering::SeqCst);
     }
 }
 
@@ -59,6 +60,19 @@ impl Group {
     /// Whether the replica is parked.
     pub fn is_parked(&self) -> bool {
         self.0.parking.is_parked()
+    }
+
+    /// Whether the replica is parked and has also stopped openraft, as only a follower does.
+    #[cfg(test)]
+    pub fn is_resting(&self) -> bool {
+        self.is_parked() && self.0.raft.is_resting()
+    }
+
+    /// Answers a stale read with the data and the age that the replica has now. Unlike [`Group::read`], this neither
+    /// wakes the replica nor asks its leader.
+    #[cfg(test)]
+    pub fn read_without_waking(&self, frame: crate::group::requests::read::ReadFrame) {
+        self.0.reads.read(frame);
     }
 
     /// Notes that the replica is being used.
@@ -156,7 +170,8 @@ impl Group {
         self.0.proposals.resume();
     }
 
-    fn is_at_rest(&self) -> bool {
+    /// Whether the replica has nothing left to write or to send.
+    pub(crate) fn is_at_rest(&self) -> bool {
         self.0.replica.unsaved_bytes() == 0
             && self.0.replica.is_settled()
             && self.0.log.is_synced()

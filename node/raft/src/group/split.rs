@@ -79,10 +79,21 @@ impl Copier {
             }
             tokio::task::yield_now().await;
         };
+        debug_assert!(
+            index.is_none_or(|index| index >= self.attempt),
+            "a copy must be of a state since attempt {}, not of {index:?}",
+            self.attempt
+        );
         let mut piece = Piece { number: self.pieces, nodes, sessions, journal, ..last_slice };
         self.pieces += 1;
         let Some(index) = index else { return Ok((piece, None)) };
         let history = self.group.0.replica.hub().copy_out(&self.child, self.events_through, room);
+        debug_assert!(
+            history.through >= self.events_through,
+            "the copy of the events must not go back: {} after {}",
+            history.through,
+            self.events_through
+        );
         self.events_through = piece.history.insert(history).through;
         Ok((piece, (self.events_through >= index).then_some(index)))
     }

@@ -143,8 +143,18 @@ impl Attempt<'_> {
             ));
         }
         let kept_bytes = group.tree_bytes().saturating_sub(self.pipeline.child_bytes()).max(1);
+        debug_assert!(
+            self.pipeline.is_flushed(),
+            "the child must have all pieces before {} switches",
+            group.id()
+        );
         let switch = Switch { attempt: self.index, copied_through, kept_bytes };
         let Some(index) = group.commit_step(Step::Switch(switch)).await? else { return Ok(false) };
+        debug_assert_eq!(
+            index,
+            copied_through + 1,
+            "a switch must directly follow the state that was copied"
+        );
         tracing::info!(group = %group.id(), shard = self.child, index, frozen_for = ?began.elapsed(), "switched to a new shard");
         // The writes that wait would not find the child yet. If this fails, `finish` tries again.
         let _ = timeout_at(until.into(), self.leader.open(self.child, self.index)).await;

@@ -82,6 +82,12 @@ impl<'a> Pipeline<'a> {
 
     /// Sends a piece, and waits until there is room for the next one.
     pub async fn send(&mut self, piece: Piece) -> Result<(), Failure> {
+        debug_assert!(
+            self.in_flight.len() < PIECES_IN_FLIGHT,
+            "piece {} must wait: {} are in flight",
+            piece.number,
+            self.in_flight.len()
+        );
         let (bytes, sent_at) = (piece.encoded_len(), clock::now());
         let call = child_step(self.attempt, Step::Copy(piece));
         let answer = tokio::spawn(self.ask(call.clone()));
@@ -103,6 +109,11 @@ impl<'a> Pipeline<'a> {
             self.await_oldest().await?;
         }
         Ok(())
+    }
+
+    /// Whether the child has applied all pieces.
+    pub fn is_flushed(&self) -> bool {
+        self.in_flight.is_empty()
     }
 
     fn in_flight_bytes(&self) -> usize {

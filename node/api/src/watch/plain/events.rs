@@ -61,6 +61,11 @@ impl Plain for WatchEventsRequest {
         let mut events = Vec::with_capacity(changes.deliveries.len());
         let mut deliveries = changes.deliveries.into_iter().peekable();
         while let Some((_, event, lock)) = deliveries.next() {
+            debug_assert!(
+                event.index >= cursor.index,
+                "a cursor must not go back: an event of entry {} follows {cursor:?}",
+                event.index
+            );
             cursor.skip = if event.index == cursor.index { cursor.skip + 1 } else { 1 };
             cursor.index = event.index;
             events.push(v1::WatchedEvent {

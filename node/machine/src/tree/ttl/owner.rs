@@ -76,7 +76,9 @@ impl Tree {
     fn renew_owned(&mut self, at: ApplyContext, op: &Op<'_>, owner: &ClientId) -> Exceptions {
         let mut owned = self.writable_slots(at, op, owner);
         owned.retain(|slot| self.slab[*slot].lock_entry().is_none_or(|entry| entry.token != 0));
-        let forbidden = self.held_count(owner).saturating_sub(owned.len());
+        let held = self.held_count(owner);
+        debug_assert!(owned.len() <= held, "an owner of {held} nodes must not renew {}", owned.len());
+        let forbidden = held.saturating_sub(owned.len());
         let mut exceptions = Exceptions { forbidden, ..Exceptions::default() };
         for slot in owned {
             let is_inherited = self.is_inherited(at, slot);

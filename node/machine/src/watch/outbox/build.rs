@@ -72,6 +72,12 @@ impl State {
         }
         response.created = take_some(&mut self.created);
         let mut again = false;
+        debug_assert!(
+            self.acknowledged_bytes <= self.sent_bytes,
+            "only sent bytes may open the window: {} acknowledged, {} sent",
+            self.acknowledged_bytes,
+            self.sent_bytes
+        );
         let room = (self.acknowledged_bytes + options.window_bytes).saturating_sub(self.sent_bytes);
         if room > 0 {
             let (bytes_max, notes_last) = (room.min(RESPONSE_BYTES), self.keeps_order);

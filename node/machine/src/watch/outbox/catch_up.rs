@@ -138,6 +138,12 @@ impl State {
 
     /// Packs the remaining events of an entry. False if the response is full before the end.
     fn pack_batch(&mut self, catch_up: &mut CatchUp, batch: &Arc<EntryEvents>, packed: &mut Packed) -> bool {
+        debug_assert!(
+            batch.index >= catch_up.cursor.index,
+            "a scan must not go back: entry {} is before {:?}",
+            batch.index,
+            catch_up.cursor
+        );
         let mut here = Position::of_entry(batch.index).max(catch_up.cursor);
         let mut ids: [Vec<u32>; 2] = Default::default();
         for event in &batch.events[here.at as usize..] {

@@ -58,6 +58,14 @@ impl Queue {
     }
 
     pub fn push(&mut self, event: Queued, node: &Arc<NodeHistory>) {
+        debug_assert!(
+            self.events
+                .back()
+                .is_none_or(|last| !Arc::ptr_eq(&last.batch, &event.batch) || last.at <= event.at),
+            "the events of entry {} must be queued in order, but event {} is late",
+            event.batch.index,
+            event.at
+        );
         self.bytes += PLACE_BYTES;
         if !is_of(self.events.back(), &event.batch) {
             self.bytes += event.batch.bytes();
@@ -73,6 +81,11 @@ impl Queue {
             self.bytes -= event.batch.bytes();
             self.node.iter().for_each(|node| node.note_dequeued(&event.batch));
         }
+        debug_assert!(
+            !self.is_empty() || self.bytes == 0,
+            "an empty queue must have no bytes, but has {}",
+            self.bytes
+        );
         Some(event)
     }
 }

@@ -118,6 +118,7 @@ impl Peer {
 pub struct PeerLiveness {
     all: RwLock<FxHashMap<NodeId, Arc<Peer>>>,
     /// Number of lost nodes, so that checks need no lookup while there are none.
+    /// The count follows the flags of the peers, so it can wrap around for a moment when two threads change one flag.
     lost: AtomicUsize,
     /// Counts the changes of roles: which groups this node leads, and whom its other replicas follow.
     roles: AtomicU64,

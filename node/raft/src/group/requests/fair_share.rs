@@ -126,6 +126,10 @@ impl Default for Window {
 impl Window {
     /// With this many bytes in flight, the group proposes no more.
     pub fn bytes(&self) -> usize {
+        debug_assert!(
+            (WINDOW_BYTES_MIN..=self.share.bytes_max()).contains(&self.bytes),
+            "the window must stay within its limits: {self:?}"
+        );
         self.bytes
     }
 

@@ -8,6 +8,7 @@ use crate::group::consensus::types::{
     vote_to_pb,
 };
 use bytes::Bytes;
+use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::memory::reclaim_buffers;
@@ -69,6 +70,20 @@ impl Log {
         let now = Usage { memory: self.window.memory_bytes() as u64, disk: self.window.bytes() };
         self.budget.change(self.counted, now);
         self.counted = now;
+    }
+
+    /// Replaces the vote. A lower term, or a second candidate in one term, could give that term two leaders.
+    fn set_vote(&mut self, vote: Vote) {
+        if let Some(old) = self.vote {
+            let (term, old_term) = (vote.leader_id.term, old.leader_id.term);
+            // The winner of a term may be another node than the one that got this replica's vote.
+            let may_keep_term = vote.committed || vote.leader_id == old.leader_id;
+            assert!(
+                term > old_term || term == old_term && may_keep_term,
+                "a vote must not be taken back: {vote} after {old}"
+            );
+        }
+        self.vote = Some(vote);
     }
 
     /// How many bytes may stay in memory.
@@ -476,7 +491,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.0.log.write().vote = Some(*vote);
+        self.0.log.write().set_vote(*vote);
         if planted::has(Mistake::VoteNotPersisted) {
             return Ok(());
         }
@@ -484,8 +499,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        let mut log = self.0.log.write();
+        debug_assert!(
+            committed >= log.committed,
+            "the committed entry must not go back: {committed:?} after {:?}",
+            log.committed
+        );
         // Written with a later append.
-        self.0.log.write().committed = committed;
+        log.committed = committed;
         Ok(())
     }
 
@@ -516,7 +537,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         unsynced.fetch_add(1, Ordering::SeqCst);
         let done: Completion = Box::new(move |result| {
             if result.is_ok() {
-                unsynced.fetch_sub(1, Ordering::SeqCst);
+                unsynced.subtract(1, Ordering::SeqCst);
                 evict_written(&log, last, truncations);
             }
             callback.io_completed(result);
@@ -529,6 +550,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let from = last_log_id.map_or(0, |id| id.index() + 1);
         let next = {
             let mut log = self.0.log.write();
+            assert!(
+                log.committed.is_none_or(|committed| committed.index() < from),
+                "{}: committed entries must stay: truncation from {from}, committed {:?}",
+                self.0.group,
+                log.committed
+            );
             let next = log.window.next_index();
             log.window.truncate(from);
             log.count();

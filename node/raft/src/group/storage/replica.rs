@@ -331,6 +331,11 @@ impl Replica {
         while let Some((mark, index)) = settling.waiting.front().copied()
             && (mark <= settled || planted::has(Mistake::LogPurgedEarly))
         {
+            debug_assert!(
+                index >= settling.index,
+                "the durable checkpoint must not go back: {index} after {}",
+                settling.index
+            );
             settling.index = index;
             settling.waiting.pop_front();
         }
@@ -470,6 +475,7 @@ impl Replica {
     pub fn apply(self: &Arc<Self>, entry: &Entry) -> Option<Applied> {
         let (mut outcome, index) = (EntryResult::default(), entry.log_id.index());
         let (called, mut state) = (clock::now(), self.state.write());
+        self.assert_is_next(entry, state.applied);
         let (began, had_detached) = (clock::now(), state.machine.tree.has_detached());
         let deadline = state.machine.next_deadline();
         let (commands, compares) = match &entry.payload {
@@ -553,6 +559,18 @@ impl Replica {
         self.expiry_pace.note(expired, ended - began);
         self.metrics.apply_seconds.observe((ended - called).as_secs_f64());
         Some(Applied { index, outcome })
+    }
+
+    /// A repeated or skipped entry would get into the next checkpoint, so release builds check this too.
+    fn assert_is_next(&self, entry: &Entry, applied: Option<LogId>) {
+        let Some(applied) = applied.map(|id| id.index()) else { return };
+        let index = entry.log_id.index();
+        // openraft's conformance suite leaves gaps before its blank entries and memberships.
+        let is_next = match entry.payload {
+            EntryPayload::Normal(_) => index == applied + 1,
+            EntryPayload::Blank | EntryPayload::Membership(_) => index > applied,
+        };
+        assert!(is_next, "{}: entries must be applied in order and once: {index} after {applied}", self.id);
     }
 
     /// Even an entry without operations counts: the group cannot be parked until a checkpoint contains its log id.

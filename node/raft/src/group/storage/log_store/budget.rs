@@ -1,5 +1,6 @@
 //! What the logs of all groups of a node may take together, in memory and on disk.
 
+use dtkv_node_base::counter::Subtract;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The limits of the node, and what its groups use of them.
@@ -82,7 +83,9 @@ impl Default for LogBudget {
 impl Shared {
     /// As much as it then leaves free for the others, so groups that need much get equal parts.
     fn fair(&self, own: u64) -> u64 {
-        let others = self.used.load(Ordering::Relaxed).saturating_sub(own);
+        let used = self.used.load(Ordering::Relaxed);
+        debug_assert!(used >= own, "the {used} bytes of all logs must include the {own} of this one");
+        let others = used.saturating_sub(own);
         (self.bytes_max - self.withheld.load(Ordering::Relaxed)).saturating_sub(others) / 2
     }
 
@@ -90,7 +93,7 @@ impl Shared {
         if after > before {
             self.used.fetch_add(after - before, Ordering::Relaxed);
         } else if after < before {
-            self.used.fetch_sub(before - after, Ordering::Relaxed);
+            self.used.subtract(before - after, Ordering::Relaxed);
         }
     }
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 mod conformance;
+mod invariants;
 mod model;
 
 const GROUP: GroupId = GroupId(7);

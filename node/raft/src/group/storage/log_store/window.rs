@@ -113,6 +113,12 @@ impl Window {
 
     /// Adds an entry for which `takes` is true.
     pub(super) fn push(&mut self, entry: Sized) {
+        debug_assert!(
+            self.takes(entry.0.index()),
+            "the log must have no gap: entry {} in place of {}",
+            entry.0.index(),
+            self.next_index()
+        );
         if self.last().is_none() {
             self.first = entry.0.index();
         }
@@ -134,6 +140,7 @@ impl Window {
         self.entry_bytes -= self.entries.drain(in_memory..).map(|(_, bytes)| bytes).sum::<usize>();
         self.evicted_bytes -= self.evicted.drain(on_disk..).map(|gone| gone.bytes).sum::<usize>();
         self.truncations += 1;
+        self.debug_assert_totals();
     }
 
     /// The highest index, at most `upto`, up to which the log can be purged if the newest `keep_bytes` stay.
@@ -141,6 +148,10 @@ impl Window {
     pub(super) fn purgeable(&self, upto: u64, keep_bytes: u64) -> u64 {
         let mut left = self.bytes();
         let goes = |bytes: &usize| {
+            debug_assert!(
+                left >= *bytes as u64,
+                "the log must count all entries: {bytes} bytes, {left} left"
+            );
             left = left.saturating_sub(*bytes as u64);
             left >= keep_bytes
         };
@@ -161,6 +172,11 @@ impl Window {
 
     /// Removes all entries up to this one.
     pub(super) fn purge(&mut self, upto: LogId) {
+        debug_assert!(
+            self.purged.is_none_or(|purged| purged.index() <= upto.index()),
+            "the purged index must not go back: {upto} after {:?}",
+            self.purged
+        );
         let count = (upto.index() + 1).saturating_sub(self.first_index()) as usize;
         let on_disk = count.min(self.evicted.len());
         let in_memory = (count - on_disk).min(self.entries.len());
@@ -168,6 +184,7 @@ impl Window {
         self.entry_bytes -= self.entries.drain(..in_memory).map(|(_, bytes)| bytes).sum::<usize>();
         self.purged = Some(upto);
         self.first = upto.index() + 1;
+        self.debug_assert_totals();
     }
 
     /// Removes the oldest entries from memory until at most `bytes_max` are left, but none after
@@ -182,6 +199,20 @@ impl Window {
             out.push((entry, bytes));
         }
         out
+    }
+
+    /// Recomputes the sizes of a short log. A long one would make its purges quadratic.
+    fn debug_assert_totals(&self) {
+        const ENTRIES_MAX: usize = 1_024;
+        if cfg!(debug_assertions) && self.entries.len() + self.evicted.len() <= ENTRIES_MAX {
+            let in_memory: usize = self.entries.iter().map(|(_, bytes)| bytes).sum();
+            let on_disk: usize = self.evicted.iter().map(|gone| gone.bytes).sum();
+            debug_assert_eq!(
+                (self.entry_bytes, self.evicted_bytes),
+                (in_memory, on_disk),
+                "the sizes of the log must be those of its entries"
+            );
+        }
     }
 
     /// Plans how to read `from..to`: as many entries as fit into `bytes_max`, but at least one.

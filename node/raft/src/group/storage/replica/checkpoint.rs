@@ -120,6 +120,12 @@ impl Replica {
         let written = dtkv_host::thread::spawn_blocking(move || replica.write_frozen());
         let (mark, checkpointed) = written.await.map_err(io::Error::other)??;
         self.metrics.checkpoints.inc();
+        debug_assert!(
+            self.repairable_indexes().contains(&checkpointed.position.index()),
+            "checkpoint {} must lie between the previous one and the applied entry: {:?}",
+            checkpointed.position.index(),
+            self.repairable_indexes()
+        );
         self.settling.lock().waiting.push_back((mark, checkpointed.position.index()));
         self.state.write().checkpointed = checkpointed;
         self.compact_if_needed();

@@ -35,6 +35,12 @@ impl Replica {
     /// and the replica must be opened again.
     pub async fn install(self: &Arc<Self>, meta: &SnapshotMeta, received: Received) -> io::Result<()> {
         let _disk = self.disk.lock().await;
+        debug_assert!(
+            meta.last_log_id > self.applied_state().0,
+            "snapshot {:?} must be ahead of the applied entry {}",
+            meta.last_log_id,
+            self.applied_index()
+        );
         let loaded = self.switch_stored_state(meta, received).await?;
         let mut state = self.state.write();
         (state.applied, state.membership) = (meta.last_log_id, meta.last_membership.clone());
@@ -152,6 +158,12 @@ impl Replica {
 
     /// Drops the machine, loads the new one, and makes its records the stored state. The caller holds `disk`.
     async fn switch_stored_state(&self, meta: &SnapshotMeta, received: Received) -> io::Result<Loaded> {
+        debug_assert!(
+            received.epoch > self.epoch(),
+            "epochs must become valid in their order: {} after {}",
+            received.epoch,
+            self.epoch()
+        );
         let (engine, id) = (self.engine.clone(), self.id);
         // The disk may have no room for another copy, so only a later checkpoint moves these records.
         let database = received.database;
@@ -250,6 +262,11 @@ impl Replica {
 
     /// Serves again, with a machine that is at the applied entry.
     fn resume(self: &Arc<Self>, state: &mut State, machine: Machine) {
+        debug_assert!(
+            state.is_dropped,
+            "{}: the old machine must be dropped before a new one serves",
+            self.id
+        );
         (state.machine, state.is_dropped, state.damage) = (machine, false, None);
         self.account.set(state.machine.bytes());
         self.unloaded_bytes.store(0, Ordering::Release);
