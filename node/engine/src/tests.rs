@@ -498,13 +498,8 @@ fn a_sync_holds_up_only_the_writes_that_wait_for_it() {
         let engine = Engine::open(options, metrics()).unwrap();
         let submit = |index| engine.submit(super::Write { ops: vec![put(index, &[1; 5_000])], done: None });
         let long = Duration::from_millis(300);
-        let wait_for = |time: &dyn Fn() -> bool| {
-            let began = dtkv_node_base::clock::now();
-            while !time() {
-                assert!(began.elapsed() < Duration::from_secs(60), "{durability:?}");
-                std::thread::sleep(Duration::from_millis(10));
-            }
-        };
+        let wait_for =
+            |condition: &dyn Fn() -> bool| eventually_blocking(&format!("{durability:?}"), condition);
         engine.hold_syncs(true);
         submit(0);
         wait_for(&|| {

@@ -1,13 +1,13 @@
 //! The HTTP port, health, reflection, administration and the limits of connections.
 
 use crate::harness::{GROUP, Running, failure};
+use dtkv_checker::wait::PATIENCE;
 use dtkv_contract::v1;
 use dtkv_contract::v1::admin_client::AdminClient;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::kv_client::KvClient;
 use prost::Message;
 use prost_types::FileDescriptorSet;
-use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tonic_health::pb::HealthCheckRequest;
@@ -136,7 +136,8 @@ async fn a_node_with_all_the_connections_that_it_takes_can_still_be_administered
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_connects_and_says_nothing_is_closed_and_counted() {
     let node = Running::start_empty(|config| {
-        config.limits.handshake_timeout_ms = 200;
+        // Long enough for the test's own requests for metrics on a busy machine.
+        config.limits.handshake_timeout_ms = 2_000;
         config.peers.handshake_timeout_ms = 200;
     })
     .await;
@@ -172,10 +173,10 @@ async fn every_call_of_the_contract_is_served() {
         let mut grpc = tonic::client::Grpc::new(node.channel().await);
         grpc.ready().await.expect("a connection");
         let codec = tonic_prost::ProstCodec::<(), ()>::default();
-        let call = grpc.unary(tonic::Request::new(()), path.parse().expect("a path"), codec);
-        // A stream that has nothing to send is implemented.
-        let answer = tokio::time::timeout(Duration::from_secs(2), call).await;
-        matches!(answer, Ok(Err(status)) if status.code() == tonic::Code::Unimplemented)
+        // This returns with the head of the response, so it does not wait for a stream that has nothing to send.
+        let call = grpc.server_streaming(tonic::Request::new(()), path.parse().expect("a path"), codec);
+        let answer = tokio::time::timeout(PATIENCE, call).await.expect(&path);
+        matches!(answer, Err(status) if status.code() == tonic::Code::Unimplemented)
     };
     assert!(unserved("/dtkv.v1.Kv/Nothing".to_owned()).await, "a call that is not implemented is noticed");
     let calls = calls();

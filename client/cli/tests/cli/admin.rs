@@ -5,7 +5,7 @@ use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::KnownGroup;
 use dtkv_fake_node::FakeNode;
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[test]
 fn cluster_is_shown() {
@@ -35,10 +35,10 @@ GROUP  LEADER  TERM  VOTERS  LEARNERS  COMMIT  LAG  KEYS  TREE  LOG  STATE
 #[test]
 fn hanging_node_is_named_and_delays_no_command_beyond_the_timeout() {
     let user = User::new();
-    // The operating system accepts connections, but no process reads from them.
-    let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = hanging.local_addr().unwrap().to_string();
-    user.world.add_member(3, &address);
+    // Its connections pass the keep-alive, so a command that has a call without a timeout never ends.
+    let hanging = user.start_node(3);
+    hanging.settings().answers_only_pings = true;
+    let address = hanging.address.clone();
     let cases = [
         ("status", 1, &*address),
         ("nodes", 0, &address),
@@ -50,21 +50,23 @@ fn hanging_node_is_named_and_delays_no_command_beyond_the_timeout() {
         ("node tombstone 3", 1, "still a member of g1"),
         ("cluster external-addresses --clear", 4, "n3: "),
     ];
-    let alone = user.run(&format!("--timeout 300ms -e {address} nodes"));
+    // The operating system accepts connections, but no process reads from them.
+    let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+    let alone = user.run(&format!("--timeout 300ms -e {} nodes", frozen.local_addr().unwrap()));
     assert!(alone.code == 3 && alone.err.contains("did not answer within 300 ms"), "{alone:?}");
     std::thread::scope(|scope| {
         for (line, code, words) in cases {
             let user = &user;
             scope.spawn(move || {
-                let began = Instant::now();
-                let ran = user.run(&format!("--timeout 500ms {line}"));
-                // The keep-alives of each connection would give it up after 5 s.
-                assert!(began.elapsed() < Duration::from_secs(4), "{line}: {:?}", began.elapsed());
+                let ran = user.run(&format!("--timeout 1s {line}"));
                 assert_eq!(ran.code, code, "{line}: {ran:?}");
                 assert!(format!("{}{}", ran.out, ran.err).contains(words), "{line}: {ran:?}");
             });
         }
     });
+    // A call names a little more than its caller waits. The shortest default is 5 s.
+    let longest = hanging.timeout_max().unwrap();
+    assert!(longest < Duration::from_secs(4), "{longest:?}");
 }
 
 #[test]

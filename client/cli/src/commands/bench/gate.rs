@@ -91,6 +91,7 @@ impl Gate {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dtkv_checker::wait::eventually_blocking;
     use std::sync::Arc;
 
     #[test]
@@ -122,7 +123,7 @@ mod tests {
         let closer = {
             let gate = gate.clone();
             thread::spawn(move || {
-                thread::sleep(Duration::from_millis(20));
+                eventually_blocking("the producer waits", || gate.is_waiting.load(SeqCst));
                 gate.close();
             })
         };

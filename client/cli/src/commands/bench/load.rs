@@ -278,6 +278,7 @@ pub mod tests {
     use super::*;
     use crate::args::{Cli, Command};
     use clap::Parser;
+    use dtkv_checker::wait::eventually;
 
     /// Parses the arguments of a benchmark.
     pub fn args(words: &[&str]) -> BenchArgs {
@@ -332,10 +333,10 @@ pub mod tests {
         let work = Arc::new(Work::new(1, 0, &args(&["--keys", "4"])));
         let mut workers = Workers::default();
         workers.awaited(&lane, &work, None, &Slow(Duration::from_millis(1))).unwrap();
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        eventually("many answers", || async { recorder.answers() > 20 }).await;
+        eventually("a failure", || async { recorder.failures() > 0 }).await;
         recorder.end();
         workers.stop(&[lane]).await.unwrap();
-        assert!(recorder.answers() > 20, "{}", recorder.answers());
         assert!(recorder.errors()["UNLUCKY"] > 0);
     }
 
@@ -347,14 +348,14 @@ pub mod tests {
         let pace = Pace::new(Instant::now(), 1000, 0, 1);
         let mut workers = Workers::default();
         workers.awaited(&lane, &work, Some(pace), &Slow(Duration::from_millis(20))).unwrap();
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        eventually("ten answers", || async { recorder.latencies().puts.len() >= 10 }).await;
         recorder.end();
         workers.stop(&[lane]).await.unwrap();
         let longest = recorder.latencies().puts.max();
         assert!(longest > 150_000_000, "{longest}");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn rates_are_those_of_whole_seconds() {
         let recorder = Recorder::new(1);
         let mut reports = 0;
