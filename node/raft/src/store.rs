@@ -105,6 +105,9 @@ struct Inner {
     member_room: room::MemberRoom,
     roles: Mutex<roll_call::Roles>,
     progress: Mutex<progress::Reviews>,
+    /// The time that the ticker has slept through, by which tests measure the node's opportunities to act.
+    #[cfg(test)]
+    ticked: Mutex<Duration>,
     identity: RwLock<NodeIdentity>,
     /// Held while a changed identity is written to disk.
     saving_identity: tokio::sync::Mutex<()>,
@@ -166,6 +169,8 @@ impl Store {
             member_room: room::MemberRoom::default(),
             roles: Mutex::default(),
             progress: Mutex::default(),
+            #[cfg(test)]
+            ticked: Mutex::default(),
             identity: RwLock::new(identity),
             saving_identity: tokio::sync::Mutex::new(()),
             groups: RwLock::default(),

@@ -198,6 +198,16 @@ pub async fn wait_connected(stores: &[Store]) {
     }
 }
 
+/// Waits until each store has run the ticks of this much time, for checks that something does not happen. A sleep could
+/// end before a node on a busy machine has had any opportunity to act.
+pub async fn tick_for(stores: &[Store], time: Duration) {
+    let ticked = |store: &Store| *store.0.ticked.lock();
+    let ends: Vec<Duration> = stores.iter().map(|store| ticked(store) + time).collect();
+    for (store, end) in stores.iter().zip(ends) {
+        eventually(&format!("{} ticks", store.node_id()), || async { ticked(store) >= end }).await;
+    }
+}
+
 /// Whether this replica leads, and a quorum confirms it.
 pub async fn is_confirmed_leader(group: &Group) -> bool {
     group.is_leader() && group.status(true).await.is_ok_and(|status| status.confirmed)

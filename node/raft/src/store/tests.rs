@@ -235,7 +235,8 @@ async fn an_idle_group_sleeps_and_wakes_for_a_write_and_for_the_loss_of_its_lead
     let leader = cluster.leader(1).await;
     cluster.put(leader, 1, "a", "1").await.unwrap();
     cluster.wait_parked(1, &[1, 2, 3]).await;
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    // Twice the longest election timeout.
+    cluster.tick_for(Duration::from_millis(1_600)).await;
     assert_eq!(
         cluster.status(leader, 1).leader_id,
         leader,
@@ -248,6 +249,29 @@ async fn an_idle_group_sleeps_and_wakes_for_a_write_and_for_the_loss_of_its_lead
     let new = cluster.leader(1).await;
     assert_ne!(new, leader);
     assert_eq!(cluster.get(new, 1, "a", Consistency::Linearizable).await, Ok(Some("2".into())));
+    cluster.stop().await;
+}
+
+/// A stale read is a use of its replica, and only a leader that a quorum confirms can bound the age of the data.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stale_read_wakes_its_replica_and_the_leader_and_the_group_sleeps_again() {
+    let cluster = Cluster::start(3, Options::no_elections().and_parking()).await;
+    cluster.disable_balancing().await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    assert_eq!(cluster.leader(1).await, 1);
+    cluster.put(1, 1, "a", "1").await.unwrap();
+    let woken = |node| cluster.store(node).0.metrics.woken.get();
+    // A busy machine may delay the leader's answer beyond the wait of one read.
+    eventually("a read of a parked group reports an age that counts from its own question", || async {
+        cluster.wait_parked(1, &[1, 2, 3]).await;
+        let before = [1, 2].map(woken);
+        let asked = dtkv_node_base::clock::now();
+        let answer = cluster.try_get(2, 1, "a", Consistency::Stale).await.unwrap();
+        let is_fresh = answer.lag_ms.is_some_and(|ms| Duration::from_millis(ms) <= asked.elapsed());
+        is_fresh && woken(1) > before[0] && woken(2) > before[1]
+    })
+    .await;
+    cluster.wait_parked(1, &[1, 2, 3]).await;
     cluster.stop().await;
 }
 

@@ -38,6 +38,10 @@ pub(super) async fn run(store: Weak<Inner>) {
             turns.by_ref().take(at_once as usize).filter(|turn| store.tick(*turn, &mut busy)).count();
         idle_turns =
             if awake_turns > 0 || store.memory().wants_pages_back() { 0 } else { TURNS.min(idle_turns + 1) };
+        #[cfg(test)]
+        {
+            *store.0.ticked.lock() += interval * at_once;
+        }
         if store.is_evicting_leaders() && eviction.as_ref().is_none_or(tokio::task::JoinHandle::is_finished) {
             eviction = Some(tokio::spawn(evict_leaders(store)));
         }

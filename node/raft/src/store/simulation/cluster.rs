@@ -3,7 +3,7 @@
 use super::network::{Door, Network};
 use crate::group::requests::propose::WriteFrame;
 use crate::group::requests::read::ReadFrame;
-use crate::group::requests::reply::FrameResult;
+use crate::group::requests::reply::{FrameResult, Reply};
 use crate::group::{Group, GroupOptions};
 use crate::store::Store;
 use crate::store::inbound::StoreInbound;
@@ -42,8 +42,9 @@ const ABSENT: u64 = 9;
 /// What to simulate.
 #[derive(Clone)]
 pub struct Setup {
-    /// Whether every replica gets stale reads all the time. They make the leader ask its quorum.
-    pub checks_ages: bool,
+    /// Every replica gets stale reads all the time, which check the age that it reports. Those of clients wake the
+    /// replica and make the leader ask its quorum, so a script that needs an idle group has them do neither.
+    pub reads_wake: bool,
     pub seed: u64,
     /// Number of nodes. The first three are members of the group.
     pub nodes: u64,
@@ -93,7 +94,7 @@ impl Setup {
             seed,
             nodes,
             group,
-            checks_ages: true,
+            reads_wake: true,
             disk_stall: None,
             settle_interval: Duration::from_millis(50),
             holds_format: false,
@@ -132,6 +133,12 @@ pub fn runtime(plot: &Plot) -> tokio::runtime::Runtime {
         .enable_all()
         .build()
         .expect("a runtime")
+}
+
+fn get_frame(key: &str, consistency: Consistency, timeout: Duration, reply: Reply) -> ReadFrame {
+    let mut ops = Vec::new();
+    Op::new(Kind::Get, key.as_bytes(), b"").pack(&mut ops);
+    ReadFrame { ops: ops.into(), count: 1, consistency, deadline: clock::now() + timeout, reply }
 }
 
 impl Cluster {
@@ -350,11 +357,7 @@ impl Cluster {
         while self.ask(self.leader().await, propose).await.is_err() {}
     }
 
-    async fn ask(
-        &self,
-        id: u64,
-        send: impl FnOnce(&Group, crate::group::requests::reply::Reply),
-    ) -> Result<FrameResult, Failure> {
+    async fn ask(&self, id: u64, send: impl FnOnce(&Group, Reply)) -> Result<FrameResult, Failure> {
         let Some((group, alive)) = self
             .nodes
             .lock()
@@ -407,11 +410,7 @@ impl Cluster {
         consistency: Consistency,
         patience: Duration,
     ) -> Result<(FrameResult, Option<Vec<u8>>), Failure> {
-        let mut ops = Vec::new();
-        Op::new(Kind::Get, key.as_bytes(), b"").pack(&mut ops);
-        let (ops, count, deadline) = (Bytes::from(ops), 1, clock::now() + patience);
-        let answer =
-            self.ask(id, |group, reply| group.read(ReadFrame { ops, count, consistency, deadline, reply }));
+        let answer = self.ask(id, |group, reply| group.read(get_frame(key, consistency, patience, reply)));
         let answer = answer.await?;
         let value = match packed::results(&answer.results).next(Kind::Get) {
             Ok(PackedResult::Node(node)) => Some(node.value.to_vec()),
@@ -458,6 +457,26 @@ impl Cluster {
         self.wait_equal(nodes).await;
         eventually("everything is in a durable checkpoint", || async {
             nodes.iter().all(|id| self.group(*id).is_some_and(|group| group.is_checkpointed()))
+        })
+        .await;
+    }
+
+    /// Waits until the running nodes have run the ticks of this much time.
+    pub async fn tick_for(&self, time: Duration) {
+        let stores: Vec<Store> = self.ids().into_iter().filter_map(|id| self.store(id)).collect();
+        test_node::tick_for(&stores, time).await;
+    }
+
+    /// Waits until the members have nothing left to write or to send.
+    pub async fn wait_idle(&self, nodes: &[u64]) {
+        for id in self.running() {
+            let engine = self.store(id).expect("it runs").0.engine.clone();
+            eventually("the newest format", || async { engine.format() == disk_format::FORMAT_VERSION })
+                .await;
+        }
+        self.wait_checkpointed(nodes).await;
+        eventually("the replicas are idle", || async {
+            nodes.iter().all(|id| self.group(*id).is_some_and(|group| group.is_at_rest()))
         })
         .await;
     }
@@ -509,7 +528,11 @@ impl Cluster {
 
     async fn check_age(&self, id: u64, group: &Group) {
         let asked = clock::now();
-        if let Ok((answer, _)) = self.read(id, "key", Consistency::Stale, PATIENCE).await
+        let read = |group: &Group, reply| {
+            let frame = get_frame("key", Consistency::Stale, PATIENCE, reply);
+            if self.setup.reads_wake { group.read(frame) } else { group.read_without_waking(frame) }
+        };
+        if let Ok(answer) = self.ask(id, read).await
             && let Some(lag_ms) = answer.lag_ms
         {
             self.network.audit.stale_read(group, asked, answer.index, lag_ms);
@@ -523,9 +546,7 @@ impl Cluster {
                 self.check_records(id);
                 if let Some(group) = self.group(id) {
                     self.network.audit.sample(&group);
-                    if self.setup.checks_ages {
-                        self.check_age(id, &group).await;
-                    }
+                    self.check_age(id, &group).await;
                 }
             }
             sleep(Duration::from_millis(20)).await;

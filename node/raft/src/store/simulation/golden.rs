@@ -240,7 +240,7 @@ fn the_backlog_of_an_import_waits_outside_the_queue_of_the_disk_if_other_groups_
             });
         }
         eventually("it has begun", || async { engine.queue_bytes() >= 2 * VALUE_BYTES }).await;
-        sleep(Duration::from_millis(100)).await;
+        cluster.tick_for(Duration::from_millis(100)).await;
         let queued = engine.queue_bytes();
         engine.hold_syncs(false);
         assert!(queued < 3 * VALUE_BYTES, "{queued} bytes wait for the disk");

@@ -102,6 +102,8 @@ pub struct Network {
     doors: Mutex<BTreeMap<u64, Weak<Door>>>,
     trace: Mutex<Vec<String>>,
     counts: Mutex<BTreeMap<&'static str, u64>>,
+    /// Number of pre-votes by sender and receiver.
+    pre_votes: Mutex<BTreeMap<(u64, u64), u64>>,
 }
 
 impl Network {
@@ -122,6 +124,7 @@ impl Network {
             doors: Mutex::default(),
             trace: Mutex::default(),
             counts: Mutex::default(),
+            pre_votes: Mutex::default(),
         })
     }
 
@@ -225,6 +228,11 @@ impl Network {
     /// How often each kind of fault happened.
     pub fn counts(&self) -> BTreeMap<&'static str, u64> {
         self.counts.lock().clone()
+    }
+
+    /// How often one node has asked another whether it would vote.
+    pub fn pre_votes(&self, from: u64, to: u64) -> u64 {
+        self.pre_votes.lock().get(&(from, to)).copied().unwrap_or(0)
     }
 
     pub fn flow(&self, from: u64, to: u64) -> Flow {
@@ -389,6 +397,9 @@ impl Inbound for Door {
         }
         if network.audit.question(from, &message) {
             network.count("leaders");
+        }
+        if matches!(message.body, Some(Body::PreVote(_))) {
+            *network.pre_votes.lock().entry((from, self.me)).or_default() += 1;
         }
         if network.catches(from, self.me, &message, &reply) {
             return;

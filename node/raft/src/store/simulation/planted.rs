@@ -1,6 +1,6 @@
-//! Proves that the simulation finds mistakes. Every mistake of [`dtkv_node_base::planted`] has a script that provokes
-//! it: with the mistake there must be a violation, and none without it. The run with the mistake needs
-//! `DTKV_TEST_PLANTED`, which `e2e/test --long` sets.
+//! Proves that the simulation finds mistakes. Each script provokes a mistake of [`dtkv_node_base::planted`]: with
+//! the mistake there must be a violation, and none without it. The run with the mistake needs `DTKV_TEST_PLANTED`, which
+//! `e2e/test --long` sets. Other mistakes have property tests, or `e2e/simulate --planted` searches for them.
 
 mod busy_disks;
 mod disks;
@@ -65,8 +65,18 @@ impl Play {
     async fn let_happen(&self, what: &str, has_happened: impl Fn() -> bool) {
         match self.mistake {
             Some(_) => eventually(what, || async { has_happened() }).await,
-            None => sleep(Duration::from_millis(500)).await,
+            None => self.cluster.tick_for(Duration::from_millis(500)).await,
         }
+    }
+
+    /// Like [`Play::let_happen`] for an election: without the mistake, `candidate` asks `voter` in vain several times.
+    async fn let_campaign(&self, candidate: u64, voter: u64, has_happened: impl Fn() -> bool) {
+        // The first pre-vote may only look for a leader, and the last one shows that those before it have failed.
+        const PRE_VOTES: u64 = 4;
+        let asked = || self.cluster.network.pre_votes(candidate, voter);
+        let enough = asked() + PRE_VOTES;
+        let is_over = || has_happened() || (self.mistake.is_none() && asked() >= enough);
+        eventually(&format!("n{candidate} tries to be elected"), || async { is_over() }).await;
     }
 
     /// How long to wait for something that the mistake prevents for good. Only a run without it must be patient.
@@ -231,9 +241,12 @@ fn an_answer_that_counts_for_later_requests_is_found() {
         for other in [2, 3] {
             network.set(other, 1, Flow::Held);
         }
+        let last_index = |id| cluster.group(id).expect("it runs").last_index();
+        let before = last_index(1);
         let writing = cluster.clone();
         let write = tokio::spawn(async move { writing.put(1, "another key", "1").await });
-        sleep(Duration::from_millis(100)).await;
+        let has_arrived = || last_index(2) > before && last_index(3) > before;
+        eventually("the followers have the write", || async { has_arrived() || write.is_finished() }).await;
         for other in [2, 3] {
             network.set(1, other, Flow::Held);
         }
@@ -296,8 +309,8 @@ fn a_vote_that_was_not_persisted_is_found() {
         apart();
         network.caught();
         play.restart(3).await;
-        // By now, n3 no longer relies on the last leader that it heard.
-        sleep(Duration::from_millis(3_000)).await;
+        // After this time, n3 no longer relies on the last leader that it heard.
+        cluster.tick_for(Duration::from_millis(Setup::script().group.election_timeout_max_ms)).await;
         for late in caught.into_iter().filter(|late| term(&late.message) == first) {
             network.deliver(late).await;
         }
@@ -467,7 +480,8 @@ fn a_snapshot_that_becomes_valid_too_early_is_found() {
         network.break_next_snapshot(1);
         eventually("the snapshot breaks off", || async { network.counts().contains_key("snapshots broken") })
             .await;
-        sleep(Duration::from_millis(200)).await;
+        // The receiver cleans up, while the network holds the next snapshot back.
+        cluster.tick_for(Duration::from_millis(200)).await;
         network.repair();
         cluster.wait_equal(&[1, 2, 3]).await;
     });

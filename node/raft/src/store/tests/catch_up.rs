@@ -17,8 +17,10 @@ async fn followers_have_the_whole_log_after_a_wake() {
     let group = cluster.store(leader).group(GroupId(1)).unwrap();
     for _ in 0..3 {
         cluster.wait_parked(1, &[1, 2, 3]).await;
-        // The followers stop openraft a moment after the group has parked.
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        for follower in (1..=3).filter(|node| *node != leader) {
+            let follower = cluster.store(follower).group(GroupId(1)).unwrap();
+            eventually("the follower stops openraft", || async { follower.is_resting() }).await;
+        }
         let status = group.status(true).await.unwrap();
         let stored: Vec<u64> = status.peers.iter().map(|peer| peer.match_index).collect();
         assert_eq!(stored, [status.commit_index; 2]);

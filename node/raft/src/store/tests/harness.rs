@@ -464,6 +464,11 @@ impl Cluster {
         .await;
     }
 
+    /// Waits until all nodes have run the ticks of this much time.
+    pub async fn tick_for(&self, time: Duration) {
+        test_node::tick_for(&self.stores(), time).await;
+    }
+
     /// Waits until these replicas are parked.
     pub async fn wait_parked(&self, group: u32, nodes: &[u64]) {
         eventually("the replicas are parked", || async {

@@ -163,10 +163,15 @@ async fn without_time_nothing_is_handed_over() {
     let cluster = Cluster::start(3, Options::no_elections()).await;
     cluster.bootstrap(1, &[1, 2, 3]).await;
     let leader = cluster.leader(1).await;
+    successors(&cluster, leader).await;
+    let term = cluster.status(leader, 1).term;
     cluster.store(leader).group(GroupId(1)).unwrap().hand_over(Duration::ZERO).await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    assert_eq!(cluster.status(leader, 1).leader_id, leader);
+    // A leader that has offered its leadership takes no writes.
     assert!(cluster.put(leader, 1, "a", "1").await.is_ok(), "it works as before");
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    cluster.tick_for(Duration::from_millis(100)).await;
+    assert_eq!(cluster.leader(1).await, leader);
+    assert_eq!(cluster.status(leader, 1).term, term);
     cluster.stop().await;
 }
 
@@ -224,7 +229,8 @@ async fn a_parked_group_is_ready_and_its_contact_is_that_of_the_nodes() {
     let leader = cluster.leader(1).await;
     cluster.put(leader, 1, "a", "1").await.unwrap();
     cluster.wait_parked(1, &[1, 2, 3]).await;
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    // Five election timeouts, longer than any rule waits for a silent leader.
+    cluster.tick_for(Duration::from_secs(4)).await;
     for node in 1..=3 {
         eventually("the contact is recent although the group is silent", || async {
             let status = cluster.status(node, 1);
@@ -300,8 +306,11 @@ async fn a_new_leader_serves_a_member_that_lagged_from_its_log() {
     cluster.kill(behind).await;
     cluster.write_much(leader).await;
     cluster.wait_equal(1, &[leader, stays]).await;
-    // Time for several checkpoints on the follower that will lead.
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    let successor = cluster.store(stays).group(GroupId(1)).unwrap();
+    eventually("a checkpoint covers the log", || async { successor.is_checkpointed() }).await;
+    drop(successor);
+    // Several rounds of the upkeep, which would purge that log.
+    cluster.tick_for(Duration::from_millis(200)).await;
     cluster.kill(leader).await;
     cluster.revive(behind).await;
     assert_eq!(cluster.leader(1).await, stays);
@@ -361,7 +370,7 @@ async fn a_leader_stays_while_all_voters_evict_their_leaders() {
     let term = cluster.status(1, 1).term;
     evict(1, 3_600_000).await;
     // Several rounds of the eviction.
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    cluster.tick_for(Duration::from_secs(1)).await;
     assert_eq!(cluster.status(1, 1).term, term);
     evict(3, 0).await;
     eventually("n3 leads", || async { cluster.leader(1).await == 3 }).await;

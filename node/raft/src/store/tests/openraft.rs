@@ -42,7 +42,7 @@ async fn a_parked_leader_continues_in_its_term() {
     let term = cluster.status(1, 1).term;
     cluster.wait_parked(1, &[1, 2, 3]).await;
     // openraft would stop a moment after the group has parked.
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    cluster.tick_for(Duration::from_millis(100)).await;
     assert_eq!(cluster.get(1, 1, "a", Consistency::Linearizable).await, Ok(Some("1".into())));
     assert_eq!(cluster.status(1, 1).term, term);
     cluster.stop().await;

@@ -38,7 +38,7 @@ fn a_follower_that_rests_before_its_sync_is_found() {
 
 #[test]
 fn a_replica_that_is_parked_in_a_checkpoint_is_found() {
-    let mut setup = Setup { checks_ages: false, ..parking_soon() };
+    let mut setup = Setup { reads_wake: false, ..parking_soon() };
     // Only the script begins a checkpoint of its entry.
     setup.group.small_checkpoint_interval = Duration::MAX;
     finds_with(&setup, Mistake::ParkedInCheckpoint, async |play: Play| {
@@ -80,8 +80,7 @@ fn a_vote_that_is_promised_with_a_hanging_disk_is_found() {
         let term = group.term();
         cluster.crash(1).await;
         eventually("n2 has lost its leader", || async { group.follows().is_none() }).await;
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        play.let_happen("n2 campaigns", || group.term() > term).await;
+        play.let_campaign(2, 3, || group.term() > term).await;
         if group.term() > term {
             play.violation("n2 campaigns, although it has no other voter that could store a vote");
         }
@@ -107,7 +106,7 @@ fn a_vote_that_is_promised_with_a_hanging_disk_is_found() {
 
 #[test]
 fn with_a_busy_disk_a_follower_names_its_leader_and_a_parked_leader_wakes() {
-    let setup = Setup { checks_ages: false, ..parking_soon() };
+    let setup = Setup { reads_wake: false, ..parking_soon() };
     let violations = super::play(&setup, None, async |play: Play| {
         let cluster = &play.cluster;
         cluster.wait_checkpointed(&[1, 2, 3]).await;

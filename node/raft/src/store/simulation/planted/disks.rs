@@ -15,7 +15,7 @@ use dtkv_node_engine::crash::copy_unsynced_lost;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 impl Play {
     /// Copies the disk of a node, and waits until the running nodes durably know that it has gone on.
@@ -57,9 +57,7 @@ impl Play {
     /// n2 and n3 lack the write, so they must wait for n1.
     async fn expect_to_wait_for_n1(&self) {
         let leads = |id| self.cluster.group(id).is_some_and(|group| group.is_leader());
-        // Longer than the first election takes after a start.
-        sleep(Duration::from_secs(2)).await;
-        self.let_happen("n2 and n3 elect a leader", || leads(2) || leads(3)).await;
+        self.let_campaign(3, 2, || leads(2) || leads(3)).await;
         if !leads(2) && !leads(3) {
             self.restart(1).await;
             wait_counted(&self.cluster, 2).await;
@@ -140,9 +138,7 @@ fn an_idle_disk_that_its_peers_cannot_tell_from_an_older_copy_is_found() {
     finds(Mistake::IdleDiskStandsStill, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
-        cluster.wait_checkpointed(&[1, 2, 3]).await;
-        // Long enough for the last writes of the group.
-        sleep(Duration::from_secs(2)).await;
+        cluster.wait_idle(&[1, 2, 3]).await;
         let [peer, engine] = [2, 3].map(|id| cluster.store(id).expect("it runs").0.engine.clone());
         let copied = engine.acknowledged().load(Ordering::Acquire);
         let known = || records::peer_disks(&peer).expect("a record").stamps.get(&3).map(|at| at.sequence);
@@ -168,9 +164,11 @@ fn a_loss_that_is_forgotten_in_a_restart_is_found() {
         assert!(has_gone_back(cluster, 2), "it knows before it answers anybody");
         let engine = cluster.store(2).expect("it runs").0.engine.clone();
         let is_saved = || records::disk_history(&engine).expect("a record").era > 0;
-        // With the mistake it never does, but it gets the time that a save takes.
-        sleep(Duration::from_millis(500)).await;
-        eventually("n2 saves what it knows", || async { is_saved() || play.mistake.is_some() }).await;
+        match play.mistake {
+            None => eventually("n2 saves what it knows", || async { is_saved() }).await,
+            // It never does, but it gets the time that a save takes.
+            Some(_) => cluster.tick_for(Duration::from_millis(500)).await,
+        }
         engine.write(Vec::new()).await.expect("a sync");
         drop(engine);
         for id in [1, 2] {
@@ -197,7 +195,7 @@ fn an_older_copy_gives_a_replaced_leader_no_quorum() {
         network.set_both(1, 2, Flow::Open);
         play.restore_disk(2, &copy).await;
         // Long enough for its first attempts to catch up.
-        sleep(Duration::from_secs(3)).await;
+        cluster.tick_for(Duration::from_secs(3)).await;
         assert!(cluster.put(1, "key", "lost").await.is_err());
         play.expect_no_stale_read(Consistency::Linearizable).await;
         play.expect_no_stale_read(Consistency::Lease).await;
@@ -330,7 +328,7 @@ fn without_a_majority_the_group_waits_until_the_loss_is_accepted() {
         for (id, copy) in [2, 3].into_iter().zip(&copies) {
             play.restore_disk(id, copy).await;
         }
-        sleep(Duration::from_secs(3)).await;
+        cluster.tick_for(Duration::from_secs(3)).await;
         assert!(has_gone_back(cluster, 2) && has_gone_back(cluster, 3));
         let request =
             v1::AcceptLossRequest { group_id: GROUP.0, cluster_id: "c".into(), ..Default::default() };
@@ -418,7 +416,7 @@ fn a_copy_with_an_old_configuration_does_not_lead_when_its_loss_is_accepted() {
         cluster.crash(2).await;
         play.restart(2).await;
         // Longer than the first election takes after a start.
-        sleep(Duration::from_secs(2)).await;
+        cluster.tick_for(Duration::from_secs(2)).await;
         assert!(!cluster.group(2).expect("it runs").is_leader());
         play.restart(1).await;
         play.expect("key", "kept").await;

@@ -15,7 +15,6 @@ use dtkv_node_base::planted::Mistake;
 use dtkv_node_base::storage_v1::Applied;
 use dtkv_node_engine::WriteOp;
 use std::time::Duration;
-use tokio::time::sleep;
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -368,8 +367,7 @@ fn replicas_compare_after_a_snapshot_and_after_writes_but_not_while_idle() {
         cluster.network.repair();
         eventually("n3 has compared", || async { group(cluster, 3).status_now().compared_index > 0 }).await;
     });
-    // Those checks would keep the replicas awake.
-    setup.checks_ages = false;
+    setup.reads_wake = false;
     setup.group.compare_interval = Some(Duration::from_millis(50));
     setup.group.park_after = Some(Duration::from_millis(20));
     holds(&setup, async |play: Play| {
@@ -379,10 +377,14 @@ fn replicas_compare_after_a_snapshot_and_after_writes_but_not_while_idle() {
         cluster.put_somewhere("key", b"1").await;
         let is_done =
             |id: &u64| group(cluster, *id).is_parked() && group(cluster, *id).integrity().2 > written + 1;
-        eventually("all have compared, and rest", || async { ALL.iter().all(is_done) }).await;
+        eventually("all have compared, and rest", || async {
+            let statuses = || ALL.map(|id| group(cluster, id).status_now());
+            if ALL.iter().all(is_done) { Ok(()) } else { Err((written, statuses())) }
+        })
+        .await;
         let (term, last) = (group(cluster, 1).term(), group(cluster, 1).status_now().last_index);
         // Forty intervals. One request may have been on its way.
-        sleep(Duration::from_secs(2)).await;
+        cluster.tick_for(Duration::from_secs(2)).await;
         let status = group(cluster, 1).status_now();
         assert!(status.last_index <= last + 1 + status.term - term, "{status:?}");
     });

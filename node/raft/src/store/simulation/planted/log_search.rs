@@ -64,8 +64,7 @@ fn a_new_leader_that_searches_the_committed_log_of_a_follower_is_found() {
 
 #[test]
 fn a_woken_follower_that_cannot_take_over_is_found() {
-    // Those checks would keep the replicas awake.
-    let mut setup = Setup { checks_ages: false, ..long_logs() };
+    let mut setup = Setup { reads_wake: false, ..long_logs() };
     setup.group.park_after = Some(Duration::from_millis(300));
     finds_with(&setup, Mistake::OfferWithoutHeartbeat, async |play: Play| {
         let cluster = &play.cluster;

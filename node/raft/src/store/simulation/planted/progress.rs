@@ -82,14 +82,12 @@ fn a_deposed_leader_that_never_searches_is_found() {
 /// n1 is idle, and only roll calls reach it while the others elect a leader. Afterwards it reaches only their follower.
 #[test]
 fn an_idle_leader_that_misses_its_successor_is_found() {
-    let setup = Setup { checks_ages: false, ..Setup::script() };
+    let setup = Setup { reads_wake: false, ..Setup::script() };
     finds_with(&setup, Mistake::ReplacedLeaderSleeps, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
-        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        cluster.wait_idle(&[1, 2, 3]).await;
         let old = cluster.group(1).expect("it runs");
-        // Long enough for its last heartbeat.
-        sleep(Duration::from_secs(2)).await;
         lose_if(cluster, |from, to, message| (from == 1 || to == 1) && message.group_id != 0);
         for id in [2, 3] {
             cluster.group(id).expect("it runs").lose_leader(NodeId(1));
@@ -107,14 +105,12 @@ fn an_idle_leader_that_misses_its_successor_is_found() {
 /// As before, but n1 reaches only n2, which cannot call it.
 #[test]
 fn an_idle_leader_that_waits_for_roll_calls_that_cannot_come_is_found() {
-    let setup = Setup { checks_ages: false, ..Setup::script() };
+    let setup = Setup { reads_wake: false, ..Setup::script() };
     finds_with(&setup, Mistake::MissingRollCallsTrusted, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
-        cluster.wait_checkpointed(&[1, 2, 3]).await;
+        cluster.wait_idle(&[1, 2, 3]).await;
         let old = cluster.group(1).expect("it runs");
-        // Long enough for its last heartbeat.
-        sleep(Duration::from_secs(2)).await;
         // n2 reaches nobody, so n1 sees no majority to which it could leave the group.
         lose_if(cluster, |from, to, _| from == 2 || [from, to] == [1, 3] || [from, to] == [3, 1]);
         cluster.put_among(&[3], "key", b"new").await;
@@ -217,7 +213,7 @@ fn a_leader_that_has_resigned_for_a_lost_voter_in_vain_stays() {
         lose_if(cluster, |from, to, _| to == 1 || [from, to] == [1, 3]);
         eventually("n1 resigns", || async { store.0.metrics.resignations.get() > 0 }).await;
         expect_writes(&play, &[1]).await;
-        sleep(2 * stall_max).await;
+        cluster.tick_for(2 * stall_max).await;
         let resignations = store.0.metrics.resignations.get();
         hold_syncs(cluster, &[3], false);
         assert_eq!(resignations, 1);
@@ -268,7 +264,7 @@ fn if_all_links_are_slow_a_leader_stays_and_another_can_be_elected() {
         let (cluster, store) = (&play.cluster, play.cluster.store(1).expect("it runs"));
         [2, 3, 1].into_iter().for_each(|id| cluster.network.set_all(id, &cluster.ids(), Flow::Far));
         eventually("both find n1 slow", || async { store.0.peers.cut_off_callers().len() == 2 }).await;
-        sleep(2 * patient_setup().group.stall_max()).await;
+        cluster.tick_for(2 * patient_setup().group.stall_max()).await;
         assert_eq!(store.0.metrics.resignations.get(), 0);
         drop(store);
         cluster.crash(1).await;
@@ -407,7 +403,7 @@ fn an_outage_that_the_next_leader_counts_against_ttls_is_found() {
         tokio::join!(play.restart(2), play.restart(3));
         cluster.put_somewhere("key", b"after").await;
         cluster.lead(2).await;
-        sleep(Duration::from_millis(300)).await;
+        cluster.tick_for(Duration::from_millis(300)).await;
         play.expect("service", "up").await;
     });
 }
@@ -430,7 +426,7 @@ fn a_delay_of_expiries_that_the_next_leader_does_not_know_is_found() {
         hold_syncs(cluster, &[1, 3], false);
         cluster.put_somewhere("key", b"after").await;
         cluster.lead(2).await;
-        sleep(Duration::from_millis(300)).await;
+        cluster.tick_for(Duration::from_millis(300)).await;
         play.expect("service", "up").await;
     });
 }
@@ -449,7 +445,7 @@ fn hanging_disks_that_followers_count_against_ttls_are_found() {
         hold_syncs(cluster, &[2, 3], false);
         cluster.put_among(&[2, 3], "key", b"after").await;
         hold_syncs(cluster, &[1], false);
-        sleep(Duration::from_millis(300)).await;
+        cluster.tick_for(Duration::from_millis(300)).await;
         play.expect("service", "up").await;
     });
 }
@@ -615,7 +611,7 @@ fn a_demoted_voter_that_never_campaigns_is_found() {
 /// A replica that stops soon after its start does not end its node, because it would do so after every start.
 #[test]
 fn a_breakdown_after_a_wake_that_is_taken_for_one_at_the_start_is_found() {
-    let mut setup = Setup { checks_ages: false, ..Setup::script() };
+    let mut setup = Setup { reads_wake: false, ..Setup::script() };
     setup.group.park_after = Some(Duration::from_millis(20));
     finds_with(&setup, Mistake::RunCountedFromWake, async |play: Play| {
         let (cluster, began) = (&play.cluster, clock::now());

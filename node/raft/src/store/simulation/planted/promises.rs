@@ -11,7 +11,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{Mistake, Spot};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 const CLIENT: [u8; 16] = [7; 16];
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -136,10 +136,12 @@ fn an_expiry_that_ends_what_was_renewed_in_front_of_it_is_found() {
             dtkv_host::thread::spawn_blocking(move || (pause.reached(), pause)).await.expect("a thread");
         let renewed = write_temporary(cluster, Kind::UpdateTtl, Duration::from_secs(60)).await;
         pause.1.release();
-        // Nothing reports when the expiry is applied. If it comes later than this, the test does not notice
-        // the fault.
-        let gone = timeout(Duration::from_secs(2), until_gone(cluster)).await.is_ok();
-        if pause.0 && gone {
+        // The leader proposes expiries in order, so the paused one has been applied when a later node is gone.
+        let later =
+            Op { session: Some((CLIENT, 0)), ttl_ms: Some(1), ..Op::new(Kind::Put, b"later", b"value") };
+        cluster.write_entry(&[later]).await;
+        eventually("a later node expires", || async { cluster.value("later").await.is_none() }).await;
+        if pause.0 && !is_there(cluster).await {
             play.violation(&format!("gone {:?} after a renewal for a minute", renewed.elapsed()));
         }
     });

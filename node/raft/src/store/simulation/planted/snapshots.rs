@@ -11,7 +11,7 @@ use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::planted::{Mistake, Spot};
 use dtkv_node_engine::WriteOp;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// Sorts before the ballast, so it is in the first chunk of a snapshot.
 const FIRST_KEY: &str = "a";
@@ -114,9 +114,9 @@ fn a_chunk_that_is_stored_after_its_snapshot_was_given_up_is_found() {
             pause = reached(pause) => pause,
         };
         drop(sink);
-        sleep(Duration::from_millis(200)).await;
+        cluster.tick_for(Duration::from_millis(200)).await;
         pause.release();
-        sleep(Duration::from_millis(200)).await;
+        cluster.tick_for(Duration::from_millis(200)).await;
         let is_deleted = eventually("the chunk is deleted", || async { !cluster.epochs(3).contains(&2) });
         if timeout(play.patience() / 10, is_deleted).await.is_err() {
             play.violation("n3 keeps a chunk");
@@ -140,7 +140,7 @@ fn a_stored_state_that_reaches_the_disk_before_the_log_is_found() {
         engine.hold_syncs(true);
         let written = cluster.write(1, Op::new(Kind::Put, b"key", b"1"), PATIENCE).await;
         // Not a wait that can fail, because no node can stop while its syncs are held.
-        tokio::time::sleep(Duration::from_millis(700)).await;
+        cluster.tick_for(Duration::from_millis(700)).await;
         if written.is_ok() && group.is_checkpointed() {
             play.violation("the stored state has an entry that the log on disk lacks");
         }
