@@ -9,12 +9,17 @@ mod worker;
 
 use anyhow::{Context, Result};
 use dtkv_node_base::planted::Mistake;
+use dtkv_simulation::plan::suites::REGRESSION_SEEDS;
 use dtkv_simulation::plan::{Addition, Load};
 use dtkv_simulation::time::show;
 use dtkv_simulation::trace::Detail;
 use job::Job;
 use std::ops::Range;
 use std::time::Duration;
+
+/// The options that `--regression` and `--planted` choose themselves.
+const FIXED_BY_SUITES: [&str; 9] =
+    ["seed", "seeds", "time", "trace", "faults", "load", "additions", "mix", "mistakes"];
 
 /// Runs DtKV nodes and clients in simulated time, under faults that a seed chooses
 ///
@@ -31,6 +36,12 @@ pub struct Args {
     /// Begin no more seeds after this time, like 10m; without --seeds, the first one is random
     #[arg(long = "for", value_name = "TIME", group = "which", value_parser = dtkv_client::text::parse_duration)]
     time: Option<Duration>,
+    /// Run the fixed seeds that together have every addition, and fail if one of their conditions never occurs
+    #[arg(long, group = "which", conflicts_with_all = FIXED_BY_SUITES, conflicts_with = "planted")]
+    regression: bool,
+    /// Plant each mistake that needs seeds, with its additions, and fail if one is not found
+    #[arg(long, group = "which", conflicts_with_all = FIXED_BY_SUITES, conflicts_with = "plant")]
+    planted: bool,
     /// Print the timeline of the seed
     #[arg(long, value_name = "DETAIL", conflicts_with_all = ["seeds", "time"], num_args = 0..=1, default_missing_value = "events")]
     trace: Option<Detail>,
@@ -43,6 +54,9 @@ pub struct Args {
     /// Add these conditions and their rules to each seed, like long-links,drift
     #[arg(long = "with", value_name = "ADDITIONS", value_delimiter = ',')]
     additions: Vec<Addition>,
+    /// Give each seed three to five additions, which it chooses
+    #[arg(long, conflicts_with_all = ["additions", "mistakes"])]
+    mix: bool,
     /// Plant these mistakes in the nodes, like SyncSkipped
     #[arg(long, value_name = "MISTAKES", value_parser = parse_mistake, value_delimiter = ',', conflicts_with = "mistakes")]
     plant: Vec<Mistake>,
@@ -81,24 +95,47 @@ impl Args {
         );
         let tuned =
             || std::env::var_os("DTKV_TUNED_SIMULATION").context("--tuned works only through e2e/simulate");
-        let job = Job {
-            seed: self.seed.unwrap_or(0),
+        let like = Job {
+            seed: 0,
             load: self.load,
             additions: self.additions,
             faults: self.faults,
             mistakes: self.plant,
             tuned_program: self.tuned.then(tuned).transpose()?,
         };
+        let job_of = |seed| {
+            let additions = if self.mix { Addition::mix(seed) } else { like.additions.clone() };
+            Job { seed, additions, ..like.clone() }
+        };
+        let options = sweep::Options {
+            time: self.time,
+            keeps_going: self.keep_going,
+            requires_conditions: self.regression,
+        };
+        if self.regression {
+            let jobs = REGRESSION_SEEDS.iter().map(|&(seed, additions)| Job {
+                seed,
+                load: Some(Load::Light),
+                additions: additions.to_vec(),
+                ..like.clone()
+            });
+            return sweep::run(jobs, options);
+        }
+        if self.planted {
+            return mistakes::find_planted(&like);
+        }
+        let Some(seed) = self.seed else {
+            let seeds = self.seeds.unwrap_or_else(|| rand::random::<u32>().into()..u64::MAX);
+            if let Some(mistakes) = self.mistakes {
+                return mistakes::find(&like, &mistakes, seeds);
+            }
+            println!("beginning with seed {}", seeds.start);
+            return sweep::run(seeds.map(job_of), options);
+        };
+        let job = job_of(seed);
         let detail = self.trace.unwrap_or_default();
         if self.worker {
             return worker::run(job, detail);
-        }
-        if self.seed.is_none() {
-            let seeds = self.seeds.unwrap_or_else(|| rand::random::<u32>().into()..u64::MAX);
-            return match self.mistakes {
-                Some(mistakes) => mistakes::find(&job, &mistakes, seeds),
-                None => sweep::run(&job, seeds, self.time, self.keep_going),
-            };
         }
         let planned = Job { faults: None, ..job.clone() }.plan().faults.len();
         if let Some(number) = job.faults.iter().flatten().find(|number| !(1..=planned).contains(number)) {

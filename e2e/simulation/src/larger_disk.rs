@@ -7,7 +7,7 @@ use crate::checks::Replicas;
 use crate::cluster::{Cluster, Machine, Parts};
 use crate::plan::FAULTS_END;
 use crate::time::{self, Ms};
-use crate::trace;
+use crate::trace::{self, conditions};
 use dtkv_node_base::ids::GroupId;
 
 /// Until then, the nodes may still find room by themselves.
@@ -36,5 +36,6 @@ pub(crate) fn enlarge_if_needed(cluster: &Cluster, replicas: &Replicas) -> Optio
     let done =
         format!("the disk of n{lagging} is enlarged: neither it nor n{restored} has room for a snapshot");
     trace::event(&done);
+    trace::count(conditions::DISK_ENLARGED);
     Some(done)
 }

@@ -12,7 +12,7 @@ use crate::machine::network::{self, ProcessSet};
 use crate::machine::traps;
 use crate::plan::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, Fault, Kind, pick_group};
 use crate::time::{self, Ms};
-use crate::trace::{self, ADMIN, NODES_MAX, ProcessId};
+use crate::trace::{self, ADMIN, NODES_MAX, ProcessId, conditions};
 use older_copy::OlderCopy;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -105,6 +105,7 @@ impl Nemesis {
     fn pause_trapped(&mut self, cluster: &mut Cluster) {
         for trap in traps::take_sprung() {
             trace::event(&format!("FAULT {}: n{} is paused in its work", trap.fault, trap.node));
+            trace::count(conditions::PAUSED_IN_WORK);
             cluster.machine(trap.node).pauses.push(trap.fault);
             self.active.retain(|(_, number, _)| *number != trap.fault);
             self.active.push((time::tick() + trap.lasts, trap.fault, Kind::PauseInWork));

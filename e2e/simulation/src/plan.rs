@@ -4,6 +4,7 @@ mod additions;
 mod faults;
 mod setup;
 mod shrink;
+pub mod suites;
 
 pub use additions::Addition;
 pub(crate) use additions::split_time;

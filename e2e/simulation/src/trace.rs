@@ -1,5 +1,6 @@
 //! The timeline of a run: its hash, the rare paths that it took, and the first violation.
 
+pub mod conditions;
 mod log;
 pub mod reach;
 
@@ -137,12 +138,15 @@ pub(crate) fn reach(path: &'static str) {
     reach_on(running(), path);
 }
 
+/// Counts a condition for which no fault waits.
+pub(crate) fn count(condition: &'static str) {
+    with(|trace| *trace.counts.entry(condition).or_default() += 1);
+}
+
 /// Counts a rare path of another process.
 pub(crate) fn reach_on(process: ProcessId, path: &'static str) {
-    with(|trace| {
-        *trace.counts.entry(path).or_default() += 1;
-        trace.recent.push((path, process));
-    });
+    count(path);
+    with(|trace| trace.recent.push((path, process)));
 }
 
 /// Ends the run after this tick.

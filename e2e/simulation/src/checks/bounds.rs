@@ -72,7 +72,8 @@ impl Bounds {
             let Some(queued) = machine.inspect(|(.., engine)| engine.queue_bytes()) else { continue };
             let (queue_max, log_max) =
                 (setup.config(node).engine.queue_bytes_max.0, setup.config(node).raft.log_bytes_max.0);
-            // In the database of the log, a checkpoint is one write. Only the filling makes large ones.
+            // The queue admits a write while it is below its limit, so it can exceed the limit by one write. In data
+            // format 1, a whole checkpoint is one write, and only the filling makes one that is larger than an append.
             let filling = setup.filled_group().and_then(|group| replicas.get(group, node));
             let write_max = APPEND_BYTES_MAX.max(filling.map_or(0, |status| status.log_bytes as usize));
             require!(

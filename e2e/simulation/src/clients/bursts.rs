@@ -5,7 +5,7 @@ use super::{Program, noted};
 use crate::machine::network;
 use crate::plan::{FAULTS_FREEZE, spread};
 use crate::time::{self, Ms};
-use crate::trace::{self, ProcessId, require};
+use crate::trace::{self, ProcessId, conditions, require};
 use bytes::Bytes;
 use dtkv_client::v1::{GetRequest, PutRequest};
 use futures::FutureExt;
@@ -80,6 +80,7 @@ impl Burst<'_> {
         });
         let _ = tokio::time::timeout(time::ms(READS_FOR), join_all(reads)).await;
         self.require_open(&connection, "a burst of gets").await;
+        self.count(conditions::READ_SLOWLY);
         Some(())
     }
 
@@ -103,6 +104,7 @@ impl Burst<'_> {
             time::sleep(1_000).await;
         }
         self.require_open(&connection, "cancelled calls").await;
+        self.count(conditions::CALLS_CANCELLED);
         Some(())
     }
 
@@ -120,6 +122,7 @@ impl Burst<'_> {
         let heads = open.flat_map(|(responses, _)| responses).filter_map(|it| it.now_or_never()?.ok());
         let answers = heads.filter(|head| !head.headers().contains_key("grpc-status")).count();
         self.require_bounded(answers * value.1, "answers");
+        self.count(conditions::FROZEN_READER);
         Some(())
     }
 
@@ -142,6 +145,7 @@ impl Burst<'_> {
         let responses = frozen.iter_mut().flat_map(|(calls, _)| calls).map(|(response, _)| response);
         let waiting = responses.map(FutureExt::now_or_never).filter(Option::is_none).count();
         self.require_bounded(waiting * SMALL.1, "requests");
+        self.count(conditions::FROZEN_WRITER);
         Some(())
     }
 
@@ -171,6 +175,13 @@ impl Burst<'_> {
 
     fn is_calm(&self) -> bool {
         self.program.records.disturbed.get().calm_from() <= self.began
+    }
+
+    /// The rules for bursts hold only in a calm cluster, so other bursts do not count.
+    fn count(&self, condition: &'static str) {
+        if self.is_calm() {
+            trace::count(condition);
+        }
     }
 
     async fn require_open(&self, connection: &Connection, after: &str) {

@@ -3,7 +3,7 @@
 use super::{Place, Program, noted};
 use crate::plan::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, pick};
 use crate::time::{self, Ms};
-use crate::trace::{self, require};
+use crate::trace::{self, conditions, require};
 use dtkv_client::{PutOptions, RemoveOptions};
 use futures::future::join_all;
 
@@ -24,15 +24,19 @@ pub(super) async fn run(program: Program, group: u32) {
     time::sleep(rand::random_range(0..20_000)).await;
     let _ = tokio::time::timeout(time::ms(EMPTIED_WITHIN), empty(&group)).await;
     time::sleep(LAST_FILL_BEGINS.saturating_sub(time::now())).await;
-    fill(&program, &group, FAULTS_END).await;
+    let is_full = fill(&program, &group, FAULTS_END).await;
     time::sleep(FAULTS_END.saturating_sub(time::now())).await;
     let limit = EMPTIED_WITHIN + program.setup().links.allowance(program.setup().disk_bytes());
     let is_emptied = tokio::time::timeout(time::ms(limit), empty(&group)).await.is_ok();
     require!(is_emptied, "a full cluster can be emptied", "it takes no new data after {limit} ms");
+    if is_full {
+        trace::count(conditions::CLUSTER_EMPTIED);
+    }
     program.records.is_filling.set(false);
 }
 
-async fn fill(program: &Program, group: &Place, until: Ms) {
+/// Returns whether the cluster became full in time.
+async fn fill(program: &Program, group: &Place, until: Ms) -> bool {
     let at_once = pick(&mut rand::rng(), &[2, 4, 16]);
     let limit =
         WRITTEN_WITHIN + program.setup().links.allowance(2 * (at_once * VALUE_BYTES * VOTERS.len()) as u64);
@@ -43,7 +47,9 @@ async fn fill(program: &Program, group: &Place, until: Ms) {
         let is_refused = |result: &Result<(), String>| result.as_ref().is_err_and(|it| it.contains("full"));
         // The client has repeated each of them until its timeout.
         if results.iter().all(is_refused) {
-            return trace::event("the cluster is full");
+            trace::count(conditions::CLUSTER_FULL);
+            trace::event("the cluster is full");
+            return true;
         }
         if results.iter().any(|result| result.is_ok() || is_refused(result)) {
             answered_at = time::now();
@@ -57,6 +63,7 @@ async fn fill(program: &Program, group: &Place, until: Ms) {
         );
         time::sleep(PAUSE).await;
     }
+    false
 }
 
 /// Removes the keys, and waits until the cluster takes a new one.

@@ -4,12 +4,13 @@
 use super::{Program, insist};
 use crate::plan::FAULTS_FREEZE;
 use crate::time::{self, Ms};
+use crate::trace::{self, conditions};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::metadata::KEYSPACE;
 use dtkv_client::v1::{GetRequest, PutRequest, Session, TxnOp, TxnRequest, WatchKeyspaceRequest, txn_op};
 use futures::future::join_all;
-use tonic::Request;
 use tonic::metadata::MetadataValue;
+use tonic::{Request, Status};
 
 const NAME: &str = "greedy";
 const SHARDS: u32 = 4;
@@ -23,6 +24,13 @@ const WATCHES: usize = 60;
 const CALLS: usize = 500;
 const PAUSE: Ms = 100;
 const ROUND_MAX: Ms = 20_000;
+/// Each limit, with a part of the message that refuses a call for it.
+const REFUSALS: [(&str, &str); 4] = [
+    (conditions::OVER_QUOTA, "and its quota is"),
+    (conditions::OVER_ANSWERS, "answers for retries"),
+    (conditions::OVER_WATCHES, "watches on this node, which is its share"),
+    (conditions::OVER_CALLS, "in flight on this node, which is its share"),
+];
 
 pub(super) async fn run(program: Program) {
     let new = NewKeyspace::new(NAME).partition_depth(1).shards(SHARDS).quota_bytes(QUOTA_BYTES);
@@ -41,13 +49,22 @@ async fn round(program: &Program) {
     let kv = &program.plain[rand::random_range(0..program.plain.len())];
     let watch =
         || request(WatchKeyspaceRequest { keys: vec!["".into()], keys_only: true, ..Default::default() });
-    let _watches = join_all((0..WATCHES).map(async |_| kv.clone().watch_keyspace(watch()).await)).await;
+    let watches = join_all((0..WATCHES).map(async |_| kv.clone().watch_keyspace(watch()).await)).await;
+    watches.iter().for_each(count_refusal);
     for _ in 0..WRITES {
-        let _ = kv.clone().put(put(rand::random())).await;
-        let _ = kv.clone().txn(remembered_read()).await;
+        count_refusal(&kv.clone().put(put(rand::random())).await);
+        count_refusal(&kv.clone().txn(remembered_read()).await);
         time::sleep(PAUSE).await;
     }
-    join_all((0..CALLS).map(async |_| kv.clone().put(put(0)).await)).await;
+    let calls = join_all((0..CALLS).map(async |_| kv.clone().put(put(0)).await)).await;
+    calls.iter().for_each(count_refusal);
+}
+
+fn count_refusal<T>(result: &Result<T, Status>) {
+    let Err(status) = result else { return };
+    if let Some((condition, _)) = REFUSALS.iter().find(|(_, text)| status.message().contains(text)) {
+        trace::count(condition);
+    }
 }
 
 fn put(number: u32) -> Request<PutRequest> {

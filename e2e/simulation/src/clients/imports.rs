@@ -3,7 +3,7 @@
 use super::{Place, Program, noted};
 use crate::plan::{FAULTS_END, spread};
 use crate::time::{self, Ms};
-use crate::trace::require;
+use crate::trace::{self, conditions, require};
 use dtkv_client::limits::VALUE_BYTES_MAX;
 use dtkv_client::{Client, Error, Group, ListOptions, PutOptions, RemoveOptions};
 use rand::RngExt;
@@ -80,6 +80,9 @@ pub(super) async fn write_at_once(
     let batch = group.batch_put_with((0..keys).map(|number| (key(number), &value)), options);
     let written = records.owing(bytes, setup.configs.len(), batch).await;
     let written = program.answered("a large batch", written);
+    if written.is_ok() {
+        trace::count(conditions::LARGE_BATCH_WRITTEN);
+    }
     time::sleep(lasts).await;
     group.remove_with(&directory, RemoveOptions { recursive: true, ..RemoveOptions::default() }).await?;
     written.map(drop)

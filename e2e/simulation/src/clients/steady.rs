@@ -4,6 +4,7 @@
 use super::{Program, noted};
 use crate::plan::WORK_END;
 use crate::time::{self, Ms};
+use crate::trace::{self, conditions};
 
 /// More than a checkpoint takes in one piece.
 const KEYS: usize = 100;
@@ -19,6 +20,7 @@ pub(super) async fn run(program: Program, group: u32) {
             probes.borrow_mut().steady_since.get_or_insert(time::now());
             let items = (0..KEYS).map(|key| (format!("steady{key}"), &value));
             if noted("a steady write", group.batch_put(items).await).is_ok() {
+                trace::count(conditions::STEADY_WRITE);
                 probes.borrow_mut().steady_since = None;
             }
         }

@@ -2,21 +2,18 @@
 //! that finds it.
 
 use dtkv_node_base::planted::Mistake::{self, *};
+use dtkv_simulation::plan::suites;
 
 /// None if seeds should find it.
 pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
+    if suites::additions_for(mistake).is_some_and(|additions| !additions.is_empty()) {
+        return Some("it needs an addition; `--planted` searches for it");
+    }
     Some(match mistake {
         RelayDropsCaller | WatchNotJudgedAgain | OldRuleOpensKeyspace => "seeds run without TLS and rules",
         PageCutTooLate | GuardAcrossPartitions => {
             "it needs no fault, but calls that only the model of keyspaces makes"
         }
-        ReserveIgnoresOwed | FollowerFillsDisk => "it needs `--with small-disks`",
-        QuotaIgnored | AnswersUnbounded | ShareIgnored => "it needs `--with greedy`",
-        WrongShardRemembered | ChildOpensEarly | SessionsNotCopied | RemovalsNotCopied
-        | LevelCheckedEarly | DestroyMissesChild => "it needs `--with splits`",
-        JournalNotSaved | RemovedContentsNotRecorded => "it needs `--with history`",
-        JournalNotCopied => "it needs `--with history,splits`",
-        SlowReaderClosed => "it needs `--with bursts`",
         LossIgnored => "it is about the files of RocksDB",
         FreedMemoryIgnored
         | CatchUpNotPaced

@@ -24,7 +24,7 @@ pub struct Job {
     pub tuned_program: Option<OsString>,
 }
 
-fn name_of(value: &impl ValueEnum) -> String {
+pub fn name_of(value: &impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 

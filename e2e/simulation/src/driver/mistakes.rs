@@ -8,6 +8,8 @@ use super::job::{Job, on_all_cores};
 use super::shrink;
 use anyhow::Result;
 use dtkv_node_base::planted::Mistake;
+use dtkv_simulation::plan::Load;
+use dtkv_simulation::plan::suites::SEARCHES;
 use dtkv_simulation::run::Report;
 use dtkv_simulation::trace::Detail;
 use parking_lot::Mutex;
@@ -16,6 +18,8 @@ use std::ops::Range;
 
 /// Seeds run in rounds of up to this many, so that the table does not depend on the number of cores.
 const ROUND_SEEDS_MAX: u64 = 8;
+/// A search ends with its last mistake, so this limit costs time only if one is missed.
+const PLANTED_SEEDS_MAX: u64 = 300;
 
 struct Search<'a> {
     like: &'a Job,
@@ -24,6 +28,17 @@ struct Search<'a> {
     open: Vec<Mistake>,
     /// Whether a seed passes without any mistake.
     passes: BTreeMap<u64, bool>,
+}
+
+/// Runs the searches of [`SEARCHES`], and returns whether they found every mistake.
+pub fn find_planted(like: &Job) -> Result<bool> {
+    let mut has_found_all = true;
+    for (additions, mistakes) in SEARCHES {
+        let like = Job { load: Some(Load::Light), additions: additions.to_vec(), ..like.clone() };
+        println!("\nfrom {}\n", like.options());
+        has_found_all &= find(&like, mistakes, 0..PLANTED_SEEDS_MAX)?;
+    }
+    Ok(has_found_all)
 }
 
 /// Prints a table in Markdown. Without names, it leaves out the mistakes beyond the seeds, and may miss rare ones.

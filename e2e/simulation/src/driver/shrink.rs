@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 pub fn explain(job: &Job, report: &Report, shrinks: bool) -> Result<()> {
     let Some(violation) = &report.violation else { return Ok(()) };
     println!("FAILED seed {} at {}: {}\n  {}", job.seed, show(violation.at), violation.rule, violation.what);
+    println!("  to repeat it: e2e/simulate {}", job.options());
     // Without a time, the run itself went wrong.
     if !shrinks || violation.at == 0 {
         return Ok(());

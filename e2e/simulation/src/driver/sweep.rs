@@ -1,21 +1,31 @@
 //! Runs many seeds, and adds up what they did.
 
-use super::job::{Job, on_all_cores, uptime};
+use super::job::{Job, name_of, on_all_cores, uptime};
 use super::shrink;
 use anyhow::Result;
+use dtkv_simulation::plan::Addition;
 use dtkv_simulation::run::Report;
 use dtkv_simulation::time::{Ms, show};
-use dtkv_simulation::trace::{Detail, Violation, reach};
+use dtkv_simulation::trace::{Detail, Violation, conditions, reach};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
 /// One of so many seeds runs twice, and must have the same hash. The second run is never tuned.
 const REPEATED_ONE_IN: u64 = 32;
-/// This many seeds must take every rare path.
+/// This many seeds must take every rare path, and reach every condition of their additions.
 const SEEDS_FOR_ALL_PATHS: u64 = 100;
 const PROGRESS_SECONDS: f64 = 20.0;
+
+/// When a sweep ends, and what it must reach.
+#[derive(Clone, Copy)]
+pub struct Options {
+    /// No seed begins after this time.
+    pub time: Option<Duration>,
+    pub keeps_going: bool,
+    /// Every condition of the additions must occur, however few seeds there are.
+    pub requires_conditions: bool,
+}
 
 #[derive(Default)]
 struct Totals {
@@ -27,6 +37,8 @@ struct Totals {
     /// The sum of the hashes of all traces, which does not depend on the order in which the seeds end.
     hash: u64,
     reached: BTreeMap<String, u64>,
+    /// The number of seeds with each addition.
+    additions: BTreeMap<Addition, u64>,
     failed: Vec<(Job, Report)>,
     printed_at: f64,
 }
@@ -43,9 +55,51 @@ impl Totals {
             .reached
             .iter()
             .for_each(|(path, count)| *self.reached.entry(path.clone()).or_default() += count);
+        for addition in &job.additions {
+            *self.additions.entry(*addition).or_default() += 1;
+        }
         if report.violation.is_some() {
             self.failed.push((job, report));
         }
+    }
+
+    fn count(&self, path: &str) -> u64 {
+        self.reached.get(path).copied().unwrap_or(0)
+    }
+
+    /// Prints how often each rare path was taken, and each condition of the additions occurred.
+    fn print_counts(&self) {
+        for path in reach::all() {
+            println!("{:>9}  {path}", self.count(path));
+        }
+        for (addition, seeds) in &self.additions {
+            let name = name_of(addition);
+            println!("{seeds:>9}  {name}: seeds");
+            for condition in conditions::of(*addition) {
+                println!("{:>9}  {name}: {condition}", self.count(condition));
+            }
+            if *addition == Addition::SmallDisks {
+                println!(
+                    "{:>9}  {name}: {}",
+                    self.count(conditions::DISK_ENLARGED),
+                    conditions::DISK_ENLARGED
+                );
+            }
+        }
+    }
+
+    /// The required paths and conditions that no seed has reached.
+    fn missed(&self, options: Options) -> Vec<&'static str> {
+        let is_large = self.seeds >= SEEDS_FOR_ALL_PATHS;
+        let mut required = Vec::new();
+        if is_large {
+            required.extend(reach::all());
+        }
+        if is_large || options.requires_conditions {
+            required.extend(self.additions.keys().flat_map(|addition| conditions::of(*addition)));
+        }
+        required.retain(|path| self.count(path) == 0);
+        required
     }
 
     fn print(&mut self, seconds: f64) {
@@ -72,11 +126,10 @@ fn run_checked(job: &Job) -> Result<Report> {
 }
 
 /// Returns whether all rules have held.
-pub fn run(like: &Job, seeds: Range<u64>, time: Option<Duration>, keeps_going: bool) -> Result<bool> {
+pub fn run(jobs: impl Iterator<Item = Job> + Send, options: Options) -> Result<bool> {
+    let Options { time, keeps_going, .. } = options;
     let (began, totals) = (uptime(), Mutex::new(Totals::default()));
-    println!("beginning with seed {}", seeds.start);
-    on_all_cores(seeds, |seed| {
-        let job = Job { seed, ..like.clone() };
+    on_all_cores(jobs, |job| {
         let (report, seconds) = (run_checked(&job)?, uptime() - began);
         let mut totals = totals.lock();
         if keeps_going {
@@ -89,18 +142,16 @@ pub fn run(like: &Job, seeds: Range<u64>, time: Option<Duration>, keeps_going: b
         Ok((keeps_going || totals.failed.is_empty()) && time.is_none_or(|time| seconds < time.as_secs_f64()))
     })?;
     let mut totals = totals.into_inner();
-    let count = |path| totals.reached.get(path).copied().unwrap_or(0);
-    reach::all(&like.additions).for_each(|path| println!("{:>9}  {path}", count(path)));
-    let missed: Vec<&str> = reach::all(&like.additions).filter(|path| count(path) == 0).collect();
+    totals.print_counts();
     println!("the longest wait for a write although a majority could work: {}", show(totals.longest_wait));
     println!("the sum of the hashes of all traces: {:016x}", totals.hash);
     totals.print(uptime() - began);
     if let Some((job, report)) = totals.failed.iter().min_by_key(|(job, _)| job.seed) {
         return if keeps_going { Ok(false) } else { shrink::explain(job, report, true).map(|()| false) };
     }
-    let lacks_paths = totals.seeds >= SEEDS_FOR_ALL_PATHS && !missed.is_empty();
-    if lacks_paths {
-        println!("FAILED: no seed took these paths: {}", missed.join("; "));
+    let missed = totals.missed(options);
+    if !missed.is_empty() {
+        println!("FAILED: no seed reached: {}", missed.join("; "));
     }
-    Ok(!lacks_paths)
+    Ok(missed.is_empty())
 }

@@ -8,7 +8,7 @@ pub(crate) use links::Links;
 pub(crate) use rules::{Effect, ProcessSet, Route, Rules};
 
 use crate::time::{self, Ms};
-use crate::trace::{self, ProcessId};
+use crate::trace::{self, ProcessId, conditions};
 use bytes::Bytes;
 use dtkv_host::network::{Duplex, Incoming};
 use rand::RngExt;
@@ -164,8 +164,12 @@ impl Network {
 
     fn send(&mut self, id: u64, side: usize, packet: Packet) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
+        let distance = self.links.delay_between(connection.processes);
+        if distance > 0 {
+            trace::count(conditions::PACKET_BETWEEN_REGIONS);
+        }
         let delay = self.rules.conditions(Some(id), connection.processes, side).delay
-            + self.links.delay_between(connection.processes)
+            + distance
             + rand::random_range(0..=self.latency_max);
         if self.links.bytes_per_second.is_none() {
             return self.launch(id, side, time::now() + delay, packet);
@@ -201,6 +205,9 @@ impl Network {
             self.turns.extend(sender.awaits_turn.then_some((id, side)));
             self.budgets.spend(from, to, bytes);
             packets.into_iter().for_each(|(arrival, packet)| self.launch(id, side, arrival, packet));
+        }
+        if !waiting.is_empty() {
+            trace::count(conditions::LINK_SATURATED);
         }
         self.turns = waiting;
     }

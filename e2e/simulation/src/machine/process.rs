@@ -2,7 +2,7 @@
 //! all its tasks, including those of libraries.
 
 use crate::time::{self, Ms};
-use crate::trace::{self, ProcessId};
+use crate::trace::{self, ProcessId, conditions};
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
 pub(crate) struct Process {
@@ -27,8 +27,12 @@ impl Process {
 
     /// Runs it from the beginning of the tick until this time. Returns false if it has aborted.
     pub fn run_until(&mut self, end: Ms) -> bool {
+        let tick = end - time::tick();
         let times = [std::mem::replace(&mut self.ran_until, end), time::tick(), end];
         let [ran_until, begin, end] = times.map(|at| time::on_clock_of(self.id, at));
+        if end - begin < tick {
+            trace::count(conditions::CLOCK_LOST_TIME);
+        }
         let missed = begin - ran_until;
         let run = async {
             if missed > 0 {

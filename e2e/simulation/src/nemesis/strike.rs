@@ -10,7 +10,7 @@ use crate::machine::network::{self, Effect, ProcessSet, Route};
 use crate::machine::traps::{self, Trap, Work};
 use crate::plan::{Fault, Kind, pick, pick_group, spread};
 use crate::time;
-use crate::trace::{self, CLIENTS, ProcessId};
+use crate::trace::{self, CLIENTS, ProcessId, conditions};
 use dtkv_client::limits::BATCH_BYTES_MAX;
 use dtkv_node_base::config::ByteSize;
 use dtkv_node_base::disk_format::{self, Family, StateKey};
@@ -211,6 +211,7 @@ impl<'a> Strike<'a> {
         let (&[from, to, ..], others) = voters.split_at_checked(voters.len() / 2 + 1)? else { return None };
         let effect = pick(&mut self.rng, &[Effect::Refused, Effect::Lost]);
         let rule = self.add_rules(&[Route::Dialled(ProcessSet::of(from), ProcessSet::of(to))], effect);
+        trace::count(conditions::DIALLING_FORBIDDEN);
         Some(format!("{rule}; {}", self.kill(others.iter().copied().collect(), "killed")))
     }
 

@@ -5,13 +5,17 @@ use super::{FAULTS_BEGIN, FAULTS_FREEZE, Fault, Kind, Setup, pick, spread};
 use crate::machine::disk::Volume;
 use crate::machine::network::Links;
 use crate::time::Ms;
-use crate::trace::{NODES_MAX, reach};
+use crate::trace::{NODES_MAX, conditions};
+use clap::ValueEnum;
 use dtkv_node_base::config::{ByteSize, Config};
 use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 /// Separates the numbers of the additions from those of the seed.
 const STREAM: u64 = 0xadd1_7105 << 32;
+/// Separates the choice of additions from all other numbers of the seed.
+const MIX_STREAM: u64 = 0x0313_c7ed << 32;
 const ROUND_TRIPS: [Ms; 6] = [50, 150, 250, 300, 400, 400];
 const BYTES_PER_MEGABIT: u64 = 125_000;
 /// The lowest value that nodes accept for their queues. The largest request fits.
@@ -23,7 +27,7 @@ const GROWN_SHARDS: u32 = 8;
 const SPLIT_INTERVAL: Ms = 38_000;
 
 /// A condition that seeds have only on request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Addition {
     /// Round trips of 50 to 400 ms between regions
     LongLinks,
@@ -50,6 +54,17 @@ pub enum Addition {
 }
 
 impl Addition {
+    /// Three to five additions, which the seed chooses. Their order is fixed, because it affects the settings.
+    pub fn mix(seed: u64) -> Vec<Addition> {
+        let mut rng = SmallRng::seed_from_u64(seed ^ MIX_STREAM);
+        let count = rng.random_range(3..=5);
+        let mut chosen = Addition::value_variants().to_vec();
+        chosen.shuffle(&mut rng);
+        chosen.truncate(count);
+        chosen.sort();
+        chosen
+    }
+
     /// Its own, so that it chooses the same beside other additions.
     fn rng(self, seed: u64) -> SmallRng {
         SmallRng::seed_from_u64(seed ^ STREAM ^ ((self as u64 + 1) << 56))
@@ -166,7 +181,7 @@ fn faults_in_splits(setup: &Setup, faults: &[Fault]) -> Vec<Fault> {
     let (mut rng, mut added) = (Addition::Splits.rng(setup.seed), Vec::new());
     for shard in (1..GROWN_SHARDS).filter(|_| setup.has(Addition::Splits)) {
         for _ in 0..pick(&mut rng, &[0, 0, 1, 1, 2, 3]) {
-            let awaits = Some(pick(&mut rng, &reach::SPLIT_STEPS).0);
+            let awaits = Some(pick(&mut rng, &conditions::SPLIT_STEPS).0);
             let Fault { kind, lasts, .. } = faults[rng.random_range(0..faults.len())];
             added.push(Fault {
                 number: 0,
@@ -219,7 +234,7 @@ pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
 mod tests {
     use super::*;
     use crate::plan::Plan;
-    use clap::ValueEnum;
+    use std::collections::BTreeSet;
 
     #[test]
     fn additions_stay_within_what_the_product_supports() {
@@ -231,6 +246,19 @@ mod tests {
             assert!(setup.configs.iter().all(|config| config.peers.append_bytes_max >= QUEUE_BYTES_MIN));
             assert!(faults.is_sorted_by_key(|fault| fault.begins));
             assert!(faults.iter().map(|fault| fault.number).eq(1..=faults.len()));
+        }
+    }
+
+    #[test]
+    fn mixes_have_three_to_five_additions_and_cover_every_pair() {
+        let mixes = Vec::from_iter((0..200).map(Addition::mix));
+        assert_eq!(BTreeSet::from_iter(mixes.iter().map(Vec::len)), BTreeSet::from([3, 4, 5]));
+        assert!(mixes.iter().all(|mix| mix.is_sorted_by(|one, next| one < next)));
+        for one in Addition::value_variants() {
+            for other in Addition::value_variants() {
+                let has_both = |mix: &Vec<Addition>| mix.contains(one) && mix.contains(other);
+                assert!(mixes.iter().any(has_both), "{one:?} and {other:?}");
+            }
         }
     }
 

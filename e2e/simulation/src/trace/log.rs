@@ -1,6 +1,7 @@
 //! Puts the log of the nodes, and their panics, into the timeline.
 
-use super::reach::{LOGGED, SPLIT_STEPS};
+use super::conditions::SPLIT_STEPS;
+use super::reach::LOGGED;
 use std::fmt::{Debug, Write};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};

@@ -1,7 +1,5 @@
 //! The rare paths that seeds must take. A check proves nothing about a path that no run takes.
 
-use crate::plan::Addition;
-
 pub(crate) const SNAPSHOT_BEGUN: &str = "snapshot begun";
 pub(crate) const SNAPSHOT_INSTALLED: &str = "snapshot installed";
 pub(crate) const FORMAT_CHANGED: &str = "data format changed";
@@ -43,17 +41,6 @@ pub(crate) const SHARD_WRITTEN: &str = "register of a shard written";
 pub(crate) const WIDE_LISTED: &str = "listing across shards checked";
 pub(crate) const WIDE_WATCHED: &str = "event of a watch across shards";
 pub(crate) const WIDE_RESYNCED: &str = "watch across shards lost its history";
-pub(crate) const ROLLED_BACK: &str = "rollback written";
-pub(crate) const FORGOTTEN: &str = "values forgotten";
-pub(crate) const VALUE_FORGOTTEN: &str = "forgotten value read as a gap";
-pub(crate) const VALUE_TOO_LARGE: &str = "large value read as a gap";
-pub(crate) const BEFORE_HORIZON: &str = "moment before the horizon refused";
-pub(crate) const HISTORY_OFF: &str = "read refused without a history";
-pub(crate) const PAST_ACROSS_SHARDS: &str = "past listed across shards";
-pub(crate) const RESUMED_WITHIN_WRITE: &str = "watch resumed within a write";
-pub(crate) const HISTORY_RESTORED: &str = "restored history checked";
-pub(crate) const HISTORY_REVIVED: &str = "revived history checked";
-pub(crate) const LOST_MOMENT_REFUSED: &str = "lost moment refused";
 
 /// Paths that the log of a node shows, each with a part of its line.
 pub(super) const LOGGED: [(&str, &str); 18] = [
@@ -114,30 +101,7 @@ const OBSERVED: [&str; 34] = [
     WIDE_RESYNCED,
 ];
 
-const OF_HISTORY: [&str; 11] = [
-    ROLLED_BACK,
-    FORGOTTEN,
-    VALUE_FORGOTTEN,
-    VALUE_TOO_LARGE,
-    BEFORE_HORIZON,
-    HISTORY_OFF,
-    PAST_ACROSS_SHARDS,
-    RESUMED_WITHIN_WRITE,
-    HISTORY_RESTORED,
-    HISTORY_REVIVED,
-    LOST_MOMENT_REFUSED,
-];
-
-/// All paths of seeds with these additions.
-pub fn all(additions: &[Addition]) -> impl Iterator<Item = &'static str> {
-    let has_history = additions.contains(&Addition::History);
-    let usual = LOGGED.iter().map(|(path, _)| *path).chain(OBSERVED);
-    usual.chain(OF_HISTORY.into_iter().filter(move |_| has_history))
+/// The paths that seeds take without any addition.
+pub fn all() -> impl Iterator<Item = &'static str> {
+    LOGGED.iter().map(|(path, _)| *path).chain(OBSERVED)
 }
-
-/// Like [`LOGGED`], but only seeds with splits take them.
-pub(crate) const SPLIT_STEPS: [(&str, &str); 3] = [
-    ("split begun", "copying to a new shard"),
-    ("split about to switch", "holding writes back for a switch"),
-    ("split switched", "switched to a new shard"),
-];

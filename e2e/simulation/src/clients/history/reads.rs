@@ -7,7 +7,7 @@ use super::{DIRECTORY, Program, Shared};
 use crate::machine::{self, WALL_CLOCK_MS};
 use crate::plan::{pick, spread};
 use crate::time::{self, Ms};
-use crate::trace::{self, reach, require};
+use crate::trace::{self, conditions, require};
 use bytes::Bytes;
 use dtkv_client::history::{HistoryOptions, Moment};
 use dtkv_client::plan::Plan;
@@ -163,7 +163,7 @@ impl<'a> Reader<'a> {
             let index = reader.diary.borrow().index_at(at);
             index.filter(|index| *index > 0).inspect(|index| reader.check_listing(*index, &nodes));
         }
-        trace::reach(reach::PAST_ACROSS_SHARDS);
+        trace::count(conditions::PAST_ACROSS_SHARDS);
         Some(())
     }
 
@@ -274,7 +274,7 @@ impl<'a> Reader<'a> {
         });
         let may_be_off = self.diary.borrow().limits.borrow().may_have_been_off(self.began);
         require!(is_too_early || may_be_off, REFUSALS, "{key} at {moments:?}: {refusal}");
-        trace::reach(if is_too_early { reach::BEFORE_HORIZON } else { reach::HISTORY_OFF });
+        trace::count(if is_too_early { conditions::BEFORE_HORIZON } else { conditions::HISTORY_OFF });
         Some(())
     }
 
@@ -299,10 +299,10 @@ impl<'a> Reader<'a> {
                 *value == found.value
             }
             (Some(Some(_)), Kind::Value, gap) => {
-                trace::reach(if gap == Gap::Forgotten {
-                    reach::VALUE_FORGOTTEN
+                trace::count(if gap == Gap::Forgotten {
+                    conditions::VALUE_FORGOTTEN
                 } else {
-                    reach::VALUE_TOO_LARGE
+                    conditions::VALUE_TOO_LARGE
                 });
                 found.value.is_empty() && diary.may_lack(key, index, gap)
             }

@@ -8,7 +8,7 @@ use super::writes::{self, Writer};
 use super::{DIRECTORY, Program, Shared, insist};
 use crate::clients::recovery::revival::{self, Loss};
 use crate::time;
-use crate::trace::{self, reach, require};
+use crate::trace::{self, conditions, require};
 use dtkv_backup::{Location, Progress, create, restore};
 use dtkv_client::admin::{Admin, NewKeyspace};
 use dtkv_client::history::Moment;
@@ -69,7 +69,7 @@ impl Recovered {
             .filter(|write| write.began > backed_up_at)
             .map(|write| moment_at(write.ended + SLACK));
         self.check(&Vec::from_iter(indexes(lost).chain(times))).await;
-        trace::reach(reach::HISTORY_RESTORED);
+        trace::count(conditions::HISTORY_RESTORED);
     }
 
     async fn write(&self) {
@@ -95,7 +95,7 @@ impl Recovered {
         // Without any write, the survivor may be from before the history was turned on.
         if !saved.is_empty() {
             self.check(&Vec::from_iter(indexes(lost))).await;
-            trace::reach(reach::HISTORY_REVIVED);
+            trace::count(conditions::HISTORY_REVIVED);
         }
     }
 
@@ -112,7 +112,7 @@ impl Recovered {
             };
             let found = insist("the read of a lost moment", read).await;
             require!(found.is_none(), RULE, "{moment:?} has {found:?}");
-            trace::reach(reach::LOST_MOMENT_REFUSED);
+            trace::count(conditions::LOST_MOMENT_REFUSED);
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::{DIRECTORY, Program};
 use crate::plan::{WORK_END, pick, spread};
 use crate::time::{self, Ms};
-use crate::trace::{self, reach, require};
+use crate::trace::{self, conditions, require};
 use bytes::Bytes;
 use dtkv_client::metadata;
 use dtkv_client::v1::{EventKind, WatchKeyspaceRequest, WatchKeyspaceResponse};
@@ -52,7 +52,7 @@ impl Watch {
                 break;
             }
             if self.check(response) && rand::random() {
-                trace::reach(reach::RESUMED_WITHIN_WRITE);
+                trace::count(conditions::RESUMED_WITHIN_WRITE);
                 break;
             }
         }

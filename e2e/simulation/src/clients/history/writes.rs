@@ -5,7 +5,7 @@ use super::reads::Reader;
 use super::{Program, Shared};
 use crate::plan::{Addition, pick, spread};
 use crate::time::{self, Ms};
-use crate::trace::{self, reach, require};
+use crate::trace::{self, conditions, require};
 use bytes::Bytes;
 use dtkv_client::history::SIZE_BYTES_MIN;
 use dtkv_client::plan::{CopyOptions, Existing, Plan};
@@ -175,7 +175,7 @@ impl Writer {
         let (mut state, earlier) = (self.state(), self.diary.borrow().state_at(index));
         remove_in(&mut state, &key);
         state.extend(State::clone(&earlier).into_iter().filter(|(below, _)| covers(&key, below)));
-        self.apply(&plan, state, &[]).await.inspect(|()| trace::reach(reach::ROLLED_BACK))
+        self.apply(&plan, state, &[]).await.inspect(|()| trace::count(conditions::ROLLED_BACK))
     }
 
     async fn apply(&self, plan: &Plan, state: State, rewritten: &[String]) -> Option<()> {
@@ -234,7 +234,7 @@ impl Writer {
             forgotten => self.program.answered("a forget", forgotten).ok()?,
         };
         if count > 0 {
-            trace::reach(reach::FORGOTTEN);
+            trace::count(conditions::FORGOTTEN);
         }
         // Otherwise an earlier attempt may still arrive, and erase later values.
         let is_plain = |addition: &Addition| matches!(addition, Addition::History | Addition::Splits);
