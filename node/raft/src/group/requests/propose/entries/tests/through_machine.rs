@@ -50,13 +50,13 @@ fn proposals() -> impl Strategy<Value = Vec<Proposal>> {
         2 => (0..8_u8).prop_map(Call::Remove),
         1 => (0..3_u8).prop_map(Call::Lock),
     ];
-    let calls = |least| prop::collection::vec(call.clone(), least..3);
+    let calls = prop::collection::vec(call, 1..3);
     let frame = prop_oneof![
         2 => Just(Frame::Empty),
-        1 => calls(1).prop_map(Frame::Unnumbered),
-        3 => calls(0).prop_map(Frame::Numbered),
+        1 => calls.clone().prop_map(Frame::Unnumbered),
+        3 => calls.clone().prop_map(Frame::Numbered),
         3 => (0..64_usize).prop_map(Frame::Repeated),
-        1 => calls(1).prop_map(Frame::Expired),
+        1 => calls.prop_map(Frame::Expired),
     ];
     let author = prop::sample::select(vec!["", "a", "b"]);
     prop::collection::vec(prop::collection::vec((frame, author), 1..8), 1..6)
