@@ -339,7 +339,7 @@ async fn a_session_pipelines_up_to_its_bound_and_answers_in_order() {
 
 #[tokio::test]
 async fn the_budget_of_a_peer_bounds_all_its_sessions() {
-    let (a, b) = (
+    let (a, mut b) = (
         Node::start(1, |_, options| options.append_bytes_max = 10_000).await,
         Node::start(2, |_, _| {}).await,
     );
@@ -348,13 +348,16 @@ async fn the_budget_of_a_peer_bounds_all_its_sessions() {
     let mut first = a.transport.session(NodeId(2), GroupId(1), 0).unwrap();
     let mut second = a.transport.session(NodeId(2), GroupId(2), 0).unwrap();
     first.send(append(1, 20_000)).unwrap();
+    assert!(poll_fn(|cx| second.poll_room(cx)).now_or_never().is_none());
     let waiting = tokio::spawn(async move {
         poll_fn(|cx| second.poll_room(cx)).await;
         second.send(append(1, 10)).unwrap();
         next_reply(&mut second).await.unwrap()
     });
-    tokio::time::sleep(Duration::from_millis(50)).await;
-    assert!(!waiting.is_finished());
+    // Only the answer returns the bytes, not their arrival.
+    b.next_message().await;
+    let third = a.transport.session(NodeId(2), GroupId(3), 0).unwrap();
+    assert!(poll_fn(|cx| third.poll_room(cx)).now_or_never().is_none());
     b.recorder.gate.add_permits(10);
     next_reply(&mut first).await.unwrap();
     waiting.await.unwrap();
@@ -375,9 +378,10 @@ async fn a_stopped_peer_fails_everything_at_once_and_is_found_again() {
     assert!(asking.await.unwrap().unwrap_err().outcome_unknown);
     a.expect_event(Event::Lost(NodeId(2))).await;
     assert!(!a.transport.can_forward(NodeId(2)));
-    let since = clock::now();
-    let down = a.ask(NodeId(2)).await.unwrap_err();
-    assert!(!down.outcome_unknown && since.elapsed() < Duration::from_secs(5), "{down}");
+    let asking = a.transport.call_within(10 * PATIENCE, NodeId(2), pb::Lane::Control, vote(7));
+    let down =
+        tokio::time::timeout(PATIENCE, asking).await.expect("it fails before its timeout").unwrap_err();
+    assert!(!down.outcome_unknown && down.reason != Reason::Timeout, "{down}");
     let _b = Node::start_at(2, &address, |_, _| {}).await;
     a.reach(NodeId(2)).await;
     assert!(a.transport.can_forward(NodeId(2)));
@@ -505,7 +509,10 @@ async fn a_cancelled_snapshot_leaves_nothing() {
     );
     a.knows(&b);
     let sending = a.transport.send_snapshot(NodeId(2), header(1), iterate(records(100_000)));
-    assert!(tokio::time::timeout(Duration::from_millis(400), sending).await.is_err());
+    tokio::select! {
+        sent = sending => panic!("the snapshot has ended: {sent:?}"),
+        () = eventually("the first records", || ready(!b.recorder.received.lock().is_empty())) => {}
+    }
     b.expect_event(Event::SinkDropped).await;
     assert!(!a.transport.is_sending_snapshot(NodeId(2), GroupId(1)));
 }

@@ -223,7 +223,7 @@ async fn a_cluster_that_cannot_be_looked_at_is_unknown_and_counted_as_late() {
     assert_ne!(condition_of(&server, condition::AVAILABLE).1, "NotObserved");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_that_was_deleted_is_forgotten() {
     let (server, context) = made().await;
     let (metrics, stop) = (context.metrics.clone(), CancellationToken::new());

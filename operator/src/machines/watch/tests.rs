@@ -107,7 +107,7 @@ async fn a_machine_is_gone_only_when_the_api_server_itself_says_so() {
     assert!(!is_gone_in_the_end(&machines, &another, &mut now).await, "it is not known");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn machines_that_a_broken_watch_does_not_have_are_not_known() {
     let server = Server::new(State { machines: vec![("m", "m")], ..State::default() });
     let machines = Machines::watch(server.client(), CancellationToken::new());
@@ -123,7 +123,7 @@ async fn machines_that_a_broken_watch_does_not_have_are_not_known() {
     tokio::time::timeout(Duration::from_secs(30), wait).await.expect("one is there, the other is not known");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn machines_are_forbidden_until_the_role_permits_to_list_them() {
     let server = Server::new(State { is_forbidden: true, ..State::default() });
     let machines = Machines::watch(server.client(), CancellationToken::new());

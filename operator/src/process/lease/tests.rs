@@ -144,7 +144,7 @@ async fn keep_for(election: &mut Election, renewals: u32) -> Result<(), Lost> {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_of_two_candidates_wins_and_the_other_waits_until_it_is_released() {
     let server = Server::default();
     let (mut a, mut b) = (server.election("a"), server.election("b"));
@@ -158,7 +158,7 @@ async fn one_of_two_candidates_wins_and_the_other_waits_until_it_is_released() {
     assert_eq!(server.holder().as_deref(), Some("b"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lease_of_a_holder_that_vanished_is_taken_once_it_did_not_change_for_its_duration() {
     let server = Server::default();
     server.election("a").acquire().await;
@@ -170,7 +170,7 @@ async fn lease_of_a_holder_that_vanished_is_taken_once_it_did_not_change_for_its
     assert_eq!(transitions, Some(1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn holder_stops_when_the_server_is_away_for_the_renew_deadline() {
     let server = Server::default();
     let mut a = server.election("a");
@@ -180,7 +180,7 @@ async fn holder_stops_when_the_server_is_away_for_the_renew_deadline() {
     assert_eq!(a.keep(|| {}).await, Lost::DeadlinePassed(Duration::from_millis(700)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn holder_notices_that_the_lease_was_taken() {
     let server = Server::default();
     let mut a = server.election("a");
@@ -191,7 +191,7 @@ async fn holder_notices_that_the_lease_was_taken() {
     assert_eq!(server.holder().as_deref(), Some("b"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lost_answer_to_a_renewal_does_not_cost_the_lease() {
     let server = Server::default();
     let mut a = server.election("a");
@@ -201,7 +201,7 @@ async fn lost_answer_to_a_renewal_does_not_cost_the_lease() {
     assert_eq!(server.0.lock().answers_to_lose, 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn of_two_candidates_that_see_the_same_free_lease_one_wins() {
     let server = Server::default();
     let (mut a, mut b) = (server.election("a"), server.election("b"));
@@ -210,7 +210,7 @@ async fn of_two_candidates_that_see_the_same_free_lease_one_wins() {
     assert_eq!(winners, 1, "{won:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn deleted_lease_is_created_again_by_its_holder() {
     let server = Server::default();
     let mut a = server.election("a");

@@ -99,7 +99,7 @@ async fn a_renewal_overtakes_an_upload() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_on_which_nothing_moves_ends_although_writes_succeed() {
     let (near, _far) = tokio::io::duplex(1 << 20);
     let mut wire = Wire::new(Box::new(near), Arc::default(), Duration::from_millis(50), ());

@@ -1,10 +1,9 @@
 //! Permissions and definitions that disappear and come back.
 
 use super::*;
-use std::time::Instant;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn clusters_are_looked_at_soon_after_they_can_be_read_again() {
     let (server, context) = made().await;
     let (metrics, stop) = (context.metrics.clone(), CancellationToken::new());
