@@ -570,7 +570,11 @@ impl Replica {
             EntryPayload::Normal(_) => index == applied + 1,
             EntryPayload::Blank | EntryPayload::Membership(_) => index > applied,
         };
-        assert!(is_next, "{}: entries must be applied in order and once: {index} after {applied}", self.id);
+        assert!(
+            is_next || planted::has(Mistake::StartedTooEarly),
+            "{}: entries must be applied in order and once: {index} after {applied}",
+            self.id
+        );
     }
 
     /// Even an entry without operations counts: the group cannot be parked until a checkpoint contains its log id.
