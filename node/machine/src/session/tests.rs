@@ -55,15 +55,13 @@ fn a_frame_that_comes_again_gets_its_first_answer() {
 #[test]
 fn frames_may_come_in_any_order() {
     let mut sessions = Sessions::new(Bounds::default());
-    for sequence in [3, 1, 4, 2] {
+    let arrivals = [(11, 3), (12, 1), (13, 4), (14, 2)];
+    for (index, sequence) in arrivals {
         let results = [sequence as u8];
-        assert_eq!(
-            run(&mut sessions, at(10 + sequence), scope(ME, sequence), &results),
-            EntryResult::Applied
-        );
+        assert_eq!(run(&mut sessions, at(index), scope(ME, sequence), &results), EntryResult::Applied);
     }
-    for sequence in 1..=4 {
-        let first = EntryResult::First(10 + sequence, vec![sequence as u8]);
+    for (index, sequence) in arrivals {
+        let first = EntryResult::First(index, vec![sequence as u8]);
         assert_eq!(run(&mut sessions, at(20), retry(scope(ME, sequence)), b""), first);
     }
 }
