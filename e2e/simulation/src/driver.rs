@@ -9,7 +9,7 @@ mod worker;
 
 use anyhow::{Context, Result};
 use dtkv_node_base::planted::Mistake;
-use dtkv_simulation::plan::suites::REGRESSION_SEEDS;
+use dtkv_simulation::plan::suites::{REGRESSION_SEEDS, SPARE_SEEDS};
 use dtkv_simulation::plan::{Addition, Load};
 use dtkv_simulation::time::show;
 use dtkv_simulation::trace::Detail;
@@ -113,13 +113,14 @@ impl Args {
             requires_conditions: self.regression,
         };
         if self.regression {
-            let jobs = REGRESSION_SEEDS.iter().map(|&(seed, additions)| Job {
+            let fixed = |&(seed, additions): &(u64, &[Addition])| Job {
                 seed,
                 load: Some(Load::Light),
                 additions: additions.to_vec(),
                 ..like.clone()
-            });
-            return sweep::run(jobs, options);
+            };
+            let spares = Vec::from_iter(SPARE_SEEDS.iter().map(fixed));
+            return sweep::run(REGRESSION_SEEDS.iter().map(fixed), &spares, options);
         }
         if self.planted {
             return mistakes::find_planted(&like);
@@ -130,7 +131,7 @@ impl Args {
                 return mistakes::find(&like, &mistakes, seeds);
             }
             println!("beginning with seed {}", seeds.start);
-            return sweep::run(seeds.map(job_of), options);
+            return sweep::run(seeds.map(job_of), &[], options);
         };
         let job = job_of(seed);
         let detail = self.trace.unwrap_or_default();

@@ -88,6 +88,10 @@ impl Totals {
         }
     }
 
+    fn lacks_condition_of(&self, addition: Addition) -> bool {
+        conditions::of(addition).iter().any(|condition| self.count(condition) == 0)
+    }
+
     /// The required paths and conditions that no seed has reached.
     fn missed(&self, options: Options) -> Vec<&'static str> {
         let is_large = self.seeds >= SEEDS_FOR_ALL_PATHS;
@@ -125,11 +129,11 @@ fn run_checked(job: &Job) -> Result<Report> {
     Ok(report)
 }
 
-/// Returns whether all rules have held.
-pub fn run(jobs: impl Iterator<Item = Job> + Send, options: Options) -> Result<bool> {
+/// Runs the jobs, and then those of `spares` that may reach a missing condition. Returns whether all rules have held.
+pub fn run(jobs: impl Iterator<Item = Job> + Send, spares: &[Job], options: Options) -> Result<bool> {
     let Options { time, keeps_going, .. } = options;
     let (began, totals) = (uptime(), Mutex::new(Totals::default()));
-    on_all_cores(jobs, |job| {
+    let run_one = |job: Job| {
         let (report, seconds) = (run_checked(&job)?, uptime() - began);
         let mut totals = totals.lock();
         if keeps_going {
@@ -140,7 +144,14 @@ pub fn run(jobs: impl Iterator<Item = Job> + Send, options: Options) -> Result<b
             totals.print(seconds);
         }
         Ok((keeps_going || totals.failed.is_empty()) && time.is_none_or(|time| seconds < time.as_secs_f64()))
-    })?;
+    };
+    on_all_cores(jobs, run_one)?;
+    for spare in spares {
+        let is_needed = spare.additions.iter().any(|addition| totals.lock().lacks_condition_of(*addition));
+        if is_needed && totals.lock().failed.is_empty() {
+            run_one(spare.clone())?;
+        }
+    }
     let mut totals = totals.into_inner();
     totals.print_counts();
     println!("the longest wait for a write although a majority could work: {}", show(totals.longest_wait));

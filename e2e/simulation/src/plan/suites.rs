@@ -4,14 +4,22 @@ use super::Addition::{self, *};
 use dtkv_node_base::planted::Mistake::{self, *};
 
 /// Seeds with a light load that together reach every condition of every addition.
-///
-/// A change to nodes or clients gives a seed another course. So choose seeds that reach each condition many times, or
-/// by their plan.
 pub const REGRESSION_SEEDS: &[(u64, &[Addition])] = &[
-    (21, &[Splits, History]),
+    (25, &[Splits, History]),
+    (2, &[PausesInWork, NoDial, SmallDisks, History]),
     (1, &[LongLinks, NarrowLinks, LargeRequests, Drift]),
-    (2, &[PausesInWork, NoDial, SmallDisks]),
-    (3, &[Bursts, Greedy]),
+    (7, &[Bursts, Greedy]),
+];
+
+/// Any change to nodes or clients gives the seeds another course, which may lack a rare condition by chance. Each of these
+/// seeds runs only while a condition of one of its additions is missing.
+pub const SPARE_SEEDS: &[(u64, &[Addition])] = &[
+    (5, &[Bursts]),
+    (7, &[Bursts]),
+    (6, &[Greedy]),
+    (7, &[LargeRequests]),
+    (21, &[Splits, History]),
+    (25, &[History]),
 ];
 
 /// The planted mistakes that `--planted` searches for, with the additions that they need: those without a unit test, and
