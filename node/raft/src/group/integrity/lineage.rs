@@ -11,6 +11,7 @@ use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::peer_v1::{self as pb, EntryMark};
 use dtkv_node_net::transport::ReplySender;
 use openraft::async_runtime::WatchReceiver;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// How long the leader may take to say what its log has.
@@ -52,8 +53,8 @@ impl Group {
             }
         }
         // After a restart, the replica may not know how much it had committed.
-        let (own, theirs) = marks(self.0.log.last_index()).await?;
-        Some(!is_id_reused(&own, &theirs))
+        let unchecked = committed.map_or(0, |id| id.index + 1)..=self.0.log.last_index();
+        Some(!has_reused_id(unchecked, marks).await?)
     }
 
     /// Reports to another replica what the log has at this index.
@@ -78,6 +79,35 @@ fn continues(committed: pb::LogId, theirs: &EntryMark) -> bool {
     theirs.log_id.is_some_and(|id| id == committed || id.index > committed.index && id.term >= committed.term)
 }
 
+/// Whether two logs have different entries with one id, which Raft would take for a match. None if `marks` fails.
+///
+/// Raft keeps a log up to the last id that the leader has too. A binary search finds that entry, and begins at the end,
+/// where it usually is.
+async fn has_reused_id<Marks>(indexes: RangeInclusive<u64>, marks: impl Fn(u64) -> Marks) -> Option<bool>
+where
+    Marks: Future<Output = Option<(EntryMark, EntryMark)>>,
+{
+    let mut open = *indexes.start()..indexes.end() + 1;
+    let mut index = *indexes.end();
+    while !open.is_empty() {
+        let (own, theirs) = marks(index).await?;
+        if is_id_reused(&own, &theirs) {
+            return Some(true);
+        }
+        if own.log_id == theirs.log_id || is_purged(&own) || is_purged(&theirs) {
+            open.start = index + 1;
+        } else {
+            open.end = index;
+        }
+        index = open.start.midpoint(open.end);
+    }
+    Some(false)
+}
+
+fn is_purged(mark: &EntryMark) -> bool {
+    mark.log_id.is_some() && mark.checksum.is_none()
+}
+
 fn is_id_reused(own: &EntryMark, theirs: &EntryMark) -> bool {
     own.log_id == theirs.log_id
         && own.checksum.zip(theirs.checksum).is_some_and(|(own, theirs)| own != theirs)
@@ -86,6 +116,7 @@ fn is_id_reused(own: &EntryMark, theirs: &EntryMark) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::future::ready;
 
     #[test]
     fn a_leader_must_have_the_committed_entry_or_a_snapshot_that_replaces_it() {
@@ -97,5 +128,28 @@ mod tests {
             assert_eq!(continues(committed, &theirs), expected, "term {term}, index {index}");
         }
         assert!(!continues(committed, &EntryMark::default()), "its log is shorter");
+    }
+
+    /// A log from index 0, with the term and the checksum of each entry. The first `purged` entries are gone.
+    fn mark_of(log: &[(u64, u64)], purged: u64, index: u64) -> EntryMark {
+        let id_at = |index: u64| log.get(index as usize).map(|(term, _)| pb::LogId { term: *term, index });
+        if index < purged {
+            return EntryMark { log_id: id_at(purged - 1), checksum: None };
+        }
+        EntryMark { log_id: id_at(index), checksum: log.get(index as usize).map(|(_, checksum)| *checksum) }
+    }
+
+    #[tokio::test]
+    async fn a_reused_id_is_found_wherever_the_logs_end() {
+        let shared = [(1, 0); 5];
+        for [reused, own_rest, their_rest, purged] in (0..81).map(|n| [n % 3, n / 3 % 3, n / 9 % 3, n / 27]) {
+            // After the entries of term 2, which differ, each log goes on in a term of its own.
+            let own = [&shared[..], &vec![(2, 1); reused], &vec![(3, 1); 7 * own_rest]].concat();
+            let theirs = [&shared[..], &vec![(2, 2); reused], &vec![(4, 2); 7 * their_rest]].concat();
+            let marks =
+                |index| ready(Some((mark_of(&own, 0, index), mark_of(&theirs, 2 * purged as u64, index))));
+            let found = has_reused_id(0..=own.len() as u64 - 1, marks).await;
+            assert_eq!(found, Some(reused > 0), "{own:?} and {theirs:?}");
+        }
     }
 }
