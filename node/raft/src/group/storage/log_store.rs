@@ -151,6 +151,8 @@ impl LogStore {
                  because the state contained it"
             )));
         }
+        // The record of the committed entry lags, but whatever was applied is committed, and must not be replaced.
+        log.committed = log.committed.max(stored);
         // The stored state contains whatever such a log has that was committed. The rest is of an earlier term, and
         // never will be.
         let is_overtaken =

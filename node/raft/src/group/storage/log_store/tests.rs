@@ -328,6 +328,22 @@ async fn a_tail_of_bytes_stays_behind_the_index_that_may_go() {
     assert_eq!(store.purgeable(9, 0), 9);
 }
 
+#[tokio::test]
+async fn applied_entries_count_as_committed_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = engine(dir.path());
+    let open = || LogStore::open(engine.clone(), GROUP, Arc::default()).unwrap();
+    append(&mut open(), (0..10).map(|index| entry(1, index, 1))).await;
+    let store = open();
+    store.fit_to_stored_state(Some(log_id(1, 5))).unwrap();
+    let with_other_term_at = |index| peer_v1::AppendRequest {
+        prev_log_id: Some(peer_v1::LogId { term: 2, index }),
+        ..peer_v1::AppendRequest::default()
+    };
+    assert!(store.contradicts(&with_other_term_at(5)));
+    assert!(!store.contradicts(&with_other_term_at(6)));
+}
+
 /// A crash came after a snapshot had reached the disk, and before the truncation of the log did.
 #[tokio::test]
 async fn a_log_that_its_stored_state_has_overtaken_is_dropped_and_any_other_stays() {
