@@ -41,13 +41,7 @@ pub fn take(ops: &[u8], count: u32) -> Result<(Option<Scope>, &[u8]), Failure> {
         )
     };
     let scope = Scope::read(&op).ok_or_else(malformed)?;
-    // A session that drops an answer stores the next sequence as its lower limit, and this one has no next.
-    if scope.sequence == u64::MAX {
-        return Err(Failure::invalid(format!(
-            "the sequence must be below {}; start at 1, and add 1 for each write",
-            u64::MAX
-        )));
-    }
+    check_sequence(scope.sequence)?;
     if u32::from(scope.operations) != count {
         return Err(Failure::invalid(format!(
             "the scope covers {} operations and the frame says {count}",
@@ -55,6 +49,15 @@ pub fn take(ops: &[u8], count: u32) -> Result<(Option<Scope>, &[u8]), Failure> {
         )));
     }
     Ok((Some(scope), &ops[Scope::PACKED_BYTES..]))
+}
+
+/// A session that drops an answer stores the next sequence as its lower limit, so every sequence needs a next one.
+fn check_sequence(sequence: u64) -> Result<(), Failure> {
+    if sequence == u64::MAX {
+        let message = format!("the sequence must be below {sequence}; start at 1, and add 1 for each write");
+        return Err(Failure::invalid(message));
+    }
+    Ok(())
 }
 
 /// Sets the client of the scope as the caller of the operation.
@@ -88,13 +91,14 @@ pub fn client_id(field: &str, bytes: &[u8]) -> Result<[u8; 16], Failure> {
 /// Returns the caller and, if the request has a sequence, the scope of its one operation.
 ///
 /// # Errors
-/// If the client id has a wrong length, or `acknowledged_below` is above the sequence.
+/// If the client id has a wrong length, the sequence is the highest number, or `acknowledged_below` is above the sequence.
 pub fn of_session(session: &v1::Session) -> Result<([u8; 16], Option<Scope>), Failure> {
     let client_id = client_id("session.client_id", &session.client_id)?;
     let v1::Session { sequence, acknowledged_below, retry: is_retry, .. } = *session;
     if sequence == 0 {
         return Ok((client_id, None));
     }
+    check_sequence(sequence).map_err(|failure| failure.in_field("session.sequence"))?;
     if acknowledged_below > sequence {
         return Err(Failure::invalid(format!(
             "session.acknowledged_below is {acknowledged_below}, above session.sequence, which is {sequence}"
@@ -121,5 +125,7 @@ mod tests {
     fn the_sequence_that_a_session_could_not_deduplicate_is_refused() {
         assert!(take(&frame(u64::MAX - 1), 1).is_ok());
         assert_eq!(take(&frame(u64::MAX), 1).unwrap_err().reason, Reason::InvalidArgument);
+        let session = v1::Session { client_id: vec![1; 16].into(), sequence: u64::MAX, ..Default::default() };
+        assert_eq!(of_session(&session).unwrap_err().reason, Reason::InvalidArgument);
     }
 }
