@@ -58,6 +58,9 @@ fn behave_like_one_tree((steps, count): (Vec<Step>, u32)) -> Result<(), TestCase
         let key = key_of(&step.action);
         let home = check_key(&key).ok().map(|()| partition::of(&key, 2));
         step.guard.take_if(|_| home.flatten().is_none());
+        // Only a partition can be removed together with the lock that guards the removal.
+        let is_removal = matches!(step.action, Action::Remove { .. });
+        step.guard.take_if(|(lock, _)| is_removal && lock.as_bytes().starts_with(&key));
         let refusal = match (home, step.guard.as_ref().map(|(lock, _)| partition::of(lock.as_bytes(), 2))) {
             (Some(None), _) if matches!(step.action, Action::Mkdir { ttl_ms: None, .. }) => {
                 Some(Code::DirExists)
@@ -68,6 +71,13 @@ fn behave_like_one_tree((steps, count): (Vec<Step>, u32)) -> Result<(), TestCase
         };
         one.tree.begin_entry(step.context(index), &Bytes::new());
         let expected = refusal.map_or_else(|| play(&mut one, index, &step), |code| code as u8);
+        // Only a partition allows a lock in a temporary directory, so the one tree is no model for this step.
+        if matches!(step.action, Action::TryLock { .. }) && expected == Code::UnderTempDir as u8 {
+            for shard in &mut shards {
+                shard.tree.begin_entry(step.context(index), &Bytes::new());
+            }
+            continue;
+        }
         for (number, shard) in (0..).zip(&mut shards) {
             let (code, is_own) =
                 (play(shard, index, &step), refusal.is_some() || map.shard_of(&key) == Some(number));
