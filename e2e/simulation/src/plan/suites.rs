@@ -85,12 +85,14 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let mut lines = Vec::new();
         read_code(&root.join("node"), &mut lines);
+        // The simulated administrator can make a mistake too.
+        read_code(&root.join("e2e/simulation/src/clients"), &mut lines);
         let (asking, others): (Vec<_>, Vec<_>) = lines.into_iter().partition(|line| line.contains("has("));
         let in_product = words(&asking);
         let in_tests = words(&others);
         for &mistake in Mistake::ALL {
             let name = format!("{mistake:?}");
-            assert!(in_product.contains(&name[..]), "the node never asks for {name}: delete it");
+            assert!(in_product.contains(&name[..]), "no code asks for {name}: delete it");
             assert!(
                 in_tests.contains(&name[..]) || additions_for(mistake).is_some(),
                 "nothing plants {name}: give it a unit test, or add it to SEARCHES"
