@@ -136,7 +136,7 @@ fn shard_with_history() -> Machine {
     machine
 }
 
-fn note_of(author: &'static str) -> ShardNote {
+fn written_by(author: &'static str) -> ShardNote {
     let mut note = ShardNote::default();
     if !author.is_empty() {
         let author = Author { reason: author.into(), ..Author::default() }.encode_to_vec().into();
@@ -176,7 +176,7 @@ fn check_against_lone_frames(proposals: &[Proposal]) -> Result<(Vec<Answer>, Mac
             let (ops, count) = client.pack(frame);
             let (send, receive) = mpsc::channel();
             let reply = ReplySlot::new(Box::new(move |answer| drop(send.send(answer))));
-            frames.push(Waiting { ops, reply, shard: Some(note_of(author)), ..waiting(count, 0) });
+            frames.push(Waiting { ops, reply, shard: Some(written_by(author)), ..waiting(count, 0) });
             receivers.push(receive);
         }
         for mut entry in entries_of(frames) {
