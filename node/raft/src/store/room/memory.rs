@@ -1,7 +1,10 @@
 //! Recovers from a lack of memory: returns free pages, and loads the replicas that fit again.
 
+mod backoff;
+
 use crate::group::Group;
 use crate::store::{Inner, Store, records};
+use backoff::Backoff;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::release_pages;
@@ -13,8 +16,6 @@ use std::time::{Duration, Instant};
 
 /// How often free pages are returned and unloaded replicas are considered.
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause after an attempt to load a replica doubles at most this many times.
-const DOUBLINGS_MAX: u32 = 7;
 /// How long a replica that fits lets the unloaded ones on nodes with lower ids load first. They may never fit.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -76,21 +77,18 @@ pub(in crate::store) async fn release(store: Weak<Inner>) {
 
 /// Loads the replicas that fit again, until the store is dropped.
 pub(in crate::store) async fn recover(store: Weak<Inner>) {
-    // The size of a state is an estimate, and its log may enlarge it, so an attempt can fail.
-    let mut attempts = FxHashMap::<GroupId, (u32, Instant)>::default();
+    let mut backoff = Backoff::default();
     let mut fits_since = FxHashMap::<GroupId, Instant>::default();
     loop {
         tokio::time::sleep(RECOVERY_INTERVAL).await;
         let Some(store) = store.upgrade().map(Store) else { return };
-        let pause_max = RECOVERY_INTERVAL * (1 << DOUBLINGS_MAX);
-        attempts.retain(|_, (_, next)| next.elapsed() < pause_max);
+        backoff.expire(clock::now());
         let fits =
             |group: &Group| group.unloaded_bytes().is_some_and(|bytes| bytes < store.memory().room_to_load());
         fits_since.retain(|id, _| store.group(*id).is_ok_and(|group| fits(&group)));
         for group in store.unloaded_groups() {
-            let (id, (count, next)) =
-                (group.id(), attempts.get(&group.id()).copied().unwrap_or((0, clock::now())));
-            if !fits(&group) || clock::now() < next {
+            let id = group.id();
+            if !backoff.is_due(id, clock::now()) || !fits(&group) {
                 continue;
             }
             let waited = fits_since.entry(id).or_insert_with(clock::now).elapsed();
@@ -98,12 +96,11 @@ pub(in crate::store) async fn recover(store: Weak<Inner>) {
                 continue;
             }
             drop(group);
+            backoff.begin(id, clock::now());
             if let Err(error) = store.reload(id).await {
                 tracing::error!(group = %id, %error, "cannot open the replica; the others still serve");
             }
             store.memory().look();
-            attempts
-                .insert(id, (count + 1, clock::now() + RECOVERY_INTERVAL * (1 << count.min(DOUBLINGS_MAX))));
         }
     }
 }
