@@ -174,12 +174,11 @@ impl Stream {
         let mut packed = Vec::new();
         for watch in &mut self.watches {
             let is_state = watch.create.mode() == WatchMode::WatchState;
-            let is_watched = |key: &[u8]| watch.create.key.is_empty() || *key == watch.create.key[..];
             while watch.at < log.len() && self.delivered < limit {
                 let (group, index, key, value) = &log[watch.at];
                 watch.at += 1;
                 let is_old = is_state && watch.known.is_some_and(|known| *index <= known);
-                if *group != watch.create.group_id || !is_watched(key) || is_old {
+                if *group != watch.create.group_id || !is_watched(&watch.create, key) || is_old {
                     continue;
                 }
                 watch.known = Some(*index);
@@ -206,4 +205,11 @@ impl Stream {
         let lag_ms = if script == WatchScript::Lagging { 60_000 } else { 0 };
         response.progress = vec![WatchProgress { group_id: 1, index: progress, lag_ms }];
     }
+}
+
+/// Watches of events also report the keys below theirs.
+fn is_watched(create: &WatchCreate, key: &[u8]) -> bool {
+    let Some(rest) = key.strip_prefix(&create.key[..]) else { return false };
+    let is_below = rest.starts_with(b".") && create.mode() == WatchMode::WatchEvents;
+    create.key.is_empty() || rest.is_empty() || is_below
 }
