@@ -42,7 +42,7 @@ impl Kind {
     /// Number of tests to run concurrently. Most tests that take long spend their time waiting.
     pub fn at_once(self, cores: usize) -> usize {
         match self {
-            Kind::Process => 2 * cores,
+            Kind::Process => 3 * cores,
             Kind::Store => cores + cores / 2,
             Kind::Kubernetes => 2 * cores,
             Kind::KubernetesAlone => 1,

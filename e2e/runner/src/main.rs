@@ -177,9 +177,12 @@ async fn interrupted() -> Result<()> {
 
 /// Environment variables for randomized tests. The seeds are always the same, so that results depend only on the code.
 fn seeds(times: u32) -> Vec<(String, String)> {
-    let cases = times * PROPERTY_CASES;
-    let all = [("PROPTEST_RNG_SEED", 1), ("PROPTEST_CASES", cases), ("DTKV_TEST_SEEDS", times)];
-    all.map(|(name, value)| (name.to_owned(), value.to_string())).to_vec()
+    let mut all = vec![("PROPTEST_RNG_SEED", 1), ("DTKV_TEST_SEEDS", times)];
+    // This variable overrides the number of cases that a test asks for, so only long runs set it.
+    if times > 1 {
+        all.push(("PROPTEST_CASES", times * PROPERTY_CASES));
+    }
+    all.into_iter().map(|(name, value)| (name.to_owned(), value.to_string())).collect()
 }
 
 async fn run(arguments: &Arguments, mut tests: Vec<Test>, workspace: &Workspace) -> Result<Report> {
@@ -212,6 +215,13 @@ mod tests {
         let selects = |line: &str| Arguments::parse_from(line.split(' ')).selects("cluster::long::six_nodes");
         assert!(!selects("run") && !selects("run six") && !selects("run --long other"));
         assert!(selects("run --long") && selects("run --long six") && selects("run long::six"));
+    }
+
+    #[test]
+    fn property_tests_choose_their_number_of_cases_unless_the_run_is_long() {
+        let cases = |times| seeds(times).into_iter().find(|(name, _)| name == "PROPTEST_CASES");
+        assert_eq!(cases(1), None);
+        assert_eq!(cases(10).expect("a number").1, "2560");
     }
 
     #[test]
