@@ -23,7 +23,9 @@ fn promtool(command: &str, file: &Path) {
 
 #[test]
 fn alerts_tell_of_what_is_wrong_and_of_nothing_else() {
-    promtool("test", &chart("dtkv-operator").join("tests/alerts.yaml"));
+    for file in ["tests/alerts.yaml", "tests/alerts-over-days.yaml"] {
+        promtool("test", &chart("dtkv-operator").join(file));
+    }
 }
 
 /// Every query in a part of the dashboard.
