@@ -8,7 +8,7 @@ use dtkv_crds::{Access, AccessMode, DtKvAccess, Tls, TlsMode};
 use dtkv_credentials::{CA, TOKEN};
 use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::Namespace;
-use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, has_condition};
+use dtkv_e2e::kubernetes::managed::{GRACE_LIMIT, LONG, Managed, WRITER, has_condition};
 use dtkv_e2e::relay::Relay;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret};
 use kube::ResourceExt;
@@ -113,7 +113,8 @@ impl Both {
 
 #[tokio::test]
 async fn an_application_in_another_namespace_needs_one_object_and_stays_connected() -> Result<()> {
-    let values = ["--set", "extraArgs={--ca-overlap=0s}"];
+    let arguments = format!("extraArgs={{{GRACE_LIMIT},--ca-overlap=0s}}");
+    let values = ["--set", &arguments];
     let store = Managed::install(Namespace::create("neighbour").await?, "orders", &values).await?;
     let service = format!("orders.{}.svc", store.namespace.name());
     let shop = Managed::without_operator(store.namespace.neighbour("shop").await?, &service).await?;

@@ -8,7 +8,7 @@ use dtkv_credentials::names::{Name, Role};
 use dtkv_credentials::{CA, CERTIFICATE, KEY};
 use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::Namespace;
-use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, workspace};
+use dtkv_e2e::kubernetes::managed::{GRACE_LIMIT, LONG, Managed, WRITER, workspace};
 use dtkv_e2e::relay::Relay;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
@@ -130,7 +130,8 @@ async fn stop_for_years(managed: &Managed) -> Result<()> {
 
 #[tokio::test]
 async fn a_new_cluster_is_protected_enforces_rights_and_outlives_its_certificates() -> Result<()> {
-    let values = ["--set", "extraArgs={--ca-overlap=5s}"];
+    let arguments = format!("extraArgs={{{GRACE_LIMIT},--ca-overlap=5s}}");
+    let values = ["--set", &arguments];
     let mut managed = Managed::install(Namespace::create("rights").await?, "orders", &values).await?;
     readme::create_cluster(&managed).await?;
     wait_tls(&managed, "Encrypted", "mutual TLS").await?;

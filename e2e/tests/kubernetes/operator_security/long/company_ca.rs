@@ -7,7 +7,7 @@ use dtkv_crds::{Tls, TlsMode, condition};
 use dtkv_credentials::issue::DAY;
 use dtkv_credentials::{CA, CERTIFICATE, KEY};
 use dtkv_e2e::kubernetes::Namespace;
-use dtkv_e2e::kubernetes::managed::{LONG, Managed};
+use dtkv_e2e::kubernetes::managed::{GRACE_LIMIT, LONG, Managed};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, GeneralSubtree, IsCa, KeyPair,
     NameConstraints,
@@ -111,7 +111,8 @@ async fn an_operator_without_secrets_reports_no_lost_quorum(managed: &Managed) -
 
 #[tokio::test]
 async fn the_ca_of_a_company_is_tried_before_it_is_trusted() -> Result<()> {
-    let values = ["--set", "extraArgs={--ca-overlap=0s}"];
+    let arguments = format!("extraArgs={{{GRACE_LIMIT},--ca-overlap=0s}}");
+    let values = ["--set", &arguments];
     let managed = Managed::install(Namespace::create("company").await?, "kv", &values).await?;
     let mut spec = managed.spec(3, 2);
     spec.tls = Some(Tls::new(TlsMode::Required));
