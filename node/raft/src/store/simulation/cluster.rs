@@ -322,8 +322,8 @@ impl Cluster {
     }
 
     /// Sends a write to a node. If the node crashes meanwhile, its answer does not count.
-    pub async fn write(&self, id: u64, op: Op<'_>, patience: Duration) -> Result<FrameResult, Failure> {
-        self.write_scoped(id, None, op, patience).await
+    pub async fn write(&self, id: u64, op: Op<'_>, timeout: Duration) -> Result<FrameResult, Failure> {
+        self.write_scoped(id, None, op, timeout).await
     }
 
     /// Like [`Cluster::write`], with a sequence of its client.
@@ -332,12 +332,12 @@ impl Cluster {
         id: u64,
         scope: Option<Scope>,
         op: Op<'_>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<FrameResult, Failure> {
         let mut ops = Vec::new();
         scope.iter().for_each(|scope| scope.pack(&mut ops));
         op.pack(&mut ops);
-        let (ops, count, deadline) = (Bytes::from(ops), 1, clock::now() + patience);
+        let (ops, count, deadline) = (Bytes::from(ops), 1, clock::now() + timeout);
         let written =
             self.ask(id, |group, reply| group.propose(WriteFrame { ops, count, deadline, reply })).await;
         if let (Ok(answer), Some(group)) = (&written, self.group(id)) {
@@ -408,9 +408,9 @@ impl Cluster {
         id: u64,
         key: &str,
         consistency: Consistency,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(FrameResult, Option<Vec<u8>>), Failure> {
-        let answer = self.ask(id, |group, reply| group.read(get_frame(key, consistency, patience, reply)));
+        let answer = self.ask(id, |group, reply| group.read(get_frame(key, consistency, timeout, reply)));
         let answer = answer.await?;
         let value = match packed::results(&answer.results).next(Kind::Get) {
             Ok(PackedResult::Node(node)) => Some(node.value.to_vec()),
