@@ -345,6 +345,11 @@ impl Engine {
         self.0.space.room(Limit::Growth)
     }
 
+    /// Deducts the room for state that a checkpoint will write, and that no entry of the log has accounted for.
+    pub fn expect_state(&self, bytes: u64) {
+        self.0.space.take(STATE_COPIES * bytes);
+    }
+
     /// Whether the disk can take entries of other leaders that grow the data.
     pub fn has_room_for_entries(&self) -> bool {
         self.0.space.room(Limit::Entries) > 0 || planted::has(Mistake::FollowerFillsDisk)

@@ -33,6 +33,40 @@ fn assert_refused(status: Status) {
     assert!(failure.message.contains("node.disk_reserve_bytes"), "{failure:?}");
 }
 
+async fn restart_with_a_full_disk(node: Running) -> Running {
+    let directory = node.stop().await;
+    let node = Running::start_empty(|config| {
+        config.node.data_dir = directory;
+        config.node.disk_reserve_bytes = Some(TOO_MUCH);
+    })
+    .await;
+    eventually("a ready node", || async { node.get("/readyz").await.0 == 200 }).await;
+    node
+}
+
+/// A transaction that reads a key. Its answer is remembered unless the sequence is 0.
+fn read(key: &'static str, sequence: u64) -> v1::TxnRequest {
+    let get = v1::GetRequest { key: key.into(), ..Default::default() };
+    let then_ops = vec![v1::TxnOp { op: Some(v1::txn_op::Op::Get(get)) }];
+    let session = Some(v1::Session { client_id: vec![1; 16].into(), sequence, ..Default::default() });
+    v1::TxnRequest { group_id: GROUP, then_ops, session, ..Default::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_nearly_full_disk_takes_no_further_large_answers() {
+    let node = Running::start().await;
+    let mut kv = node.kv().await;
+    kv.put(put("small")).await.expect("there is space");
+    kv.put(v1::PutRequest { value: vec![1; 200_000].into(), ..put("large") }).await.expect("there is space");
+    kv.txn(read("large", 1)).await.expect("there is space");
+    let node = restart_with_a_full_disk(node).await;
+    let mut kv = node.kv().await;
+    assert_refused(kv.txn(read("large", 2)).await.expect_err("its answer would be stored"));
+    kv.txn(read("large", 1)).await.expect("a retry stores nothing");
+    kv.txn(read("large", 0)).await.expect("nor does a transaction without a sequence");
+    kv.txn(read("small", 2)).await.expect("the reserve has room for small answers");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_nearly_full_disk_takes_removes_and_reads_and_heals() {
     let node = Running::start().await;
@@ -41,14 +75,8 @@ async fn a_nearly_full_disk_takes_removes_and_reads_and_heals() {
         kv.put(put(key)).await.expect("there is space");
     }
     assert_eq!(node.metric("dtkv_engine_disk_low").await, 0.0);
-    let directory = node.stop().await;
-    let node = Running::start_empty(|config| {
-        config.node.data_dir = directory;
-        config.node.disk_reserve_bytes = Some(TOO_MUCH);
-    })
-    .await;
+    let node = restart_with_a_full_disk(node).await;
     let mut kv = node.kv().await;
-    eventually("a ready node", || async { node.get("/readyz").await.0 == 200 }).await;
     assert_refused(kv.put(put("e")).await.expect_err("it grows"));
     assert_refused(kv.compare_and_set(swap("a", Some("longer"))).await.expect_err("it grows"));
     let mkdir = v1::MkdirRequest { group_id: GROUP, key: "dir".into(), ..Default::default() };

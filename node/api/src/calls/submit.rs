@@ -160,12 +160,6 @@ impl Service {
             self.check_quota(group, proceeding)?;
         }
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
-        if expected.read_bytes > scope::SMALL_ANSWER_BYTES_MAX
-            && scope::first(proceeding).is_some_and(|scope| !group.remembers(&scope))
-        {
-            // The answer would stay in memory.
-            self.0.store.check_own_memory().map_err(|failure| group.refuse_write(failure))?;
-        }
         let hold =
             self.0.budget.take_expecting(group.id(), bytes, expected.created_bytes + expected.read_bytes)?;
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
@@ -175,6 +169,11 @@ impl Service {
         let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
         if !is_catalog || proceeding.len() > CATALOG_CHANGE_BYTES_MAX {
             self.0.store.check_room(group, proceeding, in_flight)?;
+        }
+        if expected.read_bytes > scope::SMALL_ANSWER_BYTES_MAX
+            && scope::first(proceeding).is_some_and(|scope| !group.remembers(&scope))
+        {
+            self.0.store.check_room_for_answer(group, in_flight + expected.read_bytes as u64)?;
         }
         self.check_disk_queue().map_err(|failure| group.refuse_write(failure))?;
         Ok(hold)

@@ -68,7 +68,7 @@ pub struct DiskSpace {
 pub struct Logs {
     /// All entries that are not purged.
     pub bytes: u64,
-    /// Those that no checkpoint contains yet.
+    /// Those that no checkpoint contains yet, or their changes to the state if these are larger.
     pub unsaved_bytes: u64,
 }
 

@@ -102,15 +102,33 @@ impl Store {
     /// # Errors
     /// OVERLOADED, with the node that is full.
     pub fn check_room(&self, group: &Group, ops: &[u8], in_flight: u64) -> Result<(), Failure> {
-        let (members, own) =
-            (&self.0.member_room, room_in_flight(self.memory().room(), self.0.engine.disk_room()));
-        if own.min(members.least_room.load(Ordering::Relaxed)) > in_flight || !group.is_leader() {
+        if self.admits_anything(group, in_flight) {
             return Ok(());
         }
         let demand = group.demand_of(ops)?;
         // `in_flight` includes reads and other groups, which must not cost an application its locks.
         let is_small = demand == Demand::Reserve && ops.len() <= SMALL_REQUEST_BYTES_MAX;
-        let in_flight = if is_small { 0 } else { in_flight };
+        self.check_members(group, demand, if is_small { 0 } else { in_flight })
+    }
+
+    /// Like [`Store::check_room`], for a large answer that the group would remember. It grows the state of every member.
+    ///
+    /// # Errors
+    /// OVERLOADED, with the node that is full.
+    pub fn check_room_for_answer(&self, group: &Group, in_flight: u64) -> Result<(), Failure> {
+        if self.admits_anything(group, in_flight) {
+            return Ok(());
+        }
+        self.check_members(group, Demand::Growth, in_flight)
+    }
+
+    fn admits_anything(&self, group: &Group, in_flight: u64) -> bool {
+        let own = room_in_flight(self.memory().room(), self.0.engine.disk_room());
+        let least = own.min(self.0.member_room.least_room.load(Ordering::Relaxed));
+        least > in_flight || !group.is_leader()
+    }
+
+    fn check_members(&self, group: &Group, demand: Demand, in_flight: u64) -> Result<(), Failure> {
         let judge = |(node, report): (NodeId, &MemoryReport)| {
             judge_memory((node, report), group.id(), demand, COPIES * in_flight)?;
             if demand == Demand::Growth && report.oversized_groups.contains(&group.id().0) {
@@ -120,7 +138,7 @@ impl Store {
         };
         judge((self.node_id(), &self.report()))?;
         let nodes = group.member_nodes();
-        let reports = members.reports.read();
+        let reports = self.0.member_room.reports.read();
         let counted = nodes.into_iter().filter(|_| !planted::has(Mistake::FullMemberIgnored));
         let mut reported = counted.filter_map(|node| Some((node, &reports.get(&node)?.1)));
         reported.try_for_each(judge)
@@ -130,7 +148,7 @@ impl Store {
     ///
     /// # Errors
     /// OVERLOADED.
-    pub fn check_own_memory(&self) -> Result<(), Failure> {
+    pub(super) fn check_own_memory(&self) -> Result<(), Failure> {
         let report = self.report();
         if report.room_bytes > 0 { Ok(()) } else { Err(full(self.node_id(), &report)) }
     }
@@ -168,7 +186,7 @@ impl Store {
 
     fn logs(&self) -> Logs {
         let groups = self.0.groups.read();
-        let unsaved = groups.values().filter(|group| !group.is_parked()).map(Group::unsaved_log_bytes);
+        let unsaved = groups.values().filter(|group| !group.is_parked()).map(Group::owed_bytes);
         Logs { bytes: self.0.options.group.log_budget.disk_bytes(), unsaved_bytes: unsaved.sum() }
     }
 }

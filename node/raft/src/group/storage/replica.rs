@@ -374,7 +374,7 @@ impl Replica {
         self.answers_bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes of commands applied since the last checkpoint began.
+    /// About how much has changed since the last checkpoint began.
     pub fn unsaved_bytes(&self) -> u64 {
         self.unsaved_bytes.load(Ordering::Relaxed)
     }
@@ -526,9 +526,7 @@ impl Replica {
         if !is_sound {
             return None;
         }
-        // A small remove can put much into the journal.
-        let recorded_bytes = state.machine.take_recorded_bytes() as usize;
-        self.note_unsaved(commands.map_or(0, |commands| commands.ops.len()).max(recorded_bytes));
+        self.add_unsaved(commands.map_or(0, |commands| commands.ops.len()), &mut state.machine, &outcome);
         self.note_deadline(deadline, state.machine.next_deadline());
         if compares {
             self.compared_index.store(index, Ordering::Relaxed);
@@ -578,8 +576,13 @@ impl Replica {
     }
 
     /// Even an entry without operations counts: the group cannot be parked until a checkpoint contains its log id.
-    fn note_unsaved(&self, bytes: usize) {
-        self.unsaved_bytes.fetch_add(bytes as u64 + 64, Ordering::Relaxed);
+    fn add_unsaved(&self, command_bytes: usize, machine: &mut Machine, outcome: &EntryResult) {
+        // A small remove can put much into the journal, and a small transaction much into a remembered answer.
+        let produced_bytes = (machine.take_recorded_bytes() as usize).max(outcome.results.len());
+        self.unsaved_bytes.fetch_add(command_bytes.max(produced_bytes) as u64 + 64, Ordering::Relaxed);
+        if produced_bytes > command_bytes {
+            self.engine.expect_state((produced_bytes - command_bytes) as u64);
+        }
     }
 
     fn note_deadline(&self, before: Option<u64>, now: Option<u64>) {

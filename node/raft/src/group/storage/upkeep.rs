@@ -95,6 +95,11 @@ impl Group {
         self.0.log.bytes_after(self.0.replica.checkpointed().map_or(0, |id| id.index()))
     }
 
+    /// About how much the next checkpoints will write. Applied entries may have changed more than their size.
+    pub(crate) fn owed_bytes(&self) -> u64 {
+        self.unsaved_log_bytes().max(self.0.replica.unwritten_bytes())
+    }
+
     /// Whether a snapshot would replace a stored state.
     pub(crate) fn has_checkpoint(&self) -> bool {
         self.0.replica.checkpointed().is_some()

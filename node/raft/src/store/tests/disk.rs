@@ -3,6 +3,8 @@
 use super::harness::{Cluster, Options};
 use crate::store::inbound::StoreInbound;
 use dtkv_checker::wait::eventually;
+use dtkv_contract::packed::scope::Scope;
+use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -46,6 +48,36 @@ fn admit(cluster: &Cluster, kind: Kind, key: &str) -> Result<(), Failure> {
 async fn wait_refused(cluster: &Cluster, key: &str) {
     let names_n3 = |failure: Failure| failure.message.contains("the disk of n3 is nearly full");
     eventually("a refusal", || async { admit(cluster, Kind::Put, key).is_err_and(names_n3) }).await;
+}
+
+/// The first write of a client: a transaction that reads the key "large".
+fn remembered_read(client: u8) -> Vec<u8> {
+    let (mut get, mut txn, mut ops) = (Vec::new(), Vec::new(), Vec::new());
+    Op::new(Kind::Get, b"large", b"").pack(&mut get);
+    Txn { compares: Vec::new(), then_ops: &get, else_ops: b"" }.pack(&mut txn);
+    Scope { client_id: [client; 16], sequence: 1, acknowledged_below: 0, operations: 1, is_retry: false }
+        .pack(&mut ops);
+    Op::new(Kind::Txn, b"", &txn).pack(&mut ops);
+    ops
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn remembered_answers_count_for_the_disk_of_a_member_before_their_checkpoint() {
+    let (cluster, free) = with_options_and_small_disk(Options::no_checkpoints(), 3).await;
+    cluster.put(1, 1, "large", &"v".repeat(500_000)).await.unwrap();
+    // The margin takes 32 MiB of this, and the two copies of the answers below take 38.
+    free.store(64 << 20, Ordering::Relaxed);
+    let disk = || cluster.store(3).identity();
+    eventually("a measurement", || async { disk().disk_free_bytes == 64 << 20 }).await;
+    assert!(!disk().disk_low);
+    for client in 0..40 {
+        cluster.frame(1, 1, remembered_read(client), 1).await.unwrap();
+    }
+    eventually("a low disk", || async { disk().disk_low }).await;
+    wait_refused(&cluster, "new").await;
+    let leader = cluster.store(1);
+    let refusal = leader.check_room_for_answer(&leader.group(GroupId(1)).unwrap(), 500_000).unwrap_err();
+    assert!(refusal.message.contains("the disk of n3"), "{refusal:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -68,6 +68,12 @@ impl Replica {
         }
     }
 
+    /// About how much checkpoints have yet to write, including the one that has begun.
+    pub fn unwritten_bytes(&self) -> u64 {
+        let frozen_bytes = self.state.read().frozen.as_ref().map_or(0, |frozen| frozen.bytes);
+        frozen_bytes + self.unsaved_bytes()
+    }
+
     /// The tallies of the last comparisons, oldest first, and the index up to which no other one will follow.
     pub fn compared(&self) -> (Vec<Compared>, u64) {
         let state = self.state.read();

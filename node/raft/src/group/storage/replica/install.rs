@@ -230,8 +230,9 @@ impl Replica {
                 }
                 at = entry.log_id.index();
                 let (before, mut bytes) = (machine.bytes(), 0);
+                let mut outcome = EntryResult::default();
                 if let EntryPayload::Normal(commands) = &entry.payload {
-                    apply_commands(self.id, machine, at, commands, &mut EntryResult::default());
+                    apply_commands(self.id, machine, at, commands, &mut outcome);
                     drop((
                         machine.tree.take_events(),
                         machine.tree.take_event_gap(),
@@ -239,7 +240,7 @@ impl Replica {
                     ));
                     bytes = commands.ops.len();
                 }
-                self.note_unsaved(bytes);
+                self.add_unsaved(bytes, machine, &outcome);
                 self.account.set(machine.bytes());
                 let (unsaved, state) = (self.unsaved_bytes().min(machine.bytes()), memory.state());
                 let is_overrun = machine.bytes() > before && memory.is_overrun();
