@@ -52,6 +52,8 @@ pub(crate) struct Records {
     pub requested_bytes: Cell<u64>,
     /// What narrow links need to carry the bytes that are owed now.
     pub backlog: Cell<Ms>,
+    /// When the last split of the keyspace ended.
+    pub last_split_at: Cell<Ms>,
     /// Calls that have been answered and checked.
     pub operations: Cell<u64>,
     /// By group: the first and last time of each period in which it was seen to have no quorum.
@@ -77,6 +79,7 @@ impl Records {
             disturbed: Cell::default(),
             requested_bytes: Cell::default(),
             backlog: Cell::default(),
+            last_split_at: Cell::default(),
             operations: Cell::default(),
             outages: RefCell::default(),
             probes: RefCell::default(),

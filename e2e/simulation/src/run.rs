@@ -20,6 +20,9 @@ use std::rc::Rc;
 const READS_BEGIN: Ms = WORK_END + 2_000;
 /// By now, the cluster must have recovered from everything.
 const SETTLED_BY: Ms = WORK_END + 180_000;
+/// Splits that faults have held up run one after the other, and each takes dozens of round trips. So the cluster also has
+/// this long after each of them.
+const SETTLED_AFTER_SPLIT: Ms = 60_000;
 
 /// The result of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -66,8 +69,9 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
                 false => Some("the last reads, watches or expiries have not ended".to_owned()),
             };
             let Some(why) = unsettled else { break };
+            let deadline = SETTLED_BY.max(records.last_split_at.get() + SETTLED_AFTER_SPLIT);
             require!(
-                now < SETTLED_BY + checks.allowance(WORK_END),
+                now < deadline + checks.allowance(WORK_END),
                 "a cluster without faults settles",
                 "{why}"
             );

@@ -71,6 +71,7 @@ impl Burst<'_> {
         let rate = spread(&mut rand::rng(), 100_000, 10_000_000);
         trace::event(&format!("a burst of gets on n{}, read at {rate} bytes a second", self.node));
         let mut connection = Connection::open(self.node, WINDOW_BYTES, Some(rate)).await?;
+        self.owe_answers();
         let reads = self.get_all(&mut connection, LARGE).await.into_iter().map(async |response| {
             let mut body = response.await.ok()?.into_body();
             while let Some(data) = body.data().await {
@@ -82,6 +83,15 @@ impl Burst<'_> {
         self.require_open(&connection, "a burst of gets").await;
         self.count(conditions::READ_SLOWLY);
         Some(())
+    }
+
+    /// If the node forwards the gets, their answers cross a link from the leader, also after the reader has given up.
+    fn owe_answers(&self) {
+        let records = self.program.records.clone();
+        let on_their_way = records.setup.links.allowance(HELD_BYTES_MAX as u64);
+        spawn_local(async move {
+            records.owing(HELD_BYTES_MAX, 1, time::sleep(READS_FOR + on_their_way)).await;
+        });
     }
 
     /// Cancels calls, and sends the requests of others that the node has ended already.

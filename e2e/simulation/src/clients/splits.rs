@@ -33,6 +33,7 @@ pub(super) async fn run(program: Program) {
             }
         }
         setup.unborn.update(|shards| shards - 1);
+        program.records.last_split_at.set(time::now());
     }
 }
 

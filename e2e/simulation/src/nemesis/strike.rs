@@ -11,7 +11,6 @@ use crate::machine::traps::{self, Trap, Work};
 use crate::plan::{Fault, Kind, pick, pick_group, spread};
 use crate::time;
 use crate::trace::{self, CLIENTS, ProcessId, conditions};
-use dtkv_client::limits::BATCH_BYTES_MAX;
 use dtkv_node_base::config::ByteSize;
 use dtkv_node_base::disk_format::{self, Family, StateKey};
 use dtkv_node_base::ids::GroupId;
@@ -137,8 +136,9 @@ impl<'a> Strike<'a> {
             Kind::OlderCopy => return None,
             Kind::Import => return self.administer(Task::Import { group, lasts }),
             Kind::LargeRequest => {
-                let any = spread(&mut self.rng, 128 << 10, BATCH_BYTES_MAX as u64) as usize;
-                let bytes = pick(&mut self.rng, &[any, BATCH_BYTES_MAX]);
+                let largest = self.cluster.records.setup.batch_bytes_max();
+                let any = spread(&mut self.rng, 128 << 10, largest as u64) as usize;
+                let bytes = pick(&mut self.rng, &[any, largest]);
                 return self.administer(Task::LargeRequest { group, bytes, lasts });
             }
             Kind::PauseInWork => self.set_trap()?,

@@ -7,6 +7,7 @@ use crate::machine::network::{Links, address};
 use crate::time::Ms;
 use crate::trace::ProcessId;
 use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::limits::BATCH_BYTES_MAX;
 use dtkv_client::v1::Keyspace;
 use dtkv_node_base::config::{ByteSize, Config};
 use rand::RngExt;
@@ -147,6 +148,13 @@ impl Setup {
     /// Whether all nodes have memory for everything that stays until the end.
     pub(crate) fn has_room(&self) -> bool {
         self.config(1).node.memory_bytes >= Some(ByteSize::mib(2))
+    }
+
+    /// The size of the largest batch. A disk's margin must hold eight of them, as it does on every supported disk. On the
+    /// small disks of a seed, that margin is an eighth of their size.
+    pub(crate) fn batch_bytes_max(&self) -> usize {
+        let fitting = self.volumes.iter().map(|volume| volume.total_bytes as usize / 64);
+        fitting.fold(BATCH_BYTES_MAX, usize::min)
     }
 
     /// The group that is destroyed and created again. Clients do not use it, because no history outlasts that.
