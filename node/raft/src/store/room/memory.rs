@@ -96,11 +96,12 @@ pub(in crate::store) async fn recover(store: Weak<Inner>) {
                 continue;
             }
             drop(group);
-            backoff.begin(id, clock::now());
+            let began = clock::now();
             if let Err(error) = store.reload(id).await {
                 tracing::error!(group = %id, %error, "cannot open the replica; the others still serve");
             }
             store.memory().look();
+            backoff.record(id, began, clock::now());
         }
     }
 }

@@ -14,31 +14,29 @@ const PAUSE_MAX: Duration = Duration::from_secs(64);
 pub(super) struct Backoff(FxHashMap<GroupId, Attempt>);
 
 struct Attempt {
-    began: Instant,
-    /// The shortest pause after this attempt.
+    ended: Instant,
     pause: Duration,
-    /// None until the attempt has failed.
+    /// None until the replica is unloaded again.
     retry_at: Option<Instant>,
 }
 
 impl Backoff {
-    /// Records an attempt to load the replica.
-    pub(super) fn begin(&mut self, id: GroupId, now: Instant) {
-        let pause = self.0.get(&id).map_or(RECOVERY_INTERVAL, |last| PAUSE_MAX.min(2 * last.pause));
-        self.0.insert(id, Attempt { began: now, pause, retry_at: None });
+    /// Records that the replica was loaded and has replayed its log. The pause after a slow attempt is as long as that.
+    pub(super) fn record(&mut self, id: GroupId, began: Instant, ended: Instant) {
+        let doubled = self.0.get(&id).map_or(RECOVERY_INTERVAL, |last| 2 * last.pause);
+        let pause = doubled.max(ended - began).min(PAUSE_MAX);
+        self.0.insert(id, Attempt { ended, pause, retry_at: None });
     }
 
-    /// Whether this unloaded replica may be loaded. The pause begins with the first call after an attempt, and lasts at
-    /// least as long as the attempt did, so that slow attempts take at most half of the time.
+    /// Whether this unloaded replica may be loaded. The pause begins with the first call after an attempt.
     pub(super) fn is_due(&mut self, id: GroupId, now: Instant) -> bool {
         let Some(attempt) = self.0.get_mut(&id) else { return true };
-        let pause = attempt.pause.max(now - attempt.began);
-        now >= *attempt.retry_at.get_or_insert(now + pause)
+        now >= *attempt.retry_at.get_or_insert(now + attempt.pause)
     }
 
     /// Forgets the attempts that have succeeded, and those whose pause ended long ago.
     pub(super) fn expire(&mut self, now: Instant) {
-        self.0.retain(|_, attempt| now < attempt.retry_at.unwrap_or(attempt.began) + PAUSE_MAX);
+        self.0.retain(|_, attempt| now < attempt.retry_at.unwrap_or(attempt.ended) + PAUSE_MAX);
     }
 }
 
@@ -49,14 +47,15 @@ mod tests {
 
     const GROUP: GroupId = GroupId(1);
 
-    /// The pauses in milliseconds after attempts that each fail after so many seconds.
-    fn pauses_after(attempts: &[u64]) -> Vec<u128> {
+    /// The pauses in milliseconds after attempts, each with the seconds for which it loads and then serves.
+    fn pauses_after(attempts: &[(u64, u64)]) -> Vec<u128> {
         let mut backoff = Backoff::default();
         let mut now = clock::now();
         let mut pauses = Vec::new();
-        for seconds in attempts {
-            backoff.begin(GROUP, now);
-            now += Duration::from_secs(*seconds);
+        for (loads, serves) in attempts {
+            let ended = now + Duration::from_secs(*loads);
+            backoff.record(GROUP, now, ended);
+            now = ended + Duration::from_secs(*serves);
             let failed_at = now;
             loop {
                 backoff.expire(now);
@@ -72,17 +71,17 @@ mod tests {
 
     #[test]
     fn pauses_double_up_to_a_limit() {
-        let pauses = pauses_after(&[0; 9]);
+        let pauses = pauses_after(&[(0, 0); 9]);
         assert_eq!(pauses, [500, 1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 64_000, 64_000]);
     }
 
     #[test]
     fn a_slow_attempt_does_not_use_up_its_pause() {
-        assert_eq!(pauses_after(&[18, 4, 0]), [18_000, 4_000, 2_000]);
+        assert_eq!(pauses_after(&[(4, 0), (0, 0), (90, 0)]), [4_000, 8_000, 64_000]);
     }
 
     #[test]
-    fn a_replica_that_has_stayed_loaded_starts_over() {
-        assert_eq!(pauses_after(&[0, 0, 64, 0]), [500, 1_000, 0, 500]);
+    fn time_in_service_does_not_lengthen_a_pause_and_ends_the_doubling() {
+        assert_eq!(pauses_after(&[(0, 0), (0, 60), (0, 64), (0, 0)]), [500, 1_000, 0, 500]);
     }
 }
