@@ -213,10 +213,10 @@ impl Machine {
         }
     }
 
-    /// See [`crate::journal::Journal::take_added_bytes`].
+    /// What the journal and the sessions have stored since the last call. It can be far more than the entries were.
     #[inline]
     pub fn take_recorded_bytes(&mut self) -> u64 {
-        self.tree.journal.take_added_bytes()
+        self.tree.journal.take_added_bytes() + self.sessions.take_added_bytes()
     }
 
     fn apply_scope(

@@ -157,6 +157,8 @@ pub struct Sessions {
     /// The index of the last use and the client of all sessions that take more than their share, and of some that did.
     large: BTreeSet<(u64, ClientId)>,
     bytes: usize,
+    /// The size of the results that were stored since [`Sessions::take_added_bytes`].
+    added_bytes: u64,
     /// The data format by whose rules scopes are judged.
     format: u32,
     /// Until the group clock reaches this value, an unknown client may be one whose session was dropped to make room.
@@ -173,6 +175,7 @@ impl Sessions {
             bounds,
             clients: HashMap::with_hasher(IdHashes(RandomState::new().hash_one(()))),
             uses: Uses::default(),
+            added_bytes: 0,
             large: BTreeSet::new(),
             bytes: 0,
             format: FORMAT_VERSION,
@@ -256,7 +259,7 @@ impl Sessions {
             self.uses.add(scope.client_id, client);
         }
         let before = client.bytes();
-        client.remember(scope.sequence, at.index, results, &self.bounds);
+        self.added_bytes += client.remember(scope.sequence, at.index, results, &self.bounds) as u64;
         self.bytes = self.bytes - before + client.bytes();
         if client.bytes() > self.bounds.share() {
             self.large.insert((at.index, scope.client_id));
@@ -265,6 +268,12 @@ impl Sessions {
             self.drop_answers(|all| all.bytes > all.bounds.bytes);
         }
         self.make_room()
+    }
+
+    /// The size of the results that were stored since the last call. A checkpoint will write them.
+    #[inline]
+    pub fn take_added_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.added_bytes)
     }
 
     /// Drops some idle sessions, and large answers until the rest take at most this much memory. It forgets no other client,

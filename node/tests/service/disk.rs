@@ -44,27 +44,22 @@ async fn restart_with_a_full_disk(node: Running) -> Running {
     node
 }
 
-/// A transaction that reads a key. Its answer is remembered unless the sequence is 0.
-fn read(key: &'static str, sequence: u64) -> v1::TxnRequest {
+/// A transaction that reads a key, and whose answer is remembered.
+fn read(key: &'static str) -> v1::TxnRequest {
     let get = v1::GetRequest { key: key.into(), ..Default::default() };
     let then_ops = vec![v1::TxnOp { op: Some(v1::txn_op::Op::Get(get)) }];
-    let session = Some(v1::Session { client_id: vec![1; 16].into(), sequence, ..Default::default() });
+    let session = Some(v1::Session { client_id: vec![1; 16].into(), sequence: 1, ..Default::default() });
     v1::TxnRequest { group_id: GROUP, then_ops, session, ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nearly_full_disk_takes_no_further_large_answers() {
+async fn the_reserve_of_a_nearly_full_disk_takes_remembered_answers() {
     let node = Running::start().await;
     let mut kv = node.kv().await;
-    kv.put(put("small")).await.expect("there is space");
     kv.put(v1::PutRequest { value: vec![1; 200_000].into(), ..put("large") }).await.expect("there is space");
-    kv.txn(read("large", 1)).await.expect("there is space");
     let node = restart_with_a_full_disk(node).await;
-    let mut kv = node.kv().await;
-    assert_refused(kv.txn(read("large", 2)).await.expect_err("its answer would be stored"));
-    kv.txn(read("large", 1)).await.expect("a retry stores nothing");
-    kv.txn(read("large", 0)).await.expect("nor does a transaction without a sequence");
-    kv.txn(read("small", 2)).await.expect("the reserve has room for small answers");
+    let answer = node.kv().await.txn(read("large")).await.expect("reads go on").into_inner();
+    assert_eq!(answer.results.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

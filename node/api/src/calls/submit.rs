@@ -10,6 +10,7 @@ use dtkv_contract::history::check_reason;
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::metadata::REASON;
 use dtkv_contract::packed::scope::Scope;
+use dtkv_contract::packed::{Kind, single_ops};
 use dtkv_contract::v1::{Code, Consistency};
 use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::failure::Failure;
@@ -136,6 +137,18 @@ impl Service {
         Ok(Admitted { checked, group, note, hold, forbidden })
     }
 
+    /// What a transaction with a sequence reads stays in memory and on the disks of all members.
+    fn check_room_for_answer(&self, group: &Group, ops: &[u8], read_bytes: usize) -> Result<(), Failure> {
+        if read_bytes > scope::SMALL_ANSWER_BYTES_MAX {
+            self.0.store.check_own_memory().map_err(|failure| group.refuse_write(failure))?;
+        }
+        // Removes and renewals must pass on a full disk, and all other writes are checked for their own data.
+        if single_ops(ops).all(|op| matches!(op.kind, Kind::Scope | Kind::Get)) {
+            self.0.store.check_disks_for_answer(group)?;
+        }
+        Ok(())
+    }
+
     /// Reserves memory for a request, and for what its writes will probably create and read.
     fn reserve(
         &self,
@@ -160,6 +173,9 @@ impl Service {
             self.check_quota(group, proceeding)?;
         }
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
+        if expected.read_bytes > 0 && scope::first(proceeding).is_some_and(|scope| !group.remembers(&scope)) {
+            self.check_room_for_answer(group, proceeding, expected.read_bytes)?;
+        }
         let hold =
             self.0.budget.take_expecting(group.id(), bytes, expected.created_bytes + expected.read_bytes)?;
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
@@ -169,11 +185,6 @@ impl Service {
         let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
         if !is_catalog || proceeding.len() > CATALOG_CHANGE_BYTES_MAX {
             self.0.store.check_room(group, proceeding, in_flight)?;
-        }
-        if expected.read_bytes > scope::SMALL_ANSWER_BYTES_MAX
-            && scope::first(proceeding).is_some_and(|scope| !group.remembers(&scope))
-        {
-            self.0.store.check_room_for_answer(group, in_flight + expected.read_bytes as u64)?;
         }
         self.check_disk_queue().map_err(|failure| group.refuse_write(failure))?;
         Ok(hold)

@@ -123,8 +123,8 @@ impl Client {
         self.answers.get(at)
     }
 
-    /// Keeps an answer. The lowest sequences are dropped to make room.
-    pub(super) fn remember(&mut self, sequence: u64, index: u64, results: &[u8], bounds: &Bounds) {
+    /// Keeps an answer, and returns the size of its results if they fit. The lowest sequences are dropped to make room.
+    pub(super) fn remember(&mut self, sequence: u64, index: u64, results: &[u8], bounds: &Bounds) -> usize {
         debug_assert!(
             sequence >= self.acknowledged_below && self.find(sequence).is_none()
                 || planted::has(Mistake::SessionIgnored)
@@ -137,6 +137,7 @@ impl Client {
         self.lose_while(|client| {
             client.answers.len() > bounds.answers || client.answer_bytes > bounds.client_bytes
         });
+        if fits { results.len() } else { 0 }
     }
 
     /// Drops the lowest sequences until the session has at most this size. Returns their bytes.

@@ -102,33 +102,15 @@ impl Store {
     /// # Errors
     /// OVERLOADED, with the node that is full.
     pub fn check_room(&self, group: &Group, ops: &[u8], in_flight: u64) -> Result<(), Failure> {
-        if self.admits_anything(group, in_flight) {
+        let (members, own) =
+            (&self.0.member_room, room_in_flight(self.memory().room(), self.0.engine.disk_room()));
+        if own.min(members.least_room.load(Ordering::Relaxed)) > in_flight || !group.is_leader() {
             return Ok(());
         }
         let demand = group.demand_of(ops)?;
         // `in_flight` includes reads and other groups, which must not cost an application its locks.
         let is_small = demand == Demand::Reserve && ops.len() <= SMALL_REQUEST_BYTES_MAX;
-        self.check_members(group, demand, if is_small { 0 } else { in_flight })
-    }
-
-    /// Like [`Store::check_room`], for a large answer that the group would remember. It grows the state of every member.
-    ///
-    /// # Errors
-    /// OVERLOADED, with the node that is full.
-    pub fn check_room_for_answer(&self, group: &Group, in_flight: u64) -> Result<(), Failure> {
-        if self.admits_anything(group, in_flight) {
-            return Ok(());
-        }
-        self.check_members(group, Demand::Growth, in_flight)
-    }
-
-    fn admits_anything(&self, group: &Group, in_flight: u64) -> bool {
-        let own = room_in_flight(self.memory().room(), self.0.engine.disk_room());
-        let least = own.min(self.0.member_room.least_room.load(Ordering::Relaxed));
-        least > in_flight || !group.is_leader()
-    }
-
-    fn check_members(&self, group: &Group, demand: Demand, in_flight: u64) -> Result<(), Failure> {
+        let in_flight = if is_small { 0 } else { in_flight };
         let judge = |(node, report): (NodeId, &MemoryReport)| {
             judge_memory((node, report), group.id(), demand, COPIES * in_flight)?;
             if demand == Demand::Growth && report.oversized_groups.contains(&group.id().0) {
@@ -138,17 +120,41 @@ impl Store {
         };
         judge((self.node_id(), &self.report()))?;
         let nodes = group.member_nodes();
-        let reports = self.0.member_room.reports.read();
+        let reports = members.reports.read();
         let counted = nodes.into_iter().filter(|_| !planted::has(Mistake::FullMemberIgnored));
         let mut reported = counted.filter_map(|node| Some((node, &reports.get(&node)?.1)));
         reported.try_for_each(judge)
+    }
+
+    /// Checks that every member of a group has disk space for a remembered answer, which may use the reserve.
+    ///
+    /// # Errors
+    /// OVERLOADED, with the node whose disk is exhausted.
+    pub fn check_disks_for_answer(&self, group: &Group) -> Result<(), Failure> {
+        let Some(node) = self.exhausted_member(group).filter(|_| group.is_leader()) else { return Ok(()) };
+        let message = format!(
+            "the disk of {node} is nearly full, and would have to store what this transaction reads for a retry. Send it \
+             without a sequence or idempotency key, or use gets. To make room, remove keys, move groups to other nodes, or \
+             enlarge the disk"
+        );
+        Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS))
+    }
+
+    fn exhausted_member(&self, group: &Group) -> Option<NodeId> {
+        if !self.0.engine.has_room_for_entries() {
+            return Some(self.node_id());
+        }
+        let reports = self.0.member_room.reports.read();
+        let exhausted =
+            reports.iter().filter(|(_, (_, report))| report.disk.is_some_and(|disk| disk.is_exhausted));
+        exhausted.map(|(node, _)| *node).find(|node| group.member_nodes().contains(node))
     }
 
     /// Checks that this node has memory for more data.
     ///
     /// # Errors
     /// OVERLOADED.
-    pub(super) fn check_own_memory(&self) -> Result<(), Failure> {
+    pub fn check_own_memory(&self) -> Result<(), Failure> {
         let report = self.report();
         if report.room_bytes > 0 { Ok(()) } else { Err(full(self.node_id(), &report)) }
     }

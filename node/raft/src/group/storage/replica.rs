@@ -526,7 +526,7 @@ impl Replica {
         if !is_sound {
             return None;
         }
-        self.add_unsaved(commands.map_or(0, |commands| commands.ops.len()), &mut state.machine, &outcome);
+        self.add_unsaved(commands.map_or(0, |commands| commands.ops.len()), &mut state.machine);
         self.note_deadline(deadline, state.machine.next_deadline());
         if compares {
             self.compared_index.store(index, Ordering::Relaxed);
@@ -576,12 +576,13 @@ impl Replica {
     }
 
     /// Even an entry without operations counts: the group cannot be parked until a checkpoint contains its log id.
-    fn add_unsaved(&self, command_bytes: usize, machine: &mut Machine, outcome: &EntryResult) {
+    fn add_unsaved(&self, command_bytes: usize, machine: &mut Machine) {
         // A small remove can put much into the journal, and a small transaction much into a remembered answer.
-        let produced_bytes = (machine.take_recorded_bytes() as usize).max(outcome.results.len());
-        self.unsaved_bytes.fetch_add(command_bytes.max(produced_bytes) as u64 + 64, Ordering::Relaxed);
-        if produced_bytes > command_bytes {
-            self.engine.expect_state((produced_bytes - command_bytes) as u64);
+        let recorded_bytes = machine.take_recorded_bytes();
+        let command_bytes = command_bytes as u64;
+        self.unsaved_bytes.fetch_add(command_bytes.max(recorded_bytes) + 64, Ordering::Relaxed);
+        if recorded_bytes > command_bytes {
+            self.engine.expect_state(recorded_bytes - command_bytes);
         }
     }
 

@@ -12,6 +12,7 @@ use dtkv_node_base::peer_v1::{self as pb, message::Body};
 use dtkv_node_engine::DiskSize;
 use dtkv_node_net::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
 use futures::future::BoxFuture;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -50,10 +51,10 @@ async fn wait_refused(cluster: &Cluster, key: &str) {
     eventually("a refusal", || async { admit(cluster, Kind::Put, key).is_err_and(names_n3) }).await;
 }
 
-/// The first write of a client: a transaction that reads the key "large".
-fn remembered_read(client: u8) -> Vec<u8> {
+/// The first write of a client: a transaction that reads a key.
+fn remembered_read(client: u8, key: &[u8]) -> Vec<u8> {
     let (mut get, mut txn, mut ops) = (Vec::new(), Vec::new(), Vec::new());
-    Op::new(Kind::Get, b"large", b"").pack(&mut get);
+    Op::new(Kind::Get, key, b"").pack(&mut get);
     Txn { compares: Vec::new(), then_ops: &get, else_ops: b"" }.pack(&mut txn);
     Scope { client_id: [client; 16], sequence: 1, acknowledged_below: 0, operations: 1, is_retry: false }
         .pack(&mut ops);
@@ -64,20 +65,30 @@ fn remembered_read(client: u8) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn remembered_answers_count_for_the_disk_of_a_member_before_their_checkpoint() {
     let (cluster, free) = with_options_and_small_disk(Options::no_checkpoints(), 3).await;
-    cluster.put(1, 1, "large", &"v".repeat(500_000)).await.unwrap();
-    // The margin takes 32 MiB of this, and the two copies of the answers below take 38.
-    free.store(64 << 20, Ordering::Relaxed);
+    cluster.put(1, 1, "stored", &"v".repeat(250_000)).await.unwrap();
+    cluster.put(1, 1, "too-large", &"v".repeat(500_000)).await.unwrap();
+    // The margin takes 32 MiB, and the two copies of 60 answers take 29. After 100, half of the margin is used.
+    free.store(61 << 20, Ordering::Relaxed);
     let disk = || cluster.store(3).identity();
-    eventually("a measurement", || async { disk().disk_free_bytes == 64 << 20 }).await;
-    assert!(!disk().disk_low);
-    for client in 0..40 {
-        cluster.frame(1, 1, remembered_read(client), 1).await.unwrap();
-    }
-    eventually("a low disk", || async { disk().disk_low }).await;
+    let admit_answer = || cluster.store(1).check_disks_for_answer(&cluster.store(1).group(GroupId(1))?);
+    let read = async |clients: Range<u8>, key: &[u8]| {
+        for client in clients {
+            cluster.frame(1, 1, remembered_read(client, key), 1).await.unwrap();
+        }
+    };
+    read(0..40, b"too-large").await;
+    let applied = |node| cluster.store(node).group(GroupId(1)).unwrap().status_now().applied_index;
+    eventually("n3 has applied them", || async { applied(3) >= applied(1) }).await;
+    free.store(60 << 20, Ordering::Relaxed);
+    eventually("a measurement", || async { disk().disk_free_bytes == 60 << 20 }).await;
+    assert!(!disk().disk_low, "answers that are not stored take no room");
+
+    read(40..100, b"stored").await;
     wait_refused(&cluster, "new").await;
-    let leader = cluster.store(1);
-    let refusal = leader.check_room_for_answer(&leader.group(GroupId(1)).unwrap(), 500_000).unwrap_err();
-    assert!(refusal.message.contains("the disk of n3"), "{refusal:?}");
+    assert_eq!(admit_answer(), Ok(()));
+    read(100..140, b"stored").await;
+    let names_n3 = |failure: Failure| failure.message.contains("the disk of n3");
+    eventually("a refusal of answers", || async { admit_answer().is_err_and(names_n3) }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

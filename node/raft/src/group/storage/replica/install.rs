@@ -230,9 +230,8 @@ impl Replica {
                 }
                 at = entry.log_id.index();
                 let (before, mut bytes) = (machine.bytes(), 0);
-                let mut outcome = EntryResult::default();
                 if let EntryPayload::Normal(commands) = &entry.payload {
-                    apply_commands(self.id, machine, at, commands, &mut outcome);
+                    apply_commands(self.id, machine, at, commands, &mut EntryResult::default());
                     drop((
                         machine.tree.take_events(),
                         machine.tree.take_event_gap(),
@@ -240,7 +239,7 @@ impl Replica {
                     ));
                     bytes = commands.ops.len();
                 }
-                self.add_unsaved(bytes, machine, &outcome);
+                self.add_unsaved(bytes, machine);
                 self.account.set(machine.bytes());
                 let (unsaved, state) = (self.unsaved_bytes().min(machine.bytes()), memory.state());
                 let is_overrun = machine.bytes() > before && memory.is_overrun();
