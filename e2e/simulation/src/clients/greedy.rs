@@ -2,7 +2,7 @@
 //! and the probes show meanwhile that the others are served.
 
 use super::{Program, insist};
-use crate::plan::FAULTS_FREEZE;
+use crate::plan::{Addition, FAULTS_FREEZE};
 use crate::time::{self, Ms};
 use crate::trace::{self, conditions};
 use dtkv_client::admin::NewKeyspace;
@@ -42,6 +42,11 @@ pub(super) async fn run(program: Program) {
     while time::now() < FAULTS_FREEZE {
         let _ = tokio::time::timeout(time::ms(ROUND_MAX), round(&program)).await;
         time::sleep(rand::random_range(5_000..30_000)).await;
+    }
+    // Its answers stay for an hour, and can fill a small disk on their own.
+    if program.setup().has(Addition::SmallDisks) {
+        let destroy = async || Ok(program.client.admin().keyspace_destroy(NAME).await?);
+        insist("the destroy of the greedy keyspace", destroy).await;
     }
 }
 
