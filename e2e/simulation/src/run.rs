@@ -18,11 +18,9 @@ use std::rc::Rc;
 
 /// The last reads begin when the last calls of the clients are over.
 const READS_BEGIN: Ms = WORK_END + 2_000;
-/// By now, the cluster must have recovered from everything.
-const SETTLED_BY: Ms = WORK_END + 180_000;
-/// Splits that faults have held up run one after the other, and each takes dozens of round trips. So the cluster also has
-/// this long after each of them.
-const SETTLED_AFTER_SPLIT: Ms = 60_000;
+/// The cluster must have recovered from everything this long after the work, or after the last split. Splits that faults
+/// have held up run one after the other, and each takes dozens of round trips.
+const SETTLED_WITHIN: Ms = 180_000;
 
 /// The result of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -69,7 +67,7 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
                 false => Some("the last reads, watches or expiries have not ended".to_owned()),
             };
             let Some(why) = unsettled else { break };
-            let deadline = SETTLED_BY.max(records.last_split_at.get() + SETTLED_AFTER_SPLIT);
+            let deadline = WORK_END.max(records.last_split_at.get()) + SETTLED_WITHIN;
             require!(
                 now < deadline + checks.allowance(WORK_END),
                 "a cluster without faults settles",

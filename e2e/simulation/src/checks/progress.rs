@@ -101,7 +101,8 @@ fn check_resumed(cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
     else {
         return;
     };
-    let since = began.max(disturbed.paused_at).max(disturbed.calm_but_for_pauses_from());
+    let calm_from = disturbed.calm_but_for_pauses_from().max(records.probes.borrow().frozen_until);
+    let since = began.max(disturbed.paused_at).max(calm_from);
     require!(
         time::tick() <= since + RESUMED_WITHIN + owed.allowance(since),
         "writes resume after a pause",

@@ -151,6 +151,7 @@ impl Burst<'_> {
             }
             frozen.push((calls, connection));
         }
+        self.program.records.probes.borrow_mut().frozen_until = time::now() + 2 * FROZEN_FOR;
         time::sleep(2 * FROZEN_FOR).await;
         let responses = frozen.iter_mut().flat_map(|(calls, _)| calls).map(|(response, _)| response);
         let waiting = responses.map(FutureExt::now_or_never).filter(Option::is_none).count();

@@ -29,6 +29,8 @@ pub(crate) struct Probes {
     pub steady_since: Option<Ms>,
     /// It writes until this time.
     pub steady_until: Ms,
+    /// Until this time, frozen clients hold a node's memory for requests, and it may refuse those of the steady writer.
+    pub frozen_until: Ms,
 }
 
 pub(super) async fn run(program: Program) {
