@@ -1,13 +1,15 @@
 //! Connections in plaintext. TLS is not simulated.
 
+mod resolver;
+
 use crate::{is_simulated, simulation};
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::connect::dns::{GaiResolver, Name};
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -143,9 +145,44 @@ pub async fn open_tcp(uri: Uri, timeout: Option<Duration>) -> Result<TcpStream, 
     Ok(tcp.oneshot(uri).await?.into_inner())
 }
 
+/// Waits until the host of `host:port` has known addresses, so that the lookup does not count against the timeout of
+/// the connection that follows. A lookup goes on after the timeout, and later calls get its answer.
+///
+/// # Errors
+/// When the name has no known address, and its lookup fails or takes longer.
+pub async fn resolve_ahead(address: &str, timeout: Duration) -> io::Result<()> {
+    let Some(name) = name_in(address) else { return Ok(()) };
+    let Ok(resolved) = tokio::time::timeout(timeout, resolver::SYSTEM.resolve(name)).await else {
+        let text =
+            format!("the DNS lookup of {name} has had no answer within {timeout:?}; check the name servers");
+        return Err(io::Error::new(io::ErrorKind::TimedOut, text));
+    };
+    resolved.map(drop)
+}
+
+/// Resolves the host of `host:port` again, in the background.
+pub fn refresh_lookup(address: &str) {
+    if let Some(name) = name_in(address) {
+        // At the limit of lookups, the next connection reports the error.
+        drop(resolver::SYSTEM.refresh(name));
+    }
+}
+
+/// Why the last lookup of the host of `host:port` has failed or was slow; None if DNS works or is not needed.
+pub fn lookup_problem(address: &str) -> Option<String> {
+    resolver::SYSTEM.problem(name_in(address)?)
+}
+
+/// The host, unless it is an IP address. A simulation has no DNS.
+fn name_in(address: &str) -> Option<&str> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let is_ip = address.starts_with('[') || host.parse::<IpAddr>().is_ok();
+    (!is_ip && !is_simulated()).then_some(host)
+}
+
 /// Begins at a random address, so that a node that accepts connections and then hangs does not get all of them.
 async fn resolve(name: Name) -> io::Result<std::vec::IntoIter<SocketAddr>> {
-    let mut addresses = Vec::from_iter(GaiResolver::new().oneshot(name).await?);
+    let mut addresses = resolver::SYSTEM.resolve(name.as_str()).await?;
     shuffle(&mut addresses);
     Ok(addresses.into_iter())
 }
@@ -166,6 +203,12 @@ async fn dial(uri: Uri) -> io::Result<TokioIo<Box<dyn Duplex>>> {
 mod tests {
     use super::*;
     use std::collections::BTreeSet;
+
+    #[test]
+    fn only_names_need_a_lookup() {
+        let names = ["n1.kv:1", "n1", "127.0.0.1:1", "[::1]:1"].map(name_in);
+        assert_eq!(names, [Some("n1.kv"), Some("n1"), None, None]);
+    }
 
     #[test]
     fn every_address_of_the_preferred_family_comes_first_at_times() {
