@@ -177,7 +177,7 @@ func (x Keyspace_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_Kind.Descriptor instead.
 func (Keyspace_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82, 0}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83, 0}
 }
 
 type Keyspace_State int32
@@ -226,7 +226,7 @@ func (x Keyspace_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_State.Descriptor instead.
 func (Keyspace_State) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82, 1}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83, 1}
 }
 
 type IdentityRequest struct {
@@ -736,7 +736,18 @@ type NodeHealth struct {
 	// Which part of the loaded access file it cannot use; empty if it uses all.
 	RulesWarning string `protobuf:"bytes,9,opt,name=rules_warning,json=rulesWarning,proto3" json:"rules_warning,omitempty"`
 	// The keyspaces that have calls or watches on this node.
-	Keyspaces     []*KeyspaceActivity `protobuf:"bytes,10,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	Keyspaces []*KeyspaceActivity `protobuf:"bytes,10,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	// How long the recent syncs of the log have taken, in ms.
+	SyncMs uint64 `protobuf:"varint,11,opt,name=sync_ms,json=syncMs,proto3" json:"sync_ms,omitempty"`
+	// The error that has stopped RocksDB's flushes or compactions; empty if they run.
+	StorageProblem string `protobuf:"bytes,12,opt,name=storage_problem,json=storageProblem,proto3" json:"storage_problem,omitempty"`
+	// Open client connections, and how many the node accepts.
+	Connections    uint64 `protobuf:"varint,13,opt,name=connections,proto3" json:"connections,omitempty"`
+	ConnectionsMax uint64 `protobuf:"varint,14,opt,name=connections_max,json=connectionsMax,proto3" json:"connections_max,omitempty"`
+	// The second processes with the identity of a peer that this node has recently refused.
+	Duplicates []*DuplicateNode `protobuf:"bytes,15,rep,name=duplicates,proto3" json:"duplicates,omitempty"`
+	// Peers refuse this process, because another one has its identity.
+	Fenced        bool `protobuf:"varint,16,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -841,6 +852,111 @@ func (x *NodeHealth) GetKeyspaces() []*KeyspaceActivity {
 	return nil
 }
 
+func (x *NodeHealth) GetSyncMs() uint64 {
+	if x != nil {
+		return x.SyncMs
+	}
+	return 0
+}
+
+func (x *NodeHealth) GetStorageProblem() string {
+	if x != nil {
+		return x.StorageProblem
+	}
+	return ""
+}
+
+func (x *NodeHealth) GetConnections() uint64 {
+	if x != nil {
+		return x.Connections
+	}
+	return 0
+}
+
+func (x *NodeHealth) GetConnectionsMax() uint64 {
+	if x != nil {
+		return x.ConnectionsMax
+	}
+	return 0
+}
+
+func (x *NodeHealth) GetDuplicates() []*DuplicateNode {
+	if x != nil {
+		return x.Duplicates
+	}
+	return nil
+}
+
+func (x *NodeHealth) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
+}
+
+// Two processes that claim to be the same node, because one runs on a copy of the other's data directory.
+type DuplicateNode struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The peer address of the process that is accepted as that node.
+	AcceptedAddress string `protobuf:"bytes,2,opt,name=accepted_address,json=acceptedAddress,proto3" json:"accepted_address,omitempty"`
+	// The peer address that the refused process advertises.
+	RefusedAddress string `protobuf:"bytes,3,opt,name=refused_address,json=refusedAddress,proto3" json:"refused_address,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *DuplicateNode) Reset() {
+	*x = DuplicateNode{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DuplicateNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DuplicateNode) ProtoMessage() {}
+
+func (x *DuplicateNode) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DuplicateNode.ProtoReflect.Descriptor instead.
+func (*DuplicateNode) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DuplicateNode) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *DuplicateNode) GetAcceptedAddress() string {
+	if x != nil {
+		return x.AcceptedAddress
+	}
+	return ""
+}
+
+func (x *DuplicateNode) GetRefusedAddress() string {
+	if x != nil {
+		return x.RefusedAddress
+	}
+	return ""
+}
+
 // What the clients of a keyspace use of one node at the moment.
 type KeyspaceActivity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -861,7 +977,7 @@ type KeyspaceActivity struct {
 
 func (x *KeyspaceActivity) Reset() {
 	*x = KeyspaceActivity{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +989,7 @@ func (x *KeyspaceActivity) String() string {
 func (*KeyspaceActivity) ProtoMessage() {}
 
 func (x *KeyspaceActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +1002,7 @@ func (x *KeyspaceActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyspaceActivity.ProtoReflect.Descriptor instead.
 func (*KeyspaceActivity) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *KeyspaceActivity) GetNumber() uint32 {
@@ -943,13 +1059,18 @@ type PeerLink struct {
 	Failure string `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
 	// Time since anything arrived from that node on any connection, in ms; 18446744073709551615 = never.
 	LastContactMs uint64 `protobuf:"varint,5,opt,name=last_contact_ms,json=lastContactMs,proto3" json:"last_contact_ms,omitempty"`
+	// Why the name in that node's address cannot be resolved, or only slowly; empty if DNS works.
+	LookupProblem string `protobuf:"bytes,6,opt,name=lookup_problem,json=lookupProblem,proto3" json:"lookup_problem,omitempty"`
+	// How far that node's wall clock is ahead of this one's at least, in ms; negative if it is behind. The uncertainty of
+	// the measurement is already taken off. Not set if there is no recent measurement.
+	ClockOffsetMs *int64 `protobuf:"zigzag64,7,opt,name=clock_offset_ms,json=clockOffsetMs,proto3,oneof" json:"clock_offset_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1082,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1095,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PeerLink) GetNodeId() uint64 {
@@ -1012,6 +1133,20 @@ func (x *PeerLink) GetLastContactMs() uint64 {
 	return 0
 }
 
+func (x *PeerLink) GetLookupProblem() string {
+	if x != nil {
+		return x.LookupProblem
+	}
+	return ""
+}
+
+func (x *PeerLink) GetClockOffsetMs() int64 {
+	if x != nil && x.ClockOffsetMs != nil {
+		return *x.ClockOffsetMs
+	}
+	return 0
+}
+
 // The certificates that a node has loaded, and how its clients connect. A fingerprint is the SHA-256 of a
 // certificate, in hex digits.
 type TlsState struct {
@@ -1038,7 +1173,7 @@ type TlsState struct {
 
 func (x *TlsState) Reset() {
 	*x = TlsState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1185,7 @@ func (x *TlsState) String() string {
 func (*TlsState) ProtoMessage() {}
 
 func (x *TlsState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1198,7 @@ func (x *TlsState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TlsState.ProtoReflect.Descriptor instead.
 func (*TlsState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TlsState) GetMode() string {
@@ -1151,7 +1286,7 @@ type ClientConnections struct {
 
 func (x *ClientConnections) Reset() {
 	*x = ClientConnections{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1298,7 @@ func (x *ClientConnections) String() string {
 func (*ClientConnections) ProtoMessage() {}
 
 func (x *ClientConnections) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1311,7 @@ func (x *ClientConnections) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientConnections.ProtoReflect.Descriptor instead.
 func (*ClientConnections) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClientConnections) GetOpen() uint32 {
@@ -1217,7 +1352,7 @@ type AccessState struct {
 
 func (x *AccessState) Reset() {
 	*x = AccessState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1364,7 @@ func (x *AccessState) String() string {
 func (*AccessState) ProtoMessage() {}
 
 func (x *AccessState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1377,7 @@ func (x *AccessState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessState.ProtoReflect.Descriptor instead.
 func (*AccessState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AccessState) GetMode() string {
@@ -1281,7 +1416,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1293,7 +1428,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1306,7 +1441,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 type WhoAmIResponse struct {
@@ -1328,7 +1463,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1340,7 +1475,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1353,7 +1488,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -1406,7 +1541,7 @@ type LimitsRequest struct {
 
 func (x *LimitsRequest) Reset() {
 	*x = LimitsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1553,7 @@ func (x *LimitsRequest) String() string {
 func (*LimitsRequest) ProtoMessage() {}
 
 func (x *LimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1566,7 @@ func (x *LimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitsRequest.ProtoReflect.Descriptor instead.
 func (*LimitsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 type LimitsResponse struct {
@@ -1471,7 +1606,7 @@ type LimitsResponse struct {
 
 func (x *LimitsResponse) Reset() {
 	*x = LimitsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1483,7 +1618,7 @@ func (x *LimitsResponse) String() string {
 func (*LimitsResponse) ProtoMessage() {}
 
 func (x *LimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1496,7 +1631,7 @@ func (x *LimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitsResponse.ProtoReflect.Descriptor instead.
 func (*LimitsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LimitsResponse) GetKeyBytesMax() uint32 {
@@ -1668,7 +1803,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1680,7 +1815,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1693,7 +1828,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 type ListGroupsResponse struct {
@@ -1705,7 +1840,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1852,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1865,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupStatus {
@@ -1751,7 +1886,7 @@ type GroupStatusRequest struct {
 
 func (x *GroupStatusRequest) Reset() {
 	*x = GroupStatusRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1898,7 @@ func (x *GroupStatusRequest) String() string {
 func (*GroupStatusRequest) ProtoMessage() {}
 
 func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1911,7 @@ func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatusRequest.ProtoReflect.Descriptor instead.
 func (*GroupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GroupStatusRequest) GetGroupId() uint32 {
@@ -1880,7 +2015,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1892,7 +2027,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1905,7 +2040,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GroupStatus) GetGroupId() uint32 {
@@ -2229,7 +2364,7 @@ type PeerProgress struct {
 
 func (x *PeerProgress) Reset() {
 	*x = PeerProgress{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2241,7 +2376,7 @@ func (x *PeerProgress) String() string {
 func (*PeerProgress) ProtoMessage() {}
 
 func (x *PeerProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2254,7 +2389,7 @@ func (x *PeerProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerProgress.ProtoReflect.Descriptor instead.
 func (*PeerProgress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PeerProgress) GetNodeId() uint64 {
@@ -2293,7 +2428,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2305,7 +2440,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2318,7 +2453,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 type ListNodesResponse struct {
@@ -2330,7 +2465,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2342,7 +2477,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2355,7 +2490,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeStatus {
@@ -2379,7 +2514,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2526,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2539,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NodeStatus) GetAddress() *NodeAddress {
@@ -2452,7 +2587,7 @@ type AddNodesRequest struct {
 
 func (x *AddNodesRequest) Reset() {
 	*x = AddNodesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2599,7 @@ func (x *AddNodesRequest) String() string {
 func (*AddNodesRequest) ProtoMessage() {}
 
 func (x *AddNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2612,7 @@ func (x *AddNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodesRequest.ProtoReflect.Descriptor instead.
 func (*AddNodesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AddNodesRequest) GetEpoch() uint64 {
@@ -2502,7 +2637,7 @@ type AddNodesResponse struct {
 
 func (x *AddNodesResponse) Reset() {
 	*x = AddNodesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2514,7 +2649,7 @@ func (x *AddNodesResponse) String() string {
 func (*AddNodesResponse) ProtoMessage() {}
 
 func (x *AddNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2527,7 +2662,7 @@ func (x *AddNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodesResponse.ProtoReflect.Descriptor instead.
 func (*AddNodesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 // The address at which clients outside the nodes' network reach a node.
@@ -2542,7 +2677,7 @@ type ExternalAddress struct {
 
 func (x *ExternalAddress) Reset() {
 	*x = ExternalAddress{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2554,7 +2689,7 @@ func (x *ExternalAddress) String() string {
 func (*ExternalAddress) ProtoMessage() {}
 
 func (x *ExternalAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2567,7 +2702,7 @@ func (x *ExternalAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExternalAddress.ProtoReflect.Descriptor instead.
 func (*ExternalAddress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ExternalAddress) GetNodeId() uint64 {
@@ -2592,7 +2727,7 @@ type ListExternalAddressesRequest struct {
 
 func (x *ListExternalAddressesRequest) Reset() {
 	*x = ListExternalAddressesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2604,7 +2739,7 @@ func (x *ListExternalAddressesRequest) String() string {
 func (*ListExternalAddressesRequest) ProtoMessage() {}
 
 func (x *ListExternalAddressesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2617,7 +2752,7 @@ func (x *ListExternalAddressesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExternalAddressesRequest.ProtoReflect.Descriptor instead.
 func (*ListExternalAddressesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 type ListExternalAddressesResponse struct {
@@ -2630,7 +2765,7 @@ type ListExternalAddressesResponse struct {
 
 func (x *ListExternalAddressesResponse) Reset() {
 	*x = ListExternalAddressesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2642,7 +2777,7 @@ func (x *ListExternalAddressesResponse) String() string {
 func (*ListExternalAddressesResponse) ProtoMessage() {}
 
 func (x *ListExternalAddressesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2655,7 +2790,7 @@ func (x *ListExternalAddressesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExternalAddressesResponse.ProtoReflect.Descriptor instead.
 func (*ListExternalAddressesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListExternalAddressesResponse) GetAddresses() []*ExternalAddress {
@@ -2676,7 +2811,7 @@ type SetExternalAddressesRequest struct {
 
 func (x *SetExternalAddressesRequest) Reset() {
 	*x = SetExternalAddressesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2688,7 +2823,7 @@ func (x *SetExternalAddressesRequest) String() string {
 func (*SetExternalAddressesRequest) ProtoMessage() {}
 
 func (x *SetExternalAddressesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2701,7 +2836,7 @@ func (x *SetExternalAddressesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExternalAddressesRequest.ProtoReflect.Descriptor instead.
 func (*SetExternalAddressesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetExternalAddressesRequest) GetEpoch() uint64 {
@@ -2728,7 +2863,7 @@ type SetExternalAddressesResponse struct {
 
 func (x *SetExternalAddressesResponse) Reset() {
 	*x = SetExternalAddressesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2740,7 +2875,7 @@ func (x *SetExternalAddressesResponse) String() string {
 func (*SetExternalAddressesResponse) ProtoMessage() {}
 
 func (x *SetExternalAddressesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2753,7 +2888,7 @@ func (x *SetExternalAddressesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExternalAddressesResponse.ProtoReflect.Descriptor instead.
 func (*SetExternalAddressesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetExternalAddressesResponse) GetChanged() bool {
@@ -2774,7 +2909,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2786,7 +2921,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2799,7 +2934,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JoinClusterRequest) GetEpoch() uint64 {
@@ -2831,7 +2966,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +2978,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +2991,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 type BootstrapRequest struct {
@@ -2879,7 +3014,7 @@ type BootstrapRequest struct {
 
 func (x *BootstrapRequest) Reset() {
 	*x = BootstrapRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +3026,7 @@ func (x *BootstrapRequest) String() string {
 func (*BootstrapRequest) ProtoMessage() {}
 
 func (x *BootstrapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3039,7 @@ func (x *BootstrapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapRequest.ProtoReflect.Descriptor instead.
 func (*BootstrapRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BootstrapRequest) GetEpoch() uint64 {
@@ -2959,7 +3094,7 @@ type BootstrapResponse struct {
 
 func (x *BootstrapResponse) Reset() {
 	*x = BootstrapResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2971,7 +3106,7 @@ func (x *BootstrapResponse) String() string {
 func (*BootstrapResponse) ProtoMessage() {}
 
 func (x *BootstrapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2984,7 +3119,7 @@ func (x *BootstrapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapResponse.ProtoReflect.Descriptor instead.
 func (*BootstrapResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BootstrapResponse) GetCreated() bool {
@@ -3009,7 +3144,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3021,7 +3156,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3034,7 +3169,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AddLearnerRequest) GetEpoch() uint64 {
@@ -3086,7 +3221,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3098,7 +3233,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3111,7 +3246,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ChangeMembershipRequest) GetEpoch() uint64 {
@@ -3158,7 +3293,7 @@ type MembershipResponse struct {
 
 func (x *MembershipResponse) Reset() {
 	*x = MembershipResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3170,7 +3305,7 @@ func (x *MembershipResponse) String() string {
 func (*MembershipResponse) ProtoMessage() {}
 
 func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3183,7 +3318,7 @@ func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipResponse.ProtoReflect.Descriptor instead.
 func (*MembershipResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MembershipResponse) GetConfigIndex() uint64 {
@@ -3206,7 +3341,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3353,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3366,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TransferLeaderRequest) GetEpoch() uint64 {
@@ -3274,7 +3409,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3421,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3434,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TransferLeaderResponse) GetLeaderId() uint64 {
@@ -3333,7 +3468,7 @@ type SetLeaderEvictionRequest struct {
 
 func (x *SetLeaderEvictionRequest) Reset() {
 	*x = SetLeaderEvictionRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3345,7 +3480,7 @@ func (x *SetLeaderEvictionRequest) String() string {
 func (*SetLeaderEvictionRequest) ProtoMessage() {}
 
 func (x *SetLeaderEvictionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3358,7 +3493,7 @@ func (x *SetLeaderEvictionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLeaderEvictionRequest.ProtoReflect.Descriptor instead.
 func (*SetLeaderEvictionRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetLeaderEvictionRequest) GetEpoch() uint64 {
@@ -3385,7 +3520,7 @@ type SetLeaderEvictionResponse struct {
 
 func (x *SetLeaderEvictionResponse) Reset() {
 	*x = SetLeaderEvictionResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3397,7 +3532,7 @@ func (x *SetLeaderEvictionResponse) String() string {
 func (*SetLeaderEvictionResponse) ProtoMessage() {}
 
 func (x *SetLeaderEvictionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3410,7 +3545,7 @@ func (x *SetLeaderEvictionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLeaderEvictionResponse.ProtoReflect.Descriptor instead.
 func (*SetLeaderEvictionResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetLeaderEvictionResponse) GetLeaders() uint32 {
@@ -3430,7 +3565,7 @@ type SetDrainingRequest struct {
 
 func (x *SetDrainingRequest) Reset() {
 	*x = SetDrainingRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3442,7 +3577,7 @@ func (x *SetDrainingRequest) String() string {
 func (*SetDrainingRequest) ProtoMessage() {}
 
 func (x *SetDrainingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3455,7 +3590,7 @@ func (x *SetDrainingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDrainingRequest.ProtoReflect.Descriptor instead.
 func (*SetDrainingRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetDrainingRequest) GetEpoch() uint64 {
@@ -3482,7 +3617,7 @@ type SetDrainingResponse struct {
 
 func (x *SetDrainingResponse) Reset() {
 	*x = SetDrainingResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3494,7 +3629,7 @@ func (x *SetDrainingResponse) String() string {
 func (*SetDrainingResponse) ProtoMessage() {}
 
 func (x *SetDrainingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3507,7 +3642,7 @@ func (x *SetDrainingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDrainingResponse.ProtoReflect.Descriptor instead.
 func (*SetDrainingResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetDrainingResponse) GetReplicas() uint32 {
@@ -3529,7 +3664,7 @@ type DestroyReplicaRequest struct {
 
 func (x *DestroyReplicaRequest) Reset() {
 	*x = DestroyReplicaRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3676,7 @@ func (x *DestroyReplicaRequest) String() string {
 func (*DestroyReplicaRequest) ProtoMessage() {}
 
 func (x *DestroyReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3689,7 @@ func (x *DestroyReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyReplicaRequest.ProtoReflect.Descriptor instead.
 func (*DestroyReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DestroyReplicaRequest) GetEpoch() uint64 {
@@ -3588,7 +3723,7 @@ type DestroyReplicaResponse struct {
 
 func (x *DestroyReplicaResponse) Reset() {
 	*x = DestroyReplicaResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3600,7 +3735,7 @@ func (x *DestroyReplicaResponse) String() string {
 func (*DestroyReplicaResponse) ProtoMessage() {}
 
 func (x *DestroyReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3613,7 +3748,7 @@ func (x *DestroyReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyReplicaResponse.ProtoReflect.Descriptor instead.
 func (*DestroyReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DestroyReplicaResponse) GetDestroyed() bool {
@@ -3635,7 +3770,7 @@ type DestroyGroupRequest struct {
 
 func (x *DestroyGroupRequest) Reset() {
 	*x = DestroyGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3647,7 +3782,7 @@ func (x *DestroyGroupRequest) String() string {
 func (*DestroyGroupRequest) ProtoMessage() {}
 
 func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3660,7 +3795,7 @@ func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DestroyGroupRequest) GetEpoch() uint64 {
@@ -3693,7 +3828,7 @@ type DestroyGroupResponse struct {
 
 func (x *DestroyGroupResponse) Reset() {
 	*x = DestroyGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +3840,7 @@ func (x *DestroyGroupResponse) String() string {
 func (*DestroyGroupResponse) ProtoMessage() {}
 
 func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +3853,7 @@ func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupResponse.ProtoReflect.Descriptor instead.
 func (*DestroyGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DestroyGroupResponse) GetDestroyed() bool {
@@ -3738,7 +3873,7 @@ type TombstoneRequest struct {
 
 func (x *TombstoneRequest) Reset() {
 	*x = TombstoneRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3750,7 +3885,7 @@ func (x *TombstoneRequest) String() string {
 func (*TombstoneRequest) ProtoMessage() {}
 
 func (x *TombstoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3763,7 +3898,7 @@ func (x *TombstoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TombstoneRequest.ProtoReflect.Descriptor instead.
 func (*TombstoneRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TombstoneRequest) GetEpoch() uint64 {
@@ -3788,7 +3923,7 @@ type TombstoneResponse struct {
 
 func (x *TombstoneResponse) Reset() {
 	*x = TombstoneResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3800,7 +3935,7 @@ func (x *TombstoneResponse) String() string {
 func (*TombstoneResponse) ProtoMessage() {}
 
 func (x *TombstoneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3813,7 +3948,7 @@ func (x *TombstoneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TombstoneResponse.ProtoReflect.Descriptor instead.
 func (*TombstoneResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 // A group of the cluster, wherever its replicas are.
@@ -3832,7 +3967,7 @@ type KnownGroup struct {
 
 func (x *KnownGroup) Reset() {
 	*x = KnownGroup{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3844,7 +3979,7 @@ func (x *KnownGroup) String() string {
 func (*KnownGroup) ProtoMessage() {}
 
 func (x *KnownGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3857,7 +3992,7 @@ func (x *KnownGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGroup.ProtoReflect.Descriptor instead.
 func (*KnownGroup) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *KnownGroup) GetGroupId() uint32 {
@@ -3898,7 +4033,7 @@ type RecordGroupsRequest struct {
 
 func (x *RecordGroupsRequest) Reset() {
 	*x = RecordGroupsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3910,7 +4045,7 @@ func (x *RecordGroupsRequest) String() string {
 func (*RecordGroupsRequest) ProtoMessage() {}
 
 func (x *RecordGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3923,7 +4058,7 @@ func (x *RecordGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGroupsRequest.ProtoReflect.Descriptor instead.
 func (*RecordGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RecordGroupsRequest) GetEpoch() uint64 {
@@ -3948,7 +4083,7 @@ type RecordGroupsResponse struct {
 
 func (x *RecordGroupsResponse) Reset() {
 	*x = RecordGroupsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3960,7 +4095,7 @@ func (x *RecordGroupsResponse) String() string {
 func (*RecordGroupsResponse) ProtoMessage() {}
 
 func (x *RecordGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3973,7 +4108,7 @@ func (x *RecordGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGroupsResponse.ProtoReflect.Descriptor instead.
 func (*RecordGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 type AcceptLossRequest struct {
@@ -3992,7 +4127,7 @@ type AcceptLossRequest struct {
 
 func (x *AcceptLossRequest) Reset() {
 	*x = AcceptLossRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4004,7 +4139,7 @@ func (x *AcceptLossRequest) String() string {
 func (*AcceptLossRequest) ProtoMessage() {}
 
 func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4017,7 +4152,7 @@ func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AcceptLossRequest) GetEpoch() uint64 {
@@ -4064,7 +4199,7 @@ type AcceptLossResponse struct {
 
 func (x *AcceptLossResponse) Reset() {
 	*x = AcceptLossResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4076,7 +4211,7 @@ func (x *AcceptLossResponse) String() string {
 func (*AcceptLossResponse) ProtoMessage() {}
 
 func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4089,7 +4224,7 @@ func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AcceptLossResponse) GetAccepted() bool {
@@ -4108,7 +4243,7 @@ type TreeDigestRequest struct {
 
 func (x *TreeDigestRequest) Reset() {
 	*x = TreeDigestRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4120,7 +4255,7 @@ func (x *TreeDigestRequest) String() string {
 func (*TreeDigestRequest) ProtoMessage() {}
 
 func (x *TreeDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4133,7 +4268,7 @@ func (x *TreeDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDigestRequest.ProtoReflect.Descriptor instead.
 func (*TreeDigestRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TreeDigestRequest) GetGroupId() uint32 {
@@ -4155,7 +4290,7 @@ type TreeDigestResponse struct {
 
 func (x *TreeDigestResponse) Reset() {
 	*x = TreeDigestResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4167,7 +4302,7 @@ func (x *TreeDigestResponse) String() string {
 func (*TreeDigestResponse) ProtoMessage() {}
 
 func (x *TreeDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4180,7 +4315,7 @@ func (x *TreeDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDigestResponse.ProtoReflect.Descriptor instead.
 func (*TreeDigestResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TreeDigestResponse) GetAppliedIndex() uint64 {
@@ -4215,7 +4350,7 @@ type RepairReplicaRequest struct {
 
 func (x *RepairReplicaRequest) Reset() {
 	*x = RepairReplicaRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4227,7 +4362,7 @@ func (x *RepairReplicaRequest) String() string {
 func (*RepairReplicaRequest) ProtoMessage() {}
 
 func (x *RepairReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4240,7 +4375,7 @@ func (x *RepairReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReplicaRequest.ProtoReflect.Descriptor instead.
 func (*RepairReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RepairReplicaRequest) GetGroupId() uint32 {
@@ -4265,7 +4400,7 @@ type RepairReplicaResponse struct {
 
 func (x *RepairReplicaResponse) Reset() {
 	*x = RepairReplicaResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4277,7 +4412,7 @@ func (x *RepairReplicaResponse) String() string {
 func (*RepairReplicaResponse) ProtoMessage() {}
 
 func (x *RepairReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4290,7 +4425,7 @@ func (x *RepairReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReplicaResponse.ProtoReflect.Descriptor instead.
 func (*RepairReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 // The state of a replica before it was replaced: a file of JSON Lines in the node's data directory.
@@ -4312,7 +4447,7 @@ type SetAside struct {
 
 func (x *SetAside) Reset() {
 	*x = SetAside{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4324,7 +4459,7 @@ func (x *SetAside) String() string {
 func (*SetAside) ProtoMessage() {}
 
 func (x *SetAside) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4337,7 +4472,7 @@ func (x *SetAside) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAside.ProtoReflect.Descriptor instead.
 func (*SetAside) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SetAside) GetName() string {
@@ -4390,7 +4525,7 @@ type ListSetAsideRequest struct {
 
 func (x *ListSetAsideRequest) Reset() {
 	*x = ListSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4402,7 +4537,7 @@ func (x *ListSetAsideRequest) String() string {
 func (*ListSetAsideRequest) ProtoMessage() {}
 
 func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4415,7 +4550,7 @@ func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ListSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 type ListSetAsideResponse struct {
@@ -4428,7 +4563,7 @@ type ListSetAsideResponse struct {
 
 func (x *ListSetAsideResponse) Reset() {
 	*x = ListSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4440,7 +4575,7 @@ func (x *ListSetAsideResponse) String() string {
 func (*ListSetAsideResponse) ProtoMessage() {}
 
 func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4453,7 +4588,7 @@ func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ListSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListSetAsideResponse) GetStates() []*SetAside {
@@ -4474,7 +4609,7 @@ type ReadSetAsideRequest struct {
 
 func (x *ReadSetAsideRequest) Reset() {
 	*x = ReadSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4486,7 +4621,7 @@ func (x *ReadSetAsideRequest) String() string {
 func (*ReadSetAsideRequest) ProtoMessage() {}
 
 func (x *ReadSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4499,7 +4634,7 @@ func (x *ReadSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ReadSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ReadSetAsideRequest) GetName() string {
@@ -4526,7 +4661,7 @@ type ReadSetAsideResponse struct {
 
 func (x *ReadSetAsideResponse) Reset() {
 	*x = ReadSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4538,7 +4673,7 @@ func (x *ReadSetAsideResponse) String() string {
 func (*ReadSetAsideResponse) ProtoMessage() {}
 
 func (x *ReadSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4551,7 +4686,7 @@ func (x *ReadSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ReadSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ReadSetAsideResponse) GetData() []byte {
@@ -4570,7 +4705,7 @@ type RemoveSetAsideRequest struct {
 
 func (x *RemoveSetAsideRequest) Reset() {
 	*x = RemoveSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4582,7 +4717,7 @@ func (x *RemoveSetAsideRequest) String() string {
 func (*RemoveSetAsideRequest) ProtoMessage() {}
 
 func (x *RemoveSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4595,7 +4730,7 @@ func (x *RemoveSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RemoveSetAsideRequest) GetName() string {
@@ -4614,7 +4749,7 @@ type RemoveSetAsideResponse struct {
 
 func (x *RemoveSetAsideResponse) Reset() {
 	*x = RemoveSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4626,7 +4761,7 @@ func (x *RemoveSetAsideResponse) String() string {
 func (*RemoveSetAsideResponse) ProtoMessage() {}
 
 func (x *RemoveSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4639,7 +4774,7 @@ func (x *RemoveSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*RemoveSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RemoveSetAsideResponse) GetRemoved() bool {
@@ -4666,7 +4801,7 @@ type GroupOrigin struct {
 
 func (x *GroupOrigin) Reset() {
 	*x = GroupOrigin{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4813,7 @@ func (x *GroupOrigin) String() string {
 func (*GroupOrigin) ProtoMessage() {}
 
 func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +4826,7 @@ func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOrigin.ProtoReflect.Descriptor instead.
 func (*GroupOrigin) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GroupOrigin) GetBackup() string {
@@ -4735,7 +4870,7 @@ type BackupGroupRequest struct {
 
 func (x *BackupGroupRequest) Reset() {
 	*x = BackupGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4747,7 +4882,7 @@ func (x *BackupGroupRequest) String() string {
 func (*BackupGroupRequest) ProtoMessage() {}
 
 func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4760,7 +4895,7 @@ func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupGroupRequest.ProtoReflect.Descriptor instead.
 func (*BackupGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *BackupGroupRequest) GetGroupId() uint32 {
@@ -4798,7 +4933,7 @@ type BackupChunk struct {
 
 func (x *BackupChunk) Reset() {
 	*x = BackupChunk{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4810,7 +4945,7 @@ func (x *BackupChunk) String() string {
 func (*BackupChunk) ProtoMessage() {}
 
 func (x *BackupChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4823,7 +4958,7 @@ func (x *BackupChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
 func (*BackupChunk) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BackupChunk) GetPart() isBackupChunk_Part {
@@ -4906,7 +5041,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4918,7 +5053,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4931,7 +5066,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -5010,7 +5145,7 @@ type RecordsSum struct {
 
 func (x *RecordsSum) Reset() {
 	*x = RecordsSum{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5022,7 +5157,7 @@ func (x *RecordsSum) String() string {
 func (*RecordsSum) ProtoMessage() {}
 
 func (x *RecordsSum) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5035,7 +5170,7 @@ func (x *RecordsSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsSum.ProtoReflect.Descriptor instead.
 func (*RecordsSum) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RecordsSum) GetRecords() uint64 {
@@ -5070,7 +5205,7 @@ type RestoreGroupRequest struct {
 
 func (x *RestoreGroupRequest) Reset() {
 	*x = RestoreGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5082,7 +5217,7 @@ func (x *RestoreGroupRequest) String() string {
 func (*RestoreGroupRequest) ProtoMessage() {}
 
 func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5095,7 +5230,7 @@ func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RestoreGroupRequest) GetHeader() *RestoreHeader {
@@ -5127,7 +5262,7 @@ type RestoreHeader struct {
 
 func (x *RestoreHeader) Reset() {
 	*x = RestoreHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5139,7 +5274,7 @@ func (x *RestoreHeader) String() string {
 func (*RestoreHeader) ProtoMessage() {}
 
 func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5152,7 +5287,7 @@ func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreHeader.ProtoReflect.Descriptor instead.
 func (*RestoreHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RestoreHeader) GetClusterId() string {
@@ -5199,7 +5334,7 @@ type RestoreGroupResponse struct {
 
 func (x *RestoreGroupResponse) Reset() {
 	*x = RestoreGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5211,7 +5346,7 @@ func (x *RestoreGroupResponse) String() string {
 func (*RestoreGroupResponse) ProtoMessage() {}
 
 func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5224,7 +5359,7 @@ func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RestoreGroupResponse) GetIndex() uint64 {
@@ -5253,7 +5388,7 @@ type ReviveGroupRequest struct {
 
 func (x *ReviveGroupRequest) Reset() {
 	*x = ReviveGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5400,7 @@ func (x *ReviveGroupRequest) String() string {
 func (*ReviveGroupRequest) ProtoMessage() {}
 
 func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5413,7 @@ func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupRequest.ProtoReflect.Descriptor instead.
 func (*ReviveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReviveGroupRequest) GetEpoch() uint64 {
@@ -5346,7 +5481,7 @@ type ReviveGroupResponse struct {
 
 func (x *ReviveGroupResponse) Reset() {
 	*x = ReviveGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5358,7 +5493,7 @@ func (x *ReviveGroupResponse) String() string {
 func (*ReviveGroupResponse) ProtoMessage() {}
 
 func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5371,7 +5506,7 @@ func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupResponse.ProtoReflect.Descriptor instead.
 func (*ReviveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReviveGroupResponse) GetRevived() bool {
@@ -5394,7 +5529,7 @@ type DestroyGenerationRequest struct {
 
 func (x *DestroyGenerationRequest) Reset() {
 	*x = DestroyGenerationRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5406,7 +5541,7 @@ func (x *DestroyGenerationRequest) String() string {
 func (*DestroyGenerationRequest) ProtoMessage() {}
 
 func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5419,7 +5554,7 @@ func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGenerationRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGenerationRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DestroyGenerationRequest) GetEpoch() uint64 {
@@ -5466,7 +5601,7 @@ type BackupHistory struct {
 
 func (x *BackupHistory) Reset() {
 	*x = BackupHistory{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5478,7 +5613,7 @@ func (x *BackupHistory) String() string {
 func (*BackupHistory) ProtoMessage() {}
 
 func (x *BackupHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5491,7 +5626,7 @@ func (x *BackupHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHistory.ProtoReflect.Descriptor instead.
 func (*BackupHistory) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *BackupHistory) GetNewestId() string {
@@ -5536,7 +5671,7 @@ type RestoreState struct {
 
 func (x *RestoreState) Reset() {
 	*x = RestoreState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5548,7 +5683,7 @@ func (x *RestoreState) String() string {
 func (*RestoreState) ProtoMessage() {}
 
 func (x *RestoreState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5561,7 +5696,7 @@ func (x *RestoreState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreState.ProtoReflect.Descriptor instead.
 func (*RestoreState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RestoreState) GetRevision() uint64 {
@@ -5603,7 +5738,7 @@ type UnfinishedRestore struct {
 
 func (x *UnfinishedRestore) Reset() {
 	*x = UnfinishedRestore{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5615,7 +5750,7 @@ func (x *UnfinishedRestore) String() string {
 func (*UnfinishedRestore) ProtoMessage() {}
 
 func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5628,7 +5763,7 @@ func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedRestore.ProtoReflect.Descriptor instead.
 func (*UnfinishedRestore) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *UnfinishedRestore) GetBackup() string {
@@ -5675,7 +5810,7 @@ type ListDestroyedRequest struct {
 
 func (x *ListDestroyedRequest) Reset() {
 	*x = ListDestroyedRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5687,7 +5822,7 @@ func (x *ListDestroyedRequest) String() string {
 func (*ListDestroyedRequest) ProtoMessage() {}
 
 func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5700,7 +5835,7 @@ func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDestroyedRequest.ProtoReflect.Descriptor instead.
 func (*ListDestroyedRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListDestroyedRequest) GetGroupIds() []uint32 {
@@ -5719,7 +5854,7 @@ type ListDestroyedResponse struct {
 
 func (x *ListDestroyedResponse) Reset() {
 	*x = ListDestroyedResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5731,7 +5866,7 @@ func (x *ListDestroyedResponse) String() string {
 func (*ListDestroyedResponse) ProtoMessage() {}
 
 func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5744,7 +5879,7 @@ func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDestroyedResponse.ProtoReflect.Descriptor instead.
 func (*ListDestroyedResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ListDestroyedResponse) GetGenerations() []uint64 {
@@ -5765,7 +5900,7 @@ type RecordBackupRequest struct {
 
 func (x *RecordBackupRequest) Reset() {
 	*x = RecordBackupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5777,7 +5912,7 @@ func (x *RecordBackupRequest) String() string {
 func (*RecordBackupRequest) ProtoMessage() {}
 
 func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5790,7 +5925,7 @@ func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackupRequest.ProtoReflect.Descriptor instead.
 func (*RecordBackupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RecordBackupRequest) GetId() string {
@@ -5818,7 +5953,7 @@ type RecordRestoreRequest struct {
 
 func (x *RecordRestoreRequest) Reset() {
 	*x = RecordRestoreRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5830,7 +5965,7 @@ func (x *RecordRestoreRequest) String() string {
 func (*RecordRestoreRequest) ProtoMessage() {}
 
 func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5843,7 +5978,7 @@ func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RecordRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RecordRestoreRequest) GetAtMs() uint64 {
@@ -5898,7 +6033,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +6045,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +6058,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Keyspace) GetName() string {
@@ -6030,7 +6165,7 @@ type HistoryLimits struct {
 
 func (x *HistoryLimits) Reset() {
 	*x = HistoryLimits{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6042,7 +6177,7 @@ func (x *HistoryLimits) String() string {
 func (*HistoryLimits) ProtoMessage() {}
 
 func (x *HistoryLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6055,7 +6190,7 @@ func (x *HistoryLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryLimits.ProtoReflect.Descriptor instead.
 func (*HistoryLimits) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *HistoryLimits) GetAgeMs() uint64 {
@@ -6090,7 +6225,7 @@ type HistoryStatus struct {
 
 func (x *HistoryStatus) Reset() {
 	*x = HistoryStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6102,7 +6237,7 @@ func (x *HistoryStatus) String() string {
 func (*HistoryStatus) ProtoMessage() {}
 
 func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6115,7 +6250,7 @@ func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryStatus.ProtoReflect.Descriptor instead.
 func (*HistoryStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *HistoryStatus) GetLimits() *HistoryLimits {
@@ -6172,7 +6307,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6184,7 +6319,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6197,7 +6332,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Growth) GetSplit() *Split {
@@ -6250,7 +6385,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6262,7 +6397,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6275,7 +6410,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Split) GetShard() uint32 {
@@ -6309,7 +6444,7 @@ type FirstMembers struct {
 
 func (x *FirstMembers) Reset() {
 	*x = FirstMembers{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6321,7 +6456,7 @@ func (x *FirstMembers) String() string {
 func (*FirstMembers) ProtoMessage() {}
 
 func (x *FirstMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6334,7 +6469,7 @@ func (x *FirstMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstMembers.ProtoReflect.Descriptor instead.
 func (*FirstMembers) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FirstMembers) GetNodes() []uint64 {
@@ -6358,7 +6493,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6370,7 +6505,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6383,7 +6518,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Shard) GetKeyspace() string {
@@ -6425,7 +6560,7 @@ type GetKeyspaceRequest struct {
 
 func (x *GetKeyspaceRequest) Reset() {
 	*x = GetKeyspaceRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6437,7 +6572,7 @@ func (x *GetKeyspaceRequest) String() string {
 func (*GetKeyspaceRequest) ProtoMessage() {}
 
 func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6450,7 +6585,7 @@ func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*GetKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetKeyspaceRequest) GetName() string {
@@ -6477,7 +6612,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +6624,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +6637,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListKeyspacesRequest) GetFresh() bool {
@@ -6526,7 +6661,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6538,7 +6673,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6551,7 +6686,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -6586,7 +6721,7 @@ type DefineShardRequest struct {
 
 func (x *DefineShardRequest) Reset() {
 	*x = DefineShardRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6598,7 +6733,7 @@ func (x *DefineShardRequest) String() string {
 func (*DefineShardRequest) ProtoMessage() {}
 
 func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6611,7 +6746,7 @@ func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardRequest.ProtoReflect.Descriptor instead.
 func (*DefineShardRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DefineShardRequest) GetEpoch() uint64 {
@@ -6643,7 +6778,7 @@ type DefineShardResponse struct {
 
 func (x *DefineShardResponse) Reset() {
 	*x = DefineShardResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6655,7 +6790,7 @@ func (x *DefineShardResponse) String() string {
 func (*DefineShardResponse) ProtoMessage() {}
 
 func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6668,7 +6803,7 @@ func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardResponse.ProtoReflect.Descriptor instead.
 func (*DefineShardResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
@@ -6724,7 +6859,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06groups\x18\x03 \x03(\v2\x12.dtkv.v1.GroupLoadR\x06groups\"Z\n" +
 	"\tGroupLoad\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x122\n" +
-	"\x15operations_per_second\x18\x02 \x01(\x04R\x13operationsPerSecond\"\x94\x03\n" +
+	"\x15operations_per_second\x18\x02 \x01(\x04R\x13operationsPerSecond\"\xf1\x04\n" +
 	"\n" +
 	"NodeHealth\x12\x1a\n" +
 	"\bstopping\x18\x01 \x01(\bR\bstopping\x12 \n" +
@@ -6738,7 +6873,19 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x05links\x18\b \x03(\v2\x11.dtkv.v1.PeerLinkR\x05links\x12#\n" +
 	"\rrules_warning\x18\t \x01(\tR\frulesWarning\x127\n" +
 	"\tkeyspaces\x18\n" +
-	" \x03(\v2\x19.dtkv.v1.KeyspaceActivityR\tkeyspaces\"\xcb\x01\n" +
+	" \x03(\v2\x19.dtkv.v1.KeyspaceActivityR\tkeyspaces\x12\x17\n" +
+	"\async_ms\x18\v \x01(\x04R\x06syncMs\x12'\n" +
+	"\x0fstorage_problem\x18\f \x01(\tR\x0estorageProblem\x12 \n" +
+	"\vconnections\x18\r \x01(\x04R\vconnections\x12'\n" +
+	"\x0fconnections_max\x18\x0e \x01(\x04R\x0econnectionsMax\x126\n" +
+	"\n" +
+	"duplicates\x18\x0f \x03(\v2\x16.dtkv.v1.DuplicateNodeR\n" +
+	"duplicates\x12\x16\n" +
+	"\x06fenced\x18\x10 \x01(\bR\x06fenced\"|\n" +
+	"\rDuplicateNode\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12)\n" +
+	"\x10accepted_address\x18\x02 \x01(\tR\x0facceptedAddress\x12'\n" +
+	"\x0frefused_address\x18\x03 \x01(\tR\x0erefusedAddress\"\xcb\x01\n" +
 	"\x10KeyspaceActivity\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12%\n" +
 	"\x0einflight_bytes\x18\x02 \x01(\x04R\rinflightBytes\x12\x18\n" +
@@ -6746,13 +6893,16 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\vwatch_bytes\x18\x04 \x01(\x04R\n" +
 	"watchBytes\x12'\n" +
 	"\x0fload_millicores\x18\x05 \x01(\x04R\x0eloadMillicores\x12\x14\n" +
-	"\x05paced\x18\x06 \x01(\bR\x05paced\"\xa8\x01\n" +
+	"\x05paced\x18\x06 \x01(\bR\x05paced\"\x90\x02\n" +
 	"\bPeerLink\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12#\n" +
 	"\runanswered_ms\x18\x03 \x01(\x04R\funansweredMs\x12\x18\n" +
 	"\afailure\x18\x04 \x01(\tR\afailure\x12&\n" +
-	"\x0flast_contact_ms\x18\x05 \x01(\x04R\rlastContactMs\"\xe0\x02\n" +
+	"\x0flast_contact_ms\x18\x05 \x01(\x04R\rlastContactMs\x12%\n" +
+	"\x0elookup_problem\x18\x06 \x01(\tR\rlookupProblem\x12+\n" +
+	"\x0fclock_offset_ms\x18\a \x01(\x12H\x00R\rclockOffsetMs\x88\x01\x01B\x12\n" +
+	"\x10_clock_offset_ms\"\xe0\x02\n" +
 	"\bTlsState\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x1b\n" +
@@ -7260,7 +7410,7 @@ func file_dtkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_dtkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 95)
 var file_dtkv_v1_admin_proto_goTypes = []any{
 	(Role)(0),                             // 0: dtkv.v1.Role
 	(Integrity)(0),                        // 1: dtkv.v1.Integrity
@@ -7271,225 +7421,227 @@ var file_dtkv_v1_admin_proto_goTypes = []any{
 	(*NodeLoad)(nil),                      // 6: dtkv.v1.NodeLoad
 	(*GroupLoad)(nil),                     // 7: dtkv.v1.GroupLoad
 	(*NodeHealth)(nil),                    // 8: dtkv.v1.NodeHealth
-	(*KeyspaceActivity)(nil),              // 9: dtkv.v1.KeyspaceActivity
-	(*PeerLink)(nil),                      // 10: dtkv.v1.PeerLink
-	(*TlsState)(nil),                      // 11: dtkv.v1.TlsState
-	(*ClientConnections)(nil),             // 12: dtkv.v1.ClientConnections
-	(*AccessState)(nil),                   // 13: dtkv.v1.AccessState
-	(*WhoAmIRequest)(nil),                 // 14: dtkv.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),                // 15: dtkv.v1.WhoAmIResponse
-	(*LimitsRequest)(nil),                 // 16: dtkv.v1.LimitsRequest
-	(*LimitsResponse)(nil),                // 17: dtkv.v1.LimitsResponse
-	(*ListGroupsRequest)(nil),             // 18: dtkv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),            // 19: dtkv.v1.ListGroupsResponse
-	(*GroupStatusRequest)(nil),            // 20: dtkv.v1.GroupStatusRequest
-	(*GroupStatus)(nil),                   // 21: dtkv.v1.GroupStatus
-	(*PeerProgress)(nil),                  // 22: dtkv.v1.PeerProgress
-	(*ListNodesRequest)(nil),              // 23: dtkv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),             // 24: dtkv.v1.ListNodesResponse
-	(*NodeStatus)(nil),                    // 25: dtkv.v1.NodeStatus
-	(*AddNodesRequest)(nil),               // 26: dtkv.v1.AddNodesRequest
-	(*AddNodesResponse)(nil),              // 27: dtkv.v1.AddNodesResponse
-	(*ExternalAddress)(nil),               // 28: dtkv.v1.ExternalAddress
-	(*ListExternalAddressesRequest)(nil),  // 29: dtkv.v1.ListExternalAddressesRequest
-	(*ListExternalAddressesResponse)(nil), // 30: dtkv.v1.ListExternalAddressesResponse
-	(*SetExternalAddressesRequest)(nil),   // 31: dtkv.v1.SetExternalAddressesRequest
-	(*SetExternalAddressesResponse)(nil),  // 32: dtkv.v1.SetExternalAddressesResponse
-	(*JoinClusterRequest)(nil),            // 33: dtkv.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),           // 34: dtkv.v1.JoinClusterResponse
-	(*BootstrapRequest)(nil),              // 35: dtkv.v1.BootstrapRequest
-	(*BootstrapResponse)(nil),             // 36: dtkv.v1.BootstrapResponse
-	(*AddLearnerRequest)(nil),             // 37: dtkv.v1.AddLearnerRequest
-	(*ChangeMembershipRequest)(nil),       // 38: dtkv.v1.ChangeMembershipRequest
-	(*MembershipResponse)(nil),            // 39: dtkv.v1.MembershipResponse
-	(*TransferLeaderRequest)(nil),         // 40: dtkv.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),        // 41: dtkv.v1.TransferLeaderResponse
-	(*SetLeaderEvictionRequest)(nil),      // 42: dtkv.v1.SetLeaderEvictionRequest
-	(*SetLeaderEvictionResponse)(nil),     // 43: dtkv.v1.SetLeaderEvictionResponse
-	(*SetDrainingRequest)(nil),            // 44: dtkv.v1.SetDrainingRequest
-	(*SetDrainingResponse)(nil),           // 45: dtkv.v1.SetDrainingResponse
-	(*DestroyReplicaRequest)(nil),         // 46: dtkv.v1.DestroyReplicaRequest
-	(*DestroyReplicaResponse)(nil),        // 47: dtkv.v1.DestroyReplicaResponse
-	(*DestroyGroupRequest)(nil),           // 48: dtkv.v1.DestroyGroupRequest
-	(*DestroyGroupResponse)(nil),          // 49: dtkv.v1.DestroyGroupResponse
-	(*TombstoneRequest)(nil),              // 50: dtkv.v1.TombstoneRequest
-	(*TombstoneResponse)(nil),             // 51: dtkv.v1.TombstoneResponse
-	(*KnownGroup)(nil),                    // 52: dtkv.v1.KnownGroup
-	(*RecordGroupsRequest)(nil),           // 53: dtkv.v1.RecordGroupsRequest
-	(*RecordGroupsResponse)(nil),          // 54: dtkv.v1.RecordGroupsResponse
-	(*AcceptLossRequest)(nil),             // 55: dtkv.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),            // 56: dtkv.v1.AcceptLossResponse
-	(*TreeDigestRequest)(nil),             // 57: dtkv.v1.TreeDigestRequest
-	(*TreeDigestResponse)(nil),            // 58: dtkv.v1.TreeDigestResponse
-	(*RepairReplicaRequest)(nil),          // 59: dtkv.v1.RepairReplicaRequest
-	(*RepairReplicaResponse)(nil),         // 60: dtkv.v1.RepairReplicaResponse
-	(*SetAside)(nil),                      // 61: dtkv.v1.SetAside
-	(*ListSetAsideRequest)(nil),           // 62: dtkv.v1.ListSetAsideRequest
-	(*ListSetAsideResponse)(nil),          // 63: dtkv.v1.ListSetAsideResponse
-	(*ReadSetAsideRequest)(nil),           // 64: dtkv.v1.ReadSetAsideRequest
-	(*ReadSetAsideResponse)(nil),          // 65: dtkv.v1.ReadSetAsideResponse
-	(*RemoveSetAsideRequest)(nil),         // 66: dtkv.v1.RemoveSetAsideRequest
-	(*RemoveSetAsideResponse)(nil),        // 67: dtkv.v1.RemoveSetAsideResponse
-	(*GroupOrigin)(nil),                   // 68: dtkv.v1.GroupOrigin
-	(*BackupGroupRequest)(nil),            // 69: dtkv.v1.BackupGroupRequest
-	(*BackupChunk)(nil),                   // 70: dtkv.v1.BackupChunk
-	(*BackupHeader)(nil),                  // 71: dtkv.v1.BackupHeader
-	(*RecordsSum)(nil),                    // 72: dtkv.v1.RecordsSum
-	(*RestoreGroupRequest)(nil),           // 73: dtkv.v1.RestoreGroupRequest
-	(*RestoreHeader)(nil),                 // 74: dtkv.v1.RestoreHeader
-	(*RestoreGroupResponse)(nil),          // 75: dtkv.v1.RestoreGroupResponse
-	(*ReviveGroupRequest)(nil),            // 76: dtkv.v1.ReviveGroupRequest
-	(*ReviveGroupResponse)(nil),           // 77: dtkv.v1.ReviveGroupResponse
-	(*DestroyGenerationRequest)(nil),      // 78: dtkv.v1.DestroyGenerationRequest
-	(*BackupHistory)(nil),                 // 79: dtkv.v1.BackupHistory
-	(*RestoreState)(nil),                  // 80: dtkv.v1.RestoreState
-	(*UnfinishedRestore)(nil),             // 81: dtkv.v1.UnfinishedRestore
-	(*ListDestroyedRequest)(nil),          // 82: dtkv.v1.ListDestroyedRequest
-	(*ListDestroyedResponse)(nil),         // 83: dtkv.v1.ListDestroyedResponse
-	(*RecordBackupRequest)(nil),           // 84: dtkv.v1.RecordBackupRequest
-	(*RecordRestoreRequest)(nil),          // 85: dtkv.v1.RecordRestoreRequest
-	(*Keyspace)(nil),                      // 86: dtkv.v1.Keyspace
-	(*HistoryLimits)(nil),                 // 87: dtkv.v1.HistoryLimits
-	(*HistoryStatus)(nil),                 // 88: dtkv.v1.HistoryStatus
-	(*Growth)(nil),                        // 89: dtkv.v1.Growth
-	(*Split)(nil),                         // 90: dtkv.v1.Split
-	(*FirstMembers)(nil),                  // 91: dtkv.v1.FirstMembers
-	(*Shard)(nil),                         // 92: dtkv.v1.Shard
-	(*GetKeyspaceRequest)(nil),            // 93: dtkv.v1.GetKeyspaceRequest
-	(*ListKeyspacesRequest)(nil),          // 94: dtkv.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),         // 95: dtkv.v1.ListKeyspacesResponse
-	(*DefineShardRequest)(nil),            // 96: dtkv.v1.DefineShardRequest
-	(*DefineShardResponse)(nil),           // 97: dtkv.v1.DefineShardResponse
-	(*NodeAddress)(nil),                   // 98: dtkv.v1.NodeAddress
+	(*DuplicateNode)(nil),                 // 9: dtkv.v1.DuplicateNode
+	(*KeyspaceActivity)(nil),              // 10: dtkv.v1.KeyspaceActivity
+	(*PeerLink)(nil),                      // 11: dtkv.v1.PeerLink
+	(*TlsState)(nil),                      // 12: dtkv.v1.TlsState
+	(*ClientConnections)(nil),             // 13: dtkv.v1.ClientConnections
+	(*AccessState)(nil),                   // 14: dtkv.v1.AccessState
+	(*WhoAmIRequest)(nil),                 // 15: dtkv.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),                // 16: dtkv.v1.WhoAmIResponse
+	(*LimitsRequest)(nil),                 // 17: dtkv.v1.LimitsRequest
+	(*LimitsResponse)(nil),                // 18: dtkv.v1.LimitsResponse
+	(*ListGroupsRequest)(nil),             // 19: dtkv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),            // 20: dtkv.v1.ListGroupsResponse
+	(*GroupStatusRequest)(nil),            // 21: dtkv.v1.GroupStatusRequest
+	(*GroupStatus)(nil),                   // 22: dtkv.v1.GroupStatus
+	(*PeerProgress)(nil),                  // 23: dtkv.v1.PeerProgress
+	(*ListNodesRequest)(nil),              // 24: dtkv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),             // 25: dtkv.v1.ListNodesResponse
+	(*NodeStatus)(nil),                    // 26: dtkv.v1.NodeStatus
+	(*AddNodesRequest)(nil),               // 27: dtkv.v1.AddNodesRequest
+	(*AddNodesResponse)(nil),              // 28: dtkv.v1.AddNodesResponse
+	(*ExternalAddress)(nil),               // 29: dtkv.v1.ExternalAddress
+	(*ListExternalAddressesRequest)(nil),  // 30: dtkv.v1.ListExternalAddressesRequest
+	(*ListExternalAddressesResponse)(nil), // 31: dtkv.v1.ListExternalAddressesResponse
+	(*SetExternalAddressesRequest)(nil),   // 32: dtkv.v1.SetExternalAddressesRequest
+	(*SetExternalAddressesResponse)(nil),  // 33: dtkv.v1.SetExternalAddressesResponse
+	(*JoinClusterRequest)(nil),            // 34: dtkv.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),           // 35: dtkv.v1.JoinClusterResponse
+	(*BootstrapRequest)(nil),              // 36: dtkv.v1.BootstrapRequest
+	(*BootstrapResponse)(nil),             // 37: dtkv.v1.BootstrapResponse
+	(*AddLearnerRequest)(nil),             // 38: dtkv.v1.AddLearnerRequest
+	(*ChangeMembershipRequest)(nil),       // 39: dtkv.v1.ChangeMembershipRequest
+	(*MembershipResponse)(nil),            // 40: dtkv.v1.MembershipResponse
+	(*TransferLeaderRequest)(nil),         // 41: dtkv.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),        // 42: dtkv.v1.TransferLeaderResponse
+	(*SetLeaderEvictionRequest)(nil),      // 43: dtkv.v1.SetLeaderEvictionRequest
+	(*SetLeaderEvictionResponse)(nil),     // 44: dtkv.v1.SetLeaderEvictionResponse
+	(*SetDrainingRequest)(nil),            // 45: dtkv.v1.SetDrainingRequest
+	(*SetDrainingResponse)(nil),           // 46: dtkv.v1.SetDrainingResponse
+	(*DestroyReplicaRequest)(nil),         // 47: dtkv.v1.DestroyReplicaRequest
+	(*DestroyReplicaResponse)(nil),        // 48: dtkv.v1.DestroyReplicaResponse
+	(*DestroyGroupRequest)(nil),           // 49: dtkv.v1.DestroyGroupRequest
+	(*DestroyGroupResponse)(nil),          // 50: dtkv.v1.DestroyGroupResponse
+	(*TombstoneRequest)(nil),              // 51: dtkv.v1.TombstoneRequest
+	(*TombstoneResponse)(nil),             // 52: dtkv.v1.TombstoneResponse
+	(*KnownGroup)(nil),                    // 53: dtkv.v1.KnownGroup
+	(*RecordGroupsRequest)(nil),           // 54: dtkv.v1.RecordGroupsRequest
+	(*RecordGroupsResponse)(nil),          // 55: dtkv.v1.RecordGroupsResponse
+	(*AcceptLossRequest)(nil),             // 56: dtkv.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),            // 57: dtkv.v1.AcceptLossResponse
+	(*TreeDigestRequest)(nil),             // 58: dtkv.v1.TreeDigestRequest
+	(*TreeDigestResponse)(nil),            // 59: dtkv.v1.TreeDigestResponse
+	(*RepairReplicaRequest)(nil),          // 60: dtkv.v1.RepairReplicaRequest
+	(*RepairReplicaResponse)(nil),         // 61: dtkv.v1.RepairReplicaResponse
+	(*SetAside)(nil),                      // 62: dtkv.v1.SetAside
+	(*ListSetAsideRequest)(nil),           // 63: dtkv.v1.ListSetAsideRequest
+	(*ListSetAsideResponse)(nil),          // 64: dtkv.v1.ListSetAsideResponse
+	(*ReadSetAsideRequest)(nil),           // 65: dtkv.v1.ReadSetAsideRequest
+	(*ReadSetAsideResponse)(nil),          // 66: dtkv.v1.ReadSetAsideResponse
+	(*RemoveSetAsideRequest)(nil),         // 67: dtkv.v1.RemoveSetAsideRequest
+	(*RemoveSetAsideResponse)(nil),        // 68: dtkv.v1.RemoveSetAsideResponse
+	(*GroupOrigin)(nil),                   // 69: dtkv.v1.GroupOrigin
+	(*BackupGroupRequest)(nil),            // 70: dtkv.v1.BackupGroupRequest
+	(*BackupChunk)(nil),                   // 71: dtkv.v1.BackupChunk
+	(*BackupHeader)(nil),                  // 72: dtkv.v1.BackupHeader
+	(*RecordsSum)(nil),                    // 73: dtkv.v1.RecordsSum
+	(*RestoreGroupRequest)(nil),           // 74: dtkv.v1.RestoreGroupRequest
+	(*RestoreHeader)(nil),                 // 75: dtkv.v1.RestoreHeader
+	(*RestoreGroupResponse)(nil),          // 76: dtkv.v1.RestoreGroupResponse
+	(*ReviveGroupRequest)(nil),            // 77: dtkv.v1.ReviveGroupRequest
+	(*ReviveGroupResponse)(nil),           // 78: dtkv.v1.ReviveGroupResponse
+	(*DestroyGenerationRequest)(nil),      // 79: dtkv.v1.DestroyGenerationRequest
+	(*BackupHistory)(nil),                 // 80: dtkv.v1.BackupHistory
+	(*RestoreState)(nil),                  // 81: dtkv.v1.RestoreState
+	(*UnfinishedRestore)(nil),             // 82: dtkv.v1.UnfinishedRestore
+	(*ListDestroyedRequest)(nil),          // 83: dtkv.v1.ListDestroyedRequest
+	(*ListDestroyedResponse)(nil),         // 84: dtkv.v1.ListDestroyedResponse
+	(*RecordBackupRequest)(nil),           // 85: dtkv.v1.RecordBackupRequest
+	(*RecordRestoreRequest)(nil),          // 86: dtkv.v1.RecordRestoreRequest
+	(*Keyspace)(nil),                      // 87: dtkv.v1.Keyspace
+	(*HistoryLimits)(nil),                 // 88: dtkv.v1.HistoryLimits
+	(*HistoryStatus)(nil),                 // 89: dtkv.v1.HistoryStatus
+	(*Growth)(nil),                        // 90: dtkv.v1.Growth
+	(*Split)(nil),                         // 91: dtkv.v1.Split
+	(*FirstMembers)(nil),                  // 92: dtkv.v1.FirstMembers
+	(*Shard)(nil),                         // 93: dtkv.v1.Shard
+	(*GetKeyspaceRequest)(nil),            // 94: dtkv.v1.GetKeyspaceRequest
+	(*ListKeyspacesRequest)(nil),          // 95: dtkv.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),         // 96: dtkv.v1.ListKeyspacesResponse
+	(*DefineShardRequest)(nil),            // 97: dtkv.v1.DefineShardRequest
+	(*DefineShardResponse)(nil),           // 98: dtkv.v1.DefineShardResponse
+	(*NodeAddress)(nil),                   // 99: dtkv.v1.NodeAddress
 }
 var file_dtkv_v1_admin_proto_depIdxs = []int32{
-	98, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
-	11, // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
-	13, // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
-	79, // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
-	80, // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
-	52, // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
+	99, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
+	12, // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
+	14, // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
+	80, // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
+	81, // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
+	53, // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
 	8,  // 6: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
 	6,  // 7: dtkv.v1.IdentityResponse.load:type_name -> dtkv.v1.NodeLoad
 	7,  // 8: dtkv.v1.NodeLoad.groups:type_name -> dtkv.v1.GroupLoad
-	10, // 9: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
-	9,  // 10: dtkv.v1.NodeHealth.keyspaces:type_name -> dtkv.v1.KeyspaceActivity
-	12, // 11: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
-	12, // 12: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
-	21, // 13: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
-	0,  // 14: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
-	22, // 15: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
-	1,  // 16: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
-	68, // 17: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
-	92, // 18: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
-	88, // 19: dtkv.v1.GroupStatus.history:type_name -> dtkv.v1.HistoryStatus
-	25, // 20: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
-	98, // 21: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
-	98, // 22: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	28, // 23: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
-	28, // 24: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
-	98, // 25: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	98, // 26: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
-	52, // 27: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
-	61, // 28: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
-	71, // 29: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
-	72, // 30: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
-	92, // 31: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
-	74, // 32: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
-	68, // 33: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
-	71, // 34: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
-	72, // 35: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
-	81, // 36: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
-	2,  // 37: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
-	3,  // 38: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
-	91, // 39: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
-	89, // 40: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
-	87, // 41: dtkv.v1.Keyspace.history:type_name -> dtkv.v1.HistoryLimits
-	87, // 42: dtkv.v1.HistoryStatus.limits:type_name -> dtkv.v1.HistoryLimits
-	90, // 43: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
-	86, // 44: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
-	92, // 45: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
-	4,  // 46: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
-	14, // 47: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
-	16, // 48: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
-	18, // 49: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
-	20, // 50: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
-	23, // 51: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
-	26, // 52: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
-	29, // 53: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
-	31, // 54: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
-	33, // 55: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
-	35, // 56: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
-	37, // 57: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
-	38, // 58: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
-	40, // 59: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
-	42, // 60: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
-	44, // 61: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
-	46, // 62: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
-	48, // 63: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
-	50, // 64: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
-	53, // 65: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
-	55, // 66: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
-	57, // 67: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
-	59, // 68: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
-	62, // 69: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
-	64, // 70: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
-	66, // 71: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
-	69, // 72: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
-	73, // 73: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
-	50, // 74: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
-	76, // 75: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
-	78, // 76: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
-	82, // 77: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
-	84, // 78: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
-	85, // 79: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
-	80, // 80: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
-	93, // 81: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
-	94, // 82: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
-	96, // 83: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
-	5,  // 84: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
-	15, // 85: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
-	17, // 86: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
-	19, // 87: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
-	21, // 88: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
-	24, // 89: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
-	27, // 90: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
-	30, // 91: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
-	32, // 92: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
-	34, // 93: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
-	36, // 94: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
-	39, // 95: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
-	39, // 96: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
-	41, // 97: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
-	43, // 98: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
-	45, // 99: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
-	47, // 100: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
-	49, // 101: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
-	51, // 102: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
-	54, // 103: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
-	56, // 104: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
-	58, // 105: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
-	60, // 106: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
-	63, // 107: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
-	65, // 108: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
-	67, // 109: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
-	70, // 110: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
-	75, // 111: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
-	51, // 112: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
-	77, // 113: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
-	49, // 114: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
-	83, // 115: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
-	79, // 116: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
-	79, // 117: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
-	80, // 118: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
-	86, // 119: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
-	95, // 120: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
-	97, // 121: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
-	84, // [84:122] is the sub-list for method output_type
-	46, // [46:84] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	11, // 9: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
+	10, // 10: dtkv.v1.NodeHealth.keyspaces:type_name -> dtkv.v1.KeyspaceActivity
+	9,  // 11: dtkv.v1.NodeHealth.duplicates:type_name -> dtkv.v1.DuplicateNode
+	13, // 12: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
+	13, // 13: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
+	22, // 14: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
+	0,  // 15: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
+	23, // 16: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
+	1,  // 17: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
+	69, // 18: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
+	93, // 19: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
+	89, // 20: dtkv.v1.GroupStatus.history:type_name -> dtkv.v1.HistoryStatus
+	26, // 21: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
+	99, // 22: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
+	99, // 23: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	29, // 24: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
+	29, // 25: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
+	99, // 26: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	99, // 27: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
+	53, // 28: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
+	62, // 29: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
+	72, // 30: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
+	73, // 31: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
+	93, // 32: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
+	75, // 33: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
+	69, // 34: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
+	72, // 35: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
+	73, // 36: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
+	82, // 37: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
+	2,  // 38: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
+	3,  // 39: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
+	92, // 40: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
+	90, // 41: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
+	88, // 42: dtkv.v1.Keyspace.history:type_name -> dtkv.v1.HistoryLimits
+	88, // 43: dtkv.v1.HistoryStatus.limits:type_name -> dtkv.v1.HistoryLimits
+	91, // 44: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
+	87, // 45: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
+	93, // 46: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
+	4,  // 47: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
+	15, // 48: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
+	17, // 49: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
+	19, // 50: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
+	21, // 51: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
+	24, // 52: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
+	27, // 53: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
+	30, // 54: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
+	32, // 55: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
+	34, // 56: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
+	36, // 57: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
+	38, // 58: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
+	39, // 59: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
+	41, // 60: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
+	43, // 61: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
+	45, // 62: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
+	47, // 63: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
+	49, // 64: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
+	51, // 65: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
+	54, // 66: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
+	56, // 67: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
+	58, // 68: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
+	60, // 69: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
+	63, // 70: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
+	65, // 71: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
+	67, // 72: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
+	70, // 73: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
+	74, // 74: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
+	51, // 75: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
+	77, // 76: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
+	79, // 77: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
+	83, // 78: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
+	85, // 79: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
+	86, // 80: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
+	81, // 81: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
+	94, // 82: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
+	95, // 83: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
+	97, // 84: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
+	5,  // 85: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
+	16, // 86: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
+	18, // 87: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
+	20, // 88: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
+	22, // 89: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
+	25, // 90: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
+	28, // 91: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
+	31, // 92: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
+	33, // 93: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
+	35, // 94: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
+	37, // 95: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
+	40, // 96: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
+	40, // 97: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
+	42, // 98: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
+	44, // 99: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
+	46, // 100: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
+	48, // 101: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
+	50, // 102: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
+	52, // 103: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
+	55, // 104: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
+	57, // 105: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
+	59, // 106: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
+	61, // 107: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
+	64, // 108: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
+	66, // 109: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
+	68, // 110: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
+	71, // 111: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
+	76, // 112: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
+	52, // 113: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
+	78, // 114: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
+	50, // 115: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
+	84, // 116: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
+	80, // 117: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
+	80, // 118: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
+	81, // 119: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
+	87, // 120: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
+	96, // 121: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
+	98, // 122: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
+	85, // [85:123] is the sub-list for method output_type
+	47, // [47:85] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_dtkv_v1_admin_proto_init() }
@@ -7498,8 +7650,9 @@ func file_dtkv_v1_admin_proto_init() {
 		return
 	}
 	file_dtkv_v1_kv_proto_init()
-	file_dtkv_v1_admin_proto_msgTypes[33].OneofWrappers = []any{}
-	file_dtkv_v1_admin_proto_msgTypes[66].OneofWrappers = []any{
+	file_dtkv_v1_admin_proto_msgTypes[7].OneofWrappers = []any{}
+	file_dtkv_v1_admin_proto_msgTypes[34].OneofWrappers = []any{}
+	file_dtkv_v1_admin_proto_msgTypes[67].OneofWrappers = []any{
 		(*BackupChunk_Header)(nil),
 		(*BackupChunk_Records)(nil),
 		(*BackupChunk_End)(nil),
@@ -7510,7 +7663,7 @@ func file_dtkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_dtkv_v1_admin_proto_rawDesc), len(file_dtkv_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   94,
+			NumMessages:   95,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

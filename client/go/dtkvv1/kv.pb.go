@@ -654,6 +654,7 @@ type Session struct {
 	// this identity. Without credentials, take a random UUID of version 4.
 	ClientId []byte `protobuf:"bytes,1,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// Starts at 1 and grows by one with every write of the client to the group or keyspace; 0 = not deduplicated.
+	// The highest one that is accepted is 2^64 - 2.
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// The client has received the answers to all writes below this sequence and will not repeat them.
 	AcknowledgedBelow uint64 `protobuf:"varint,3,opt,name=acknowledged_below,json=acknowledgedBelow,proto3" json:"acknowledged_below,omitempty"`
@@ -3453,7 +3454,8 @@ type Moment_Index struct {
 }
 
 type Moment_TimeMs struct {
-	// The state with all writes up to this time, in ms since the Unix epoch. Each shard goes by the clocks of its leaders.
+	// The state with all writes up to this time, in ms since the Unix epoch. Each shard goes by the clocks of its leaders,
+	// within 2 s. A time whose state a wrong clock has left uncertain fails with NO_HISTORY; use an index then.
 	TimeMs uint64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3,oneof"`
 }
 
@@ -3873,8 +3875,10 @@ type ListChangesResponse struct {
 	HorizonMs    uint64 `protobuf:"varint,6,opt,name=horizon_ms,json=horizonMs,proto3" json:"horizon_ms,omitempty"`
 	// If the key were removed now, the history could not keep all that it contains.
 	IsRemovalTooLarge bool `protobuf:"varint,7,opt,name=is_removal_too_large,json=isRemovalTooLarge,proto3" json:"is_removal_too_large,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The present by the clock that dates changes, in ms since the Unix epoch. 0 up to release 0.25.0.
+	NowMs         uint64 `protobuf:"varint,8,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListChangesResponse) Reset() {
@@ -3956,12 +3960,20 @@ func (x *ListChangesResponse) GetIsRemovalTooLarge() bool {
 	return false
 }
 
+func (x *ListChangesResponse) GetNowMs() uint64 {
+	if x != nil {
+		return x.NowMs
+	}
+	return 0
+}
+
 // What one write has done to one key.
 type KeyChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Index uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// Wall clock of the leader, in ms since the Unix epoch. Within a shard, it never decreases.
+	// Wall clock of the leader, in ms since the Unix epoch. Within a shard, it never decreases. If that clock has
+	// turned out to be wrong, this is an estimate.
 	TimeMs uint64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// The caller. Empty for a write that was in flight when the history was turned on.
 	Author *OwnerLabel `protobuf:"bytes,4,opt,name=author,proto3" json:"author,omitempty"`
@@ -6600,7 +6612,7 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12\x1c\n" +
 	"\trecursive\x18\a \x01(\bR\trecursive\x12#\n" +
 	"\rremovals_only\x18\b \x01(\bR\fremovalsOnly\x12#\n" +
-	"\rcheck_removal\x18\t \x01(\bR\fcheckRemoval\"\x99\x02\n" +
+	"\rcheck_removal\x18\t \x01(\bR\fcheckRemoval\"\xb0\x02\n" +
 	"\x13ListChangesResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12,\n" +
 	"\achanges\x18\x02 \x03(\v2\x12.dtkv.v1.KeyChangeR\achanges\x12\"\n" +
@@ -6609,7 +6621,8 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\rhorizon_index\x18\x05 \x01(\x04R\fhorizonIndex\x12\x1d\n" +
 	"\n" +
 	"horizon_ms\x18\x06 \x01(\x04R\thorizonMs\x12/\n" +
-	"\x14is_removal_too_large\x18\a \x01(\bR\x11isRemovalTooLargeB\t\n" +
+	"\x14is_removal_too_large\x18\a \x01(\bR\x11isRemovalTooLarge\x12\x15\n" +
+	"\x06now_ms\x18\b \x01(\x04R\x05nowMsB\t\n" +
 	"\a_lag_ms\"\xe5\x01\n" +
 	"\tKeyChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +

@@ -128,7 +128,7 @@ class GroupLoad(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., operations_per_second: _Optional[int] = ...) -> None: ...
 
 class NodeHealth(_message.Message):
-    __slots__ = ("stopping", "disk_wait_ms", "disk_stalled", "replicas_gone_back", "overload", "certificate_problem", "rules_problem", "links", "rules_warning", "keyspaces")
+    __slots__ = ("stopping", "disk_wait_ms", "disk_stalled", "replicas_gone_back", "overload", "certificate_problem", "rules_problem", "links", "rules_warning", "keyspaces", "sync_ms", "storage_problem", "connections", "connections_max", "duplicates", "fenced")
     STOPPING_FIELD_NUMBER: _ClassVar[int]
     DISK_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     DISK_STALLED_FIELD_NUMBER: _ClassVar[int]
@@ -139,6 +139,12 @@ class NodeHealth(_message.Message):
     LINKS_FIELD_NUMBER: _ClassVar[int]
     RULES_WARNING_FIELD_NUMBER: _ClassVar[int]
     KEYSPACES_FIELD_NUMBER: _ClassVar[int]
+    SYNC_MS_FIELD_NUMBER: _ClassVar[int]
+    STORAGE_PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    CONNECTIONS_MAX_FIELD_NUMBER: _ClassVar[int]
+    DUPLICATES_FIELD_NUMBER: _ClassVar[int]
+    FENCED_FIELD_NUMBER: _ClassVar[int]
     stopping: bool
     disk_wait_ms: int
     disk_stalled: bool
@@ -149,7 +155,23 @@ class NodeHealth(_message.Message):
     links: _containers.RepeatedCompositeFieldContainer[PeerLink]
     rules_warning: str
     keyspaces: _containers.RepeatedCompositeFieldContainer[KeyspaceActivity]
-    def __init__(self, stopping: bool = ..., disk_wait_ms: _Optional[int] = ..., disk_stalled: bool = ..., replicas_gone_back: _Optional[int] = ..., overload: _Optional[str] = ..., certificate_problem: _Optional[str] = ..., rules_problem: _Optional[str] = ..., links: _Optional[_Iterable[_Union[PeerLink, _Mapping]]] = ..., rules_warning: _Optional[str] = ..., keyspaces: _Optional[_Iterable[_Union[KeyspaceActivity, _Mapping]]] = ...) -> None: ...
+    sync_ms: int
+    storage_problem: str
+    connections: int
+    connections_max: int
+    duplicates: _containers.RepeatedCompositeFieldContainer[DuplicateNode]
+    fenced: bool
+    def __init__(self, stopping: bool = ..., disk_wait_ms: _Optional[int] = ..., disk_stalled: bool = ..., replicas_gone_back: _Optional[int] = ..., overload: _Optional[str] = ..., certificate_problem: _Optional[str] = ..., rules_problem: _Optional[str] = ..., links: _Optional[_Iterable[_Union[PeerLink, _Mapping]]] = ..., rules_warning: _Optional[str] = ..., keyspaces: _Optional[_Iterable[_Union[KeyspaceActivity, _Mapping]]] = ..., sync_ms: _Optional[int] = ..., storage_problem: _Optional[str] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., duplicates: _Optional[_Iterable[_Union[DuplicateNode, _Mapping]]] = ..., fenced: bool = ...) -> None: ...
+
+class DuplicateNode(_message.Message):
+    __slots__ = ("node_id", "accepted_address", "refused_address")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTED_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    accepted_address: str
+    refused_address: str
+    def __init__(self, node_id: _Optional[int] = ..., accepted_address: _Optional[str] = ..., refused_address: _Optional[str] = ...) -> None: ...
 
 class KeyspaceActivity(_message.Message):
     __slots__ = ("number", "inflight_bytes", "watches", "watch_bytes", "load_millicores", "paced")
@@ -168,18 +190,22 @@ class KeyspaceActivity(_message.Message):
     def __init__(self, number: _Optional[int] = ..., inflight_bytes: _Optional[int] = ..., watches: _Optional[int] = ..., watch_bytes: _Optional[int] = ..., load_millicores: _Optional[int] = ..., paced: bool = ...) -> None: ...
 
 class PeerLink(_message.Message):
-    __slots__ = ("node_id", "connected", "unanswered_ms", "failure", "last_contact_ms")
+    __slots__ = ("node_id", "connected", "unanswered_ms", "failure", "last_contact_ms", "lookup_problem", "clock_offset_ms")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     CONNECTED_FIELD_NUMBER: _ClassVar[int]
     UNANSWERED_MS_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     LAST_CONTACT_MS_FIELD_NUMBER: _ClassVar[int]
+    LOOKUP_PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    CLOCK_OFFSET_MS_FIELD_NUMBER: _ClassVar[int]
     node_id: int
     connected: bool
     unanswered_ms: int
     failure: str
     last_contact_ms: int
-    def __init__(self, node_id: _Optional[int] = ..., connected: bool = ..., unanswered_ms: _Optional[int] = ..., failure: _Optional[str] = ..., last_contact_ms: _Optional[int] = ...) -> None: ...
+    lookup_problem: str
+    clock_offset_ms: int
+    def __init__(self, node_id: _Optional[int] = ..., connected: bool = ..., unanswered_ms: _Optional[int] = ..., failure: _Optional[str] = ..., last_contact_ms: _Optional[int] = ..., lookup_problem: _Optional[str] = ..., clock_offset_ms: _Optional[int] = ...) -> None: ...
 
 class TlsState(_message.Message):
     __slots__ = ("mode", "cluster", "not_after", "certificate", "issuer", "authorities", "problem", "plaintext", "encrypted", "expiring_ca")

@@ -683,7 +683,7 @@ class ListChangesRequest(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ..., recursive: bool = ..., removals_only: bool = ..., check_removal: bool = ...) -> None: ...
 
 class ListChangesResponse(_message.Message):
-    __slots__ = ("index", "changes", "continuation", "lag_ms", "horizon_index", "horizon_ms", "is_removal_too_large")
+    __slots__ = ("index", "changes", "continuation", "lag_ms", "horizon_index", "horizon_ms", "is_removal_too_large", "now_ms")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     CONTINUATION_FIELD_NUMBER: _ClassVar[int]
@@ -691,6 +691,7 @@ class ListChangesResponse(_message.Message):
     HORIZON_INDEX_FIELD_NUMBER: _ClassVar[int]
     HORIZON_MS_FIELD_NUMBER: _ClassVar[int]
     IS_REMOVAL_TOO_LARGE_FIELD_NUMBER: _ClassVar[int]
+    NOW_MS_FIELD_NUMBER: _ClassVar[int]
     index: int
     changes: _containers.RepeatedCompositeFieldContainer[KeyChange]
     continuation: bytes
@@ -698,7 +699,8 @@ class ListChangesResponse(_message.Message):
     horizon_index: int
     horizon_ms: int
     is_removal_too_large: bool
-    def __init__(self, index: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[KeyChange, _Mapping]]] = ..., continuation: _Optional[bytes] = ..., lag_ms: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_removal_too_large: bool = ...) -> None: ...
+    now_ms: int
+    def __init__(self, index: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[KeyChange, _Mapping]]] = ..., continuation: _Optional[bytes] = ..., lag_ms: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_removal_too_large: bool = ..., now_ms: _Optional[int] = ...) -> None: ...
 
 class KeyChange(_message.Message):
     __slots__ = ("key", "index", "time_ms", "author", "reason", "before", "after")
