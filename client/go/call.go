@@ -137,7 +137,7 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 	// The node may notice the deadline first, and then answers or cancels the stream.
 	isLate := status.Code(err) == codes.DeadlineExceeded || errors.Is(ctx.Err(), context.DeadlineExceeded)
 	switch {
-	case e.Code == errInternal:
+	case e.Code == errInternal || e.nodeIsFull:
 		ls.failed(l, 0)
 	case e.Code == errGroupNotFound:
 		ls.missed(l)

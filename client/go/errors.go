@@ -3,6 +3,7 @@ package dtkv
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -65,7 +66,11 @@ type Error struct {
 	cause      error
 	transient  bool
 	retryAfter time.Duration
+	nodeIsFull bool // The node is at its limit of connections, so another one may serve the call at once.
 }
+
+// connectionLimit is in the message of such a node, in every release.
+const connectionLimit = "client connections, which is its limit"
 
 func (e *Error) Error() string {
 	text := "dtkv: " + e.Op
@@ -124,6 +129,9 @@ func (o op) failure(err error, address string, sent bool) *Error {
 		if f, ok := detail.(*pb.Failure); ok {
 			e := o.error(Code(f.Reason.String()), f.Message)
 			e.Unknown, e.retryAfter = f.OutcomeUnknown, time.Duration(f.RetryAfterMs)*time.Millisecond
+			if f.Reason == pb.Failure_OVERLOADED && strings.Contains(f.Message, connectionLimit) {
+				e.nodeIsFull, e.retryAfter = true, 0
+			}
 			switch f.Reason {
 			case pb.Failure_NOT_LEADER, pb.Failure_GROUP_NOT_READY, pb.Failure_OVERLOADED, pb.Failure_STOPPING,
 				pb.Failure_TIMEOUT, pb.Failure_UNAUTHENTICATED, pb.Failure_CLUSTER_MISMATCH:

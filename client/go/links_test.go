@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
+	"google.golang.org/grpc/status"
 
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
 )
@@ -33,6 +35,23 @@ func TestCallsLeaveNodeThatCannotServeThem(t *testing.T) {
 		is(t, err, Code(reason.String()))
 	}
 	equal(t, len(connections), 2)
+}
+
+func TestCallLeavesNodeAtItsConnectionLimitAtOnce(t *testing.T) {
+	s := newScript(t)
+	put := s.startPut(t.Context())
+	refused := s.expect("Put", &pb.PutRequest{})
+	full, _ := status.New(codes.Unavailable, "").WithDetails(&pb.Failure{
+		Reason:       pb.Failure_OVERLOADED,
+		Message:      "this node has 50 client connections, which is its limit",
+		RetryAfterMs: 600_000,
+	})
+	refused.end <- full.Err()
+	retry := s.expect("Put", &pb.PutRequest{})
+	equal(t, retry.connection() == refused.connection(), false)
+	retry.answer(&pb.WriteResponse{})
+	_, err := put()
+	is(t, err, nil)
 }
 
 func TestNewConnectionsBeginWithAnyAddressOfName(t *testing.T) {

@@ -123,6 +123,13 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
             with self.assertRaises(dtkv.OutcomeUnknown):
                 await self.store.put("a", "1")
 
+    async def test_a_call_leaves_a_node_at_its_connection_limit_but_not_a_busy_one(self) -> None:
+        limit = "this node has 50 client connections, which is its limit"
+        full = pb.Failure(reason="OVERLOADED", message=limit, retry_after_ms=600_000)
+        self.answers = [pb.Failure(reason="OVERLOADED"), full, pb.WriteResponse()]
+        await self.store.put("a", "1")
+        self.assertEqual(self.connections, 2)
+
     async def test_a_timer_that_fires_early_starts_no_attempt_at_the_deadline(self) -> None:
         self.answers = [pb.Failure(reason="OVERLOADED", retry_after_ms=600_000), UNKNOWN]
         with mock.patch("asyncio.sleep"), self.assertRaisesRegex(dtkv.DidNotHappen, "OVERLOADED"):

@@ -87,6 +87,8 @@ _ADVICE = {
     "VALUE_EXISTS": "the key is a value; remove it first",
     "VALUE_TOO_LONG": "a value has at most 1 MiB, and a transaction reads at most 4 MiB",
 }
+# Every release has this in its message at the limit. Another node may then serve the call at once.
+_CONNECTION_LIMIT = "client connections, which is its limit"
 _TRANSIENT = {
     pb.Failure.NOT_LEADER,
     pb.Failure.GROUP_NOT_READY,
@@ -138,12 +140,18 @@ class FailedAttempt(Exception):
             self.detail = failure.message
             self.transient = failure.reason in _TRANSIENT
             self.unknown = was_sent and failure.outcome_unknown
-            self.retry_after = failure.retry_after_ms / 1000
+            self.retry_after = 0.0 if self.blames_connection_limit else failure.retry_after_ms / 1000
+
+    @property
+    def blames_connection_limit(self) -> bool:
+        return self.name == "OVERLOADED" and _CONNECTION_LIMIT in self.detail
 
     @property
     def blames_node(self) -> bool:
         """Another node may do better, if only for later calls."""
-        return self.name in ("INTERNAL", "GROUP_NOT_FOUND") or (self.transient and self.name != "OVERLOADED")
+        if self.name == "OVERLOADED":
+            return self.blames_connection_limit
+        return self.transient or self.name in ("INTERNAL", "GROUP_NOT_FOUND")
 
     def as_error(self, unknown: bool = False) -> Error:
         definite = NoHistory if self.name == "NO_HISTORY" else DidNotHappen

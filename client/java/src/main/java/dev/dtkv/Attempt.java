@@ -46,6 +46,12 @@ final class Attempt<R> extends ClientCall.Listener<R> {
     return TRANSIENT.contains(reason);
   }
 
+  /** Every release has this text at its limit. Another node may then serve the call at once. */
+  static boolean isConnectionLimit(Failure failure) {
+    return failure.getReason() == Reason.OVERLOADED
+        && failure.getMessage().contains("client connections, which is its limit");
+  }
+
   /** These are not worth waiting for, but another node may do better. */
   static boolean blamesNode(Reason reason) {
     return reason == Reason.INTERNAL || reason == Reason.GROUP_NOT_FOUND;

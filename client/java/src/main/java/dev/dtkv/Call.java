@@ -140,7 +140,8 @@ final class Call {
       if (!hasTimedOut || limit >= ATTEMPT_MS_MIN || failures == 0) {
         last = failure;
       }
-      if (failure.getReason() != Reason.OVERLOADED && (!hasTimedOut || seemsDead(attempt.link, limit))) {
+      boolean isFull = Attempt.isConnectionLimit(failure);
+      if (isFull || failure.getReason() != Reason.OVERLOADED && (!hasTimedOut || seemsDead(attempt.link, limit))) {
         attempt.leaveNode(failure);
       }
       if (hasTimedOut) {
@@ -148,7 +149,7 @@ final class Call {
         int bytes = request.apply(isUnknown) instanceof MessageLite message ? message.getSerializedSize() : 0;
         patience = Math.max(patience + patience / 2, ATTEMPT_MS_MIN + bytes / REQUEST_BYTES_PER_MS);
       }
-      long pause = Tasks.backoff(failures++) + failure.getRetryAfterMs();
+      long pause = Tasks.backoff(failures++) + (isFull ? 0 : failure.getRetryAfterMs());
       Tasks.after(Math.min(pause, deadline - Tasks.now()), this::start);
     }
 

@@ -84,6 +84,19 @@ class RetryTest extends WithFakeNode {
   }
 
   @Test
+  void callLeavesANodeAtItsConnectionLimitButNotABusyOne() {
+    var full = Failure.newBuilder().setReason(Reason.OVERLOADED).setRetryAfterMs(600_000)
+        .setMessage("this node has 50 client connections, which is its limit");
+    script.addAll(List.of(Reason.OVERLOADED, full, Code.SUCCESS));
+    var channels = ConcurrentHashMap.newKeySet();
+    try (var own = builder().channel(channels::add).connect()) {
+      channels.clear();
+      own.group(1).batchPut(List.of(Map.entry("key", ByteString.copyFromUtf8("value"))));
+    }
+    assertEquals(1, channels.size());
+  }
+
+  @Test
   void largeRequestGetsTimeForItsSizeAfterATimeout() {
     client.group(1).withTimeout(Duration.ofMinutes(3)).put("key", "v".repeat(4_000_000));
     assertEquals(50, secondsOfPut, 5, "4 MB take 50 s at 80 kB/s");
@@ -292,7 +305,10 @@ class RetryTest extends WithFakeNode {
   }
 
   private static void fail(StreamObserver<?> caller, Reason reason) {
-    var failure = Failure.newBuilder().setReason(reason).setOutcomeUnknown(reason == Reason.TIMEOUT);
+    fail(caller, Failure.newBuilder().setReason(reason).setOutcomeUnknown(reason == Reason.TIMEOUT));
+  }
+
+  private static void fail(StreamObserver<?> caller, Failure.Builder failure) {
     caller.onError(StatusProto.toStatusException(com.google.rpc.Status.newBuilder()
         .setCode(Status.Code.UNAVAILABLE.value()).addDetails(Any.pack(failure.build())).build()));
   }
@@ -323,6 +339,8 @@ class RetryTest extends WithFakeNode {
         var codes = Collections.nCopies(request.getItemsCount(), code);
         var response = BatchWriteResponse.newBuilder().setCode(code).addAllCodes(codes).build();
         writable.thenRun(() -> reply(caller, response));
+      } else if (answer instanceof Failure.Builder failure) {
+        fail(caller, failure);
       } else {
         fail(caller, (Reason) answer);
       }
