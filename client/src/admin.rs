@@ -14,6 +14,7 @@ mod beginning;
 mod grow;
 pub mod health;
 mod init;
+mod joining;
 mod keyspaces;
 mod known;
 mod losses;
@@ -23,6 +24,7 @@ pub mod rebalance;
 pub mod revival;
 mod round;
 mod situation;
+mod stall;
 mod survey;
 
 pub use backup::BackupStream;
@@ -43,7 +45,7 @@ pub use keyspaces::NewKeyspace;
 pub use losses::{Endangered, GiveUp};
 pub use node::{NodeAdmin, Target};
 
-use crate::channel::{Address, call_error};
+use crate::channel::{Address, call_error, no_answer};
 use crate::connection::Connection;
 use crate::dispatch::{Handle, Shared};
 use crate::error::Error;
@@ -106,7 +108,8 @@ impl Admin {
         self
     }
 
-    /// Sets another deadline for calls that change something.
+    /// Sets another deadline for calls that change something. Steps that copy a group have no deadline, and wait this
+    /// long for a stalled node.
     #[must_use]
     pub fn with_change_timeout(mut self, timeout: Duration) -> Admin {
         self.change_timeout = timeout;
@@ -329,11 +332,7 @@ impl Admin {
         match tokio::time::timeout_at(deadline, call(admin, request)).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(call_error(address, &status)),
-            Err(_) => {
-                let ms = left.as_micros().div_ceil(1000);
-                let message = format!("{address} did not answer within {ms} ms");
-                Err(Error::outcome_unknown(Reason::Timeout, message))
-            }
+            Err(_) => Err(Error::outcome_unknown(Reason::Timeout, no_answer(address, left))),
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::v1::kv_client::KvClient;
 use dial::Dial;
 use dtkv_credentials::connect::{Connector, Refusal, WANTS_TLS};
 use dtkv_credentials::{Credentials, Files};
+use dtkv_host::network::lookup_problem;
 use dtkv_host::wire::Transfers;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
@@ -269,6 +270,15 @@ pub(crate) fn call_error(address: &str, status: &tonic::Status) -> Error {
         return Error::did_not_happen(Reason::Unauthenticated, format!("{address}: {WANTS_TLS}"));
     }
     Error::from(status).context(address)
+}
+
+/// The message for a node that is silent. It names DNS if the client is still waiting for that.
+pub(crate) fn no_answer(address: &str, waited: Duration) -> String {
+    let silence = format!("{address} did not answer within {} ms", waited.as_micros().div_ceil(1000));
+    match lookup_problem(address) {
+        Some(problem) => format!("{silence} ({problem})"),
+        None => silence,
+    }
 }
 
 fn deepest(status: &tonic::Status) -> String {

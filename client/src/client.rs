@@ -411,6 +411,8 @@ impl Shared {
     }
 
     fn no_answer(&self, timeout: Duration) -> String {
-        format!("{} did not answer within {} ms", self.router.endpoints().join(", "), timeout.as_millis())
+        let endpoints = self.router.endpoints();
+        Vec::from_iter(endpoints.iter().map(|endpoint| crate::channel::no_answer(endpoint, timeout)))
+            .join("; ")
     }
 }

@@ -246,6 +246,7 @@ impl Shared {
 
     /// The stream for which a lane was queued has failed.
     pub fn lane_stranded(&self, pipe: &Arc<Pipe>, lane: Arc<Lane>, failure: &Error) {
+        self.router.observe_failure(&pipe.way, failure);
         self.leave(pipe, &lane);
         lane.note_failure(failure);
         let destination = lane.route();

@@ -3,6 +3,7 @@
 use crate::error::{Error, ErrorKind};
 use crate::v1::failure::Reason;
 use crate::v1::{Code, NodeAddress};
+use dtkv_contract::details::CONNECTION_LIMIT;
 use std::time::Duration;
 
 const DELAY_FIRST: Duration = Duration::from_millis(20);
@@ -32,6 +33,10 @@ pub(crate) fn decide(error: &Error, is_repeatable: bool, attempt: u32) -> Next {
     {
         return Next::Fail;
     }
+    // The pause that the node asks for does not apply to the others.
+    if is_connection_limit(error) {
+        return Next::Rediscover(delay(attempt));
+    }
     let delay = error.retry_after().unwrap_or(Duration::ZERO).max(delay(attempt));
     match error.reason() {
         Reason::NotLeader => redirect(error, attempt, delay),
@@ -56,6 +61,12 @@ pub(crate) fn decide(error: &Error, is_repeatable: bool, attempt: u32) -> Next {
         | Reason::NoHistory
         | Reason::AbovePartition => Next::Fail,
     }
+}
+
+/// Whether a node has refused a call because it has too many connections. Unlike with other overload, another node can
+/// forward the call there.
+pub(crate) fn is_connection_limit(error: &Error) -> bool {
+    error.reason() == Reason::Overloaded && error.message().contains(CONNECTION_LIMIT)
 }
 
 /// Whether further attempts are useless after all nodes have answered.

@@ -7,10 +7,10 @@ mod search;
 pub(crate) use detours::{Wanted, Way};
 pub(crate) use others::is_hung;
 
-use crate::channel::{Address, Channels, admin_over, call_error, parse_address};
+use crate::channel::{Address, Channels, admin_over, call_error, no_answer, parse_address};
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::metadata::{SHARDS, SHARDS_ON};
+use crate::metadata::{DISCOVERY, DISCOVERY_ON, SHARDS, SHARDS_ON};
 use crate::v1::failure::Reason;
 use crate::v1::{GroupStatus, ListGroupsRequest, ListNodesRequest, NodeAddress, NodeStatus, Role};
 use detours::Trouble;
@@ -381,10 +381,7 @@ type Listing = Result<(Vec<NodeStatus>, Vec<GroupStatus>), Error>;
 async fn ask(channels: &Channels, address: Address) -> (Address, Listing) {
     let answer = match tokio::time::timeout(ASK_TIMEOUT, ask_node(channels, &address)).await {
         Ok(answer) => answer,
-        Err(_) => Err(Error::did_not_happen(
-            Reason::Timeout,
-            format!("{address} did not answer within {} ms", ASK_TIMEOUT.as_millis()),
-        )),
+        Err(_) => Err(Error::did_not_happen(Reason::Timeout, no_answer(&address, ASK_TIMEOUT))),
     };
     (address, answer)
 }
@@ -407,9 +404,10 @@ async fn ask_node(channels: &Channels, address: &Address) -> Listing {
 async fn ask_over(channels: &Channels, address: &Address, connection: Connection) -> Listing {
     let mut admin = admin_over(connection);
     let mut same = admin.clone();
-    let mut with_shards = tonic::Request::new(ListGroupsRequest {});
+    let mut with_shards = for_discovery(ListGroupsRequest {});
     with_shards.metadata_mut().insert(SHARDS, MetadataValue::from_static(SHARDS_ON));
-    let answers = tokio::try_join!(admin.list_nodes(ListNodesRequest {}), same.list_groups(with_shards));
+    let nodes = for_discovery(ListNodesRequest {});
+    let answers = tokio::try_join!(admin.list_nodes(nodes), same.list_groups(with_shards));
     let is_empty = |answer: &tonic::Response<crate::v1::ListGroupsResponse>| {
         answer.get_ref().groups.is_empty() && !answer.metadata().contains_key(crate::cluster_id::METADATA)
     };
@@ -426,6 +424,13 @@ async fn ask_over(channels: &Channels, address: &Address, connection: Connection
             _ => Ok((Vec::new(), Vec::new())),
         },
     }
+}
+
+/// A request that a node answers from memory, because it can still serve reads while its disk stalls.
+fn for_discovery<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert(DISCOVERY, MetadataValue::from_static(DISCOVERY_ON));
+    request
 }
 
 #[cfg(test)]

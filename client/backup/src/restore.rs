@@ -193,6 +193,7 @@ pub async fn restore(
     progress: &Progress,
 ) -> Result<Outcome> {
     let admin = &admin.clone().with_shards().with_lost(options.lost.iter().copied());
+    admin.check_node_ids().await?;
     let (nodes, existing) = survey(admin, &options.lost).await?;
     new_id::check(admin, backup, options, &nodes, &existing).await?;
     let are_new = record::are_new(&nodes, &existing);

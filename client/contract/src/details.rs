@@ -13,6 +13,10 @@ const DOMAIN: &str = "dtkv.dev";
 const TYPE_PREFIX: &str = "type.googleapis.com/";
 const FAILURE_TYPE: &str = "dtkv.v1.Failure";
 
+/// Part of the message of `OVERLOADED` if a node refuses a connection beyond its limit. Clients then turn to another
+/// node. They recognize this text in every release, so it never changes.
+pub const CONNECTION_LIMIT: &str = "client connections, which is its limit";
+
 /// A status whose details every gRPC library can read.
 pub fn standard_status(code: Code, message: String, failure: &Failure) -> Status {
     let mut details = vec![any(FAILURE_TYPE, failure), any("google.rpc.ErrorInfo", &error_info(failure))];

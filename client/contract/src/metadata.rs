@@ -38,3 +38,9 @@ pub const SHARD_STAMP: &str = "dtkv-shard-stamp";
 pub const SHARDS: &str = "dtkv-shards";
 /// See [`SHARDS`].
 pub const SHARDS_ON: &str = "on";
+
+/// With [`DISCOVERY_ON`], `ListGroups` and `ListNodes` wait for no disk. Their answers then serve only for routing,
+/// because a crash may bring back a replica or a node that they show as removed.
+pub const DISCOVERY: &str = "dtkv-discovery";
+/// See [`DISCOVERY`].
+pub const DISCOVERY_ON: &str = "on";

@@ -3,16 +3,29 @@
 use crate::node::{Node, Service};
 use crate::{Rpc, failure, status};
 use dtkv_contract::limits;
-use dtkv_contract::metadata::SHARDS;
+use dtkv_contract::metadata::{DISCOVERY, SHARDS};
 use dtkv_contract::v1::admin_server::Admin;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::*;
 use std::sync::atomic::Ordering;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 impl Node {
     fn note(&self, call: String) {
         self.calls.lock().push(call);
+    }
+
+    async fn await_change(&self) {
+        let delay = self.settings.lock().change_delay;
+        tokio::time::sleep(delay).await;
+    }
+
+    async fn await_disk(&self, metadata: &MetadataMap) {
+        let is_stalled = self.settings.lock().stalls_in_destroy;
+        if is_stalled && !metadata.contains_key(DISCOVERY) {
+            std::future::pending::<()>().await;
+        }
     }
 
     fn group_status(&self, group_id: u32, voters: Vec<u64>, leader: Option<u64>) -> GroupStatus {
@@ -91,6 +104,7 @@ impl Admin for Service {
 
     async fn list_groups(&self, request: Request<ListGroupsRequest>) -> Rpc<ListGroupsResponse> {
         self.0.listen().await;
+        self.0.await_disk(request.metadata()).await;
         self.0.questions.fetch_add(1, Ordering::SeqCst);
         if self.0.settings.lock().misses_surveys {
             return Err(status(failure(Reason::Timeout)));
@@ -110,18 +124,20 @@ impl Admin for Service {
         Ok(Response::new(GroupStatus { confirmed: confirm, ..self.0.group_status(group_id, voters, leader) }))
     }
 
-    async fn list_nodes(&self, _: Request<ListNodesRequest>) -> Rpc<ListNodesResponse> {
+    async fn list_nodes(&self, request: Request<ListNodesRequest>) -> Rpc<ListNodesResponse> {
+        self.0.await_disk(request.metadata()).await;
         if self.0.settings.lock().loses_list_of_nodes {
             return Err(status(failure(Reason::Timeout)));
         }
         let world = &self.0.world;
         let ids: Vec<u64> = world.addresses.lock().keys().copied().collect();
+        let has_joined = |id: u64| world.cluster_ids.lock().contains_key(&id);
         let describe = |id: u64| NodeStatus {
             address: world.address(id),
             self_: id == self.0.id,
             connected: true,
+            last_contact_ms: if has_joined(self.0.id) && !has_joined(id) { u64::MAX } else { 0 },
             tombstone: world.tombstones.lock().contains(&id),
-            ..Default::default()
         };
         Ok(Response::new(ListNodesResponse { nodes: ids.into_iter().map(describe).collect() }))
     }
@@ -168,6 +184,7 @@ impl Admin for Service {
     }
 
     async fn add_learner(&self, request: Request<AddLearnerRequest>) -> Rpc<MembershipResponse> {
+        self.0.await_change().await;
         let request = request.into_inner();
         let node_id = request.node.unwrap_or_default().node_id;
         self.0.note(format!("add_learner {} n{node_id} wait {}", request.group_id, request.wait));
@@ -215,6 +232,7 @@ impl Admin for Service {
     }
 
     async fn destroy_group(&self, request: Request<DestroyGroupRequest>) -> Rpc<DestroyGroupResponse> {
+        self.0.await_change().await;
         let group = request.into_inner().group_id;
         self.0.settings.lock().identity.known_groups.retain(|known| known.group_id != group);
         let destroyed = self.0.world.bootstrapped.lock().remove(&(group, self.0.id));

@@ -2,9 +2,10 @@
 
 use crate::node::Service;
 use crate::watch::serve_watches;
-use crate::{Rpc, sessions, status};
+use crate::{Rpc, failure, sessions, status};
 use dtkv_contract::metadata::{FORWARD, FORWARD_ON, SHARD_STAMP};
 use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::kv_server::Kv;
 use dtkv_contract::v1::*;
 use futures::stream::BoxStream;
@@ -14,7 +15,17 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 impl Service {
+    fn check_connections(&self) -> Result<(), Status> {
+        if !self.0.settings.lock().is_at_connection_limit {
+            return Ok(());
+        }
+        // The text of 0.25.0.
+        let message = "this node has 50 client connections, which is its limit".to_owned();
+        Err(status(Failure { message, retry_after_ms: 1_000, ..failure(Reason::Overloaded) }))
+    }
+
     async fn admit(&self, group: u32) -> Result<(), Status> {
+        self.check_connections()?;
         self.0.listen().await;
         self.0.leads(group).map_err(status)
     }
@@ -68,6 +79,7 @@ impl Kv for Service {
         &self,
         request: Request<Streaming<Frame>>,
     ) -> Rpc<BoxStream<'static, Result<FrameReply, Status>>> {
+        self.check_connections()?;
         let (out, replies) = mpsc::channel(1024);
         let node = self.0.clone();
         let is_relayed = request.metadata().get(FORWARD).is_some_and(|value| value == FORWARD_ON);
@@ -89,6 +101,7 @@ impl Kv for Service {
         &self,
         request: Request<Streaming<WatchRequest>>,
     ) -> Rpc<BoxStream<'static, Result<WatchResponse, Status>>> {
+        self.check_connections()?;
         let (out, responses) = mpsc::channel(1024);
         tokio::spawn(serve_watches(self.0.clone(), request.into_inner(), out));
         Ok(Response::new(Box::pin(ReceiverStream::new(responses))))

@@ -79,6 +79,12 @@ pub struct Settings {
     pub next_leader: Option<u64>,
     /// The node answers pings but no new call, so only a caller's own timeout ends the wait.
     pub answers_only_pings: bool,
+    /// Its disk stalls while it destroys a replica, so it lists groups and nodes only for discovery.
+    pub stalls_in_destroy: bool,
+    /// How long it takes to add a learner or to destroy a group.
+    pub change_delay: Duration,
+    /// It refuses calls on keys, as on a connection beyond its limit.
+    pub is_at_connection_limit: bool,
 }
 
 #[derive(Default)]

@@ -19,6 +19,7 @@ const GROUPS_MAX: usize = 1_000;
 
 /// The state of a group on its way from a node. Created by [`NodeAdmin::backup_group`].
 pub struct BackupStream {
+    node: NodeAdmin,
     address: Address,
     chunks: Streaming<v1::BackupChunk>,
 }
@@ -27,19 +28,24 @@ impl BackupStream {
     /// Returns the header, then the records, and then the end.
     ///
     /// # Errors
-    /// `DidNotHappen` if the node fails or is silent for a minute, and after the end.
+    /// `DidNotHappen` if the node fails, stalls or sends nothing for a minute, and after the end.
     pub async fn next(&mut self) -> Result<Part, Error> {
-        let chunk = answer_of(&self.address, self.chunks.message()).await?;
+        let chunk = answer_of(&self.node, &self.address, self.chunks.message()).await?;
         chunk.and_then(|chunk| chunk.part).ok_or_else(|| {
             Error::did_not_happen(Reason::Stopping, format!("{} ended the stream early", self.address))
         })
     }
 }
 
-async fn answer_of<T>(address: &Address, call: impl Future<Output = Result<T, Status>>) -> Result<T, Error> {
+async fn answer_of<T>(
+    node: &NodeAdmin,
+    address: &Address,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Error> {
     let silent =
         |_| Error::did_not_happen(Reason::Timeout, format!("{address} sent nothing for {SILENCE_MAX:?}"));
-    timeout(SILENCE_MAX, call).await.map_err(silent)?.map_err(|status| call_error(address, &status).of_read())
+    let answer = node.unless_stalled(timeout(SILENCE_MAX, call)).await.map_err(Error::of_read)?;
+    answer.map_err(silent)?.map_err(|status| call_error(address, &status).of_read())
 }
 
 impl NodeAdmin {
@@ -56,7 +62,8 @@ impl NodeAdmin {
         let address = self.address(Instant::now() + self.admin.timeout).await?;
         let mut admin = self.admin.shared().channels.admin(&address)?;
         let call = admin.backup_group(v1::BackupGroupRequest { group_id, min_index, generation });
-        Ok(BackupStream { chunks: answer_of(&address, call).await?.into_inner(), address })
+        let chunks = answer_of(self, &address, call).await?.into_inner();
+        Ok(BackupStream { node: self.clone(), address, chunks })
     }
 
     /// Creates a group from the records of a backup, with this node as its only voter. Returns the index at which the
@@ -64,7 +71,7 @@ impl NodeAdmin {
     ///
     /// # Errors
     /// `InvalidArgument` for missing or damaged records, `Precondition` if the node has the group, `Overloaded` if it
-    /// does not fit.
+    /// does not fit, `Timeout` if the node stalls.
     pub async fn restore_group(
         &self,
         header: v1::RestoreHeader,
@@ -74,7 +81,8 @@ impl NodeAdmin {
         let first = v1::RestoreGroupRequest { header: Some(header), records: Bytes::new() };
         let rest = records.map(|records| v1::RestoreGroupRequest { header: None, records });
         let mut admin = self.admin.shared().channels.admin(&address)?;
-        let answer = admin.restore_group(stream::iter([first]).chain(rest)).await;
+        let call = admin.restore_group(stream::iter([first]).chain(rest));
+        let answer = self.unless_stalled(call).await?;
         Ok(answer.map_err(|status| call_error(&address, &status))?.into_inner().index)
     }
 

@@ -8,6 +8,7 @@ use crate::text;
 use crate::v1::Integrity;
 use crate::v1::failure::Reason;
 use crate::v1::{GroupStatus, IdentityResponse, Keyspace, KnownGroup, NodeAddress};
+use futures::stream::FuturesUnordered;
 use futures::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -181,7 +182,7 @@ impl Admin {
     /// first completes a change of voters that was interrupted.
     ///
     /// # Errors
-    /// `Timeout` if a node makes no progress for a minute, `Precondition` if it refuses the replica.
+    /// `Timeout` if a node stalls or makes no progress for a minute, `Precondition` if it refuses the replica.
     pub async fn add_voters(&self, group_id: u32, nodes: &[NodeAddress]) -> Result<(), Error> {
         self.add_voters_for(group_id, nodes, None).await
     }
@@ -193,6 +194,19 @@ impl Admin {
         nodes: &[NodeAddress],
         old: Option<u64>,
     ) -> Result<(), Error> {
+        let mut stalls = FuturesUnordered::new();
+        for node in nodes {
+            let node = self.node(node.node_id);
+            stalls.push(async move { node.stalled().await });
+        }
+        tokio::select! {
+            biased;
+            outcome = Box::pin(self.promote(group_id, nodes, old)) => outcome,
+            Some(error) = stalls.next() => Err(error),
+        }
+    }
+
+    async fn promote(&self, group_id: u32, nodes: &[NodeAddress], old: Option<u64>) -> Result<(), Error> {
         let (mut least_lag, mut progressed) = (u64::MAX, Instant::now());
         loop {
             let status = self.group_status(group_id, true).await?;

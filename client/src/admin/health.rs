@@ -6,6 +6,7 @@
 pub use dtkv_health::problems;
 #[doc(inline)]
 pub use dtkv_health::{
-    Finding, FindingKind, GroupHealth, Health, LAG_ENTRIES_MAX, NodeReport, QUOTA_WARNING_PERCENT,
-    ReplicaHealth, Reports, Severity, WAIT_MS_MAX, assess, is_one_way,
+    CLOCK_OFFSET_MS_MAX, CONNECTIONS_WARNING_PERCENT, Finding, FindingKind, GroupHealth, Health,
+    LAG_ENTRIES_MAX, NodeReport, QUOTA_WARNING_PERCENT, ReplicaHealth, Reports, SLOW_SYNC_MS, Severity,
+    WAIT_MS_MAX, assess, is_one_way,
 };

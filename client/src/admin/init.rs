@@ -93,14 +93,32 @@ pub struct InitReport {
     pub cluster_id: String,
     /// Nodes of the groups.
     pub layout: Layout,
-    /// Whether the cluster is new, or a replica was missing before.
+    /// Whether the cluster is new, or a node or a replica was missing before.
     pub created: bool,
 }
 
-struct Member {
-    node_id: u64,
-    asked: Address,
-    identity: IdentityResponse,
+/// A node, and the address at which it has answered.
+#[derive(Clone)]
+pub(super) struct Member {
+    pub node_id: u64,
+    pub asked: Address,
+    pub identity: IdentityResponse,
+}
+
+impl Member {
+    pub fn new(asked: Address, identity: IdentityResponse) -> Member {
+        Member { node_id: identity.node_id, asked, identity }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.identity.cluster_id.is_empty()
+    }
+}
+
+impl std::fmt::Display for Member {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "n{} at {}", self.node_id, self.asked)
+    }
 }
 
 /// The advertised addresses of a node, or the one at which it answered.
@@ -127,7 +145,8 @@ impl Admin {
     /// # Errors
     /// - `InvalidArgument`: there are fewer nodes than replicas, or two nodes have the same id.
     /// - `Precondition`: a node belongs to another cluster, or a repeated call would add a group while the nodes that
-    ///   answer are no majority.
+    ///   answer are no majority. Or some nodes are empty and others are not, and no interrupted call with these nodes has
+    ///   left them so.
     /// - `GroupNotReady`: a group has no leader after [`ClusterInit::ready_timeout`].
     pub async fn cluster_init(
         &self,
@@ -145,6 +164,7 @@ impl Admin {
         let groups: Vec<u32> = (1..=init.groups).collect();
         let layout = placement::initial_layout(&ids, &groups, init.replicas).map_err(refused_plan)?;
         let (cluster_id, is_new) = choose_cluster_id(&members, init.cluster_id.as_deref())?;
+        Box::pin(self.check_addresses(&members)).await?;
         progress(InitProgress::ClusterId { cluster_id: cluster_id.clone(), is_new });
         let mut census = if is_new { None } else { Some(self.census().await?) };
         let has_joined = members.iter().any(|member| !member.identity.cluster_id.is_empty());
@@ -157,6 +177,9 @@ impl Admin {
         }
         let missing =
             census.as_ref().map_or(Ok(layout.clone()), |census| Admin::to_bootstrap(census, &layout))?;
+        if let Some(census) = &census {
+            Box::pin(self.check_interrupted(&members, census)).await?;
+        }
         self.join_all_nodes(&cluster_id, &members).await?;
         for member in &members {
             progress(InitProgress::Joined { node_id: member.node_id });
@@ -175,7 +198,7 @@ impl Admin {
         self.record_groups(&new, Some(init.replicas)).await;
         let ready = |ready, total| progress(InitProgress::Ready { ready, total });
         self.wait_ready(&groups, init.ready_timeout, ready).await.map_err(unfinished)?;
-        Ok(InitReport { cluster_id, layout, created: created || is_new })
+        Ok(InitReport { cluster_id, layout, created: created || members.iter().any(Member::is_empty) })
     }
 
     /// The part of a layout that a repeated initialization may create. No group must get an empty twin.
@@ -198,7 +221,7 @@ impl Admin {
         };
         let asked = addresses.into_iter().map(|asked| async move {
             let identity = self.node(&*asked).identity().await?;
-            Ok::<_, Error>(Member { node_id: identity.node_id, asked, identity })
+            Ok::<_, Error>(Member::new(asked, identity))
         });
         let mut members = try_join_all(asked).await?;
         members.sort_by_key(|member| member.node_id);
@@ -464,16 +487,15 @@ fn choose_cluster_id(members: &[Member], wanted: Option<&str>) -> Result<(String
         if id.is_empty() {
             continue;
         }
-        let node = format!("n{} at {}", member.node_id, member.asked);
         match &chosen {
             Some((other, origin)) if *other != id => {
                 let message = format!(
-                    "{node} belongs to cluster {id}, but cluster {other} {origin}; leave this node out, or give \
+                    "{member} belongs to cluster {id}, but cluster {other} {origin}; leave this node out, or give \
                      it an empty data directory and a new node id"
                 );
                 return Err(Error::did_not_happen(Reason::Precondition, message));
             }
-            _ => chosen = Some((id, format!("is that of {node}"))),
+            _ => chosen = Some((id, format!("is that of {member}"))),
         }
     }
     let is_new = members.iter().all(|member| member.identity.cluster_id.is_empty());

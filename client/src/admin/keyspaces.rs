@@ -25,6 +25,7 @@ use dtkv_health::{GroupInfo, is_outdated_shard, shards_of, unlisted};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;
+use std::time::Duration;
 use tokio::time::Instant;
 
 impl Admin {
@@ -225,6 +226,8 @@ fn belongs_to_keyspaces() -> Error {
 
 /// The attempts of one call. Each starts from what the cluster reports.
 struct Run {
+    timeout: Duration,
+    /// No attempt begins later.
     deadline: Instant,
     attempts: u32,
     /// The keyspace that the call is about, even if another one takes its name.
@@ -237,6 +240,7 @@ struct Run {
 impl Run {
     fn new(admin: &Admin, unfinished: String) -> Run {
         Run {
+            timeout: admin.change_timeout,
             deadline: Instant::now() + admin.change_timeout,
             attempts: 0,
             number: None,
@@ -269,6 +273,10 @@ impl Run {
 
     /// Returns the error if there must be no further attempt.
     async fn pause_after(&mut self, error: Error) -> Result<(), Error> {
+        // The timeout is for each request, so the ones that have succeeded leave the retries their time.
+        if self.attempts == 0 && error.reason() != Reason::Timeout {
+            self.deadline = Instant::now() + self.timeout;
+        }
         self.attempts += 1;
         let is_final = error.reason() == Reason::KeyspaceNotFound
             || retry::decide(&error, true, self.attempts) == Next::Fail;

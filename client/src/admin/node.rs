@@ -413,6 +413,16 @@ impl NodeAdmin {
         }
     }
 
+    /// Whether a slow transfer moves on the connection to the node.
+    pub(super) fn is_transferring(&self) -> bool {
+        let shared = self.admin.shared();
+        let address = match &self.target {
+            Target::Address(address) => parse_address(address).ok(),
+            Target::Id(id) => shared.router.node(*id),
+        };
+        address.is_some_and(|address| shared.channels.is_transferring(&address))
+    }
+
     async fn look_up(&self, deadline: Instant) -> Result<Address, Error> {
         let id = match &self.target {
             Target::Address(address) => return parse_address(address),

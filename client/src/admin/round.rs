@@ -1,7 +1,7 @@
 //! Sends a request to all nodes, and waits until each has answered or is considered lost.
 
 use super::{Admin, NodeAdmin};
-use crate::channel::{Address, parse_address};
+use crate::channel::{Address, no_answer, parse_address};
 use crate::error::Error;
 use crate::v1::NodeStatus;
 use crate::v1::failure::Reason;
@@ -135,7 +135,7 @@ impl<T> Round<T> {
         for address in std::mem::take(&mut self.waiting) {
             let lost =
                 if self.is_lost(&address) { ", and the other nodes cannot reach it either" } else { "" };
-            let message = format!("{address} did not answer within {} ms{lost}", waited.as_millis());
+            let message = format!("{}{lost}", no_answer(&address, waited));
             self.failures.insert(address, Error::did_not_happen(Reason::Timeout, message));
         }
         if self.answers.is_empty() {

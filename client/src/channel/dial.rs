@@ -1,7 +1,7 @@
 //! Opens the stream below a channel.
 
 use dtkv_credentials::connect::Connector;
-use dtkv_host::network::{Duplex, connect_lazily_over, connect_over, open_within};
+use dtkv_host::network::{Duplex, connect_lazily_over, connect_over, open_within, resolve_ahead};
 use dtkv_host::wire::{KeepAlive, PING_WAIT_MAX, Transfers, Wire};
 use http::Uri;
 use std::time::Duration;
@@ -10,7 +10,9 @@ use tonic::transport::{Channel, Endpoint, Error};
 use tower::{BoxError, ServiceExt};
 
 const KEEP_ALIVE: KeepAlive = KeepAlive { interval: Duration::from_secs(2), timeout: Duration::from_secs(3) };
-/// An attempt that ends this long after its timeout has been suspended.
+/// A lookup has its own timeout, because a resolver takes 5 s for each silent name server. Callers leave at their deadline.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// An attempt that ends this long after its timeout has been suspended, or has waited for a lookup.
 const SUSPENDED_AFTER: Duration = Duration::from_millis(100);
 
 /// How to connect to one node.
@@ -45,6 +47,9 @@ impl Dial {
     }
 
     async fn open(self, uri: Uri) -> Result<Wire<Box<dyn Duplex>>, BoxError> {
+        if let Some(address) = uri.authority() {
+            resolve_ahead(address.as_str(), LOOKUP_TIMEOUT).await?;
+        }
         let stream: Box<dyn Duplex> = match self.tls {
             Some(tls) => Box::new(timeout(self.timeout, tls.oneshot(uri)).await??.into_inner()),
             None if dtkv_host::is_simulated() => timeout(self.timeout, open_within(uri, None)).await??,

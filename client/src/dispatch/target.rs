@@ -2,7 +2,7 @@
 
 use super::Shared;
 use super::pipe::SILENCE_MAX;
-use crate::channel::Address;
+use crate::channel::{Address, no_answer};
 use crate::error::{Error, ErrorKind};
 use crate::retry::{self, Next};
 use crate::route::{Discovery, Wanted, Way, is_hung};
@@ -33,7 +33,8 @@ impl Shared {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error.of_read(),
             };
-            let pause = error.retry_after().unwrap_or_default().max(retry::delay(attempt));
+            let retry_after = error.retry_after().filter(|_| !retry::is_connection_limit(&error));
+            let pause = retry_after.unwrap_or_default().max(retry::delay(attempt));
             if retry::decide(&error, true, attempt) == Next::Fail || Instant::now() + pause >= deadline {
                 return Err(error);
             }
@@ -67,10 +68,7 @@ impl Shared {
         let outcome = tokio::select! {
             biased;
             outcome = call(way, until.saturating_duration_since(begun)) => outcome,
-            () = given_up => {
-                let message = format!("{address} did not answer within {} ms", begun.elapsed().as_millis());
-                Err(Error::did_not_happen(Reason::Timeout, message))
-            }
+            () = given_up => Err(Error::did_not_happen(Reason::Timeout, no_answer(&address, begun.elapsed()))),
         };
         if outcome.as_ref().is_err_and(|error| retry::decide(error, true, 1) != Next::Fail) {
             self.router.pass_over(&address);
@@ -108,6 +106,7 @@ impl Shared {
         is_repeatable: bool,
         attempt: u32,
     ) -> Option<Duration> {
+        self.router.observe_failure(way, error);
         match retry::decide(error, is_repeatable, attempt) {
             Next::Fail => {
                 // A leader without a quorum can keep returning this, so look for another one.

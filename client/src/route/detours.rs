@@ -1,14 +1,17 @@
-//! Detours: while the client cannot reach a group's leader, it sends its requests to a node that forwards them.
+//! Detours: while the client cannot reach a group's leader, it sends its requests to a node that forwards them. A node at
+//! its connection limit counts as unreachable.
 //!
 //! Requests only report trouble. A review asks all nodes, and begins or ends detours.
 
-use super::{GroupRoute, Router, Topology, ask};
-use crate::channel::{Address, Channels};
-use crate::v1::{GroupStatus, Role};
+use super::{ASK_TIMEOUT, GroupRoute, Listing, Router, Topology, ask};
+use crate::channel::{Address, Channels, call_error};
+use crate::error::Error;
+use crate::retry::is_connection_limit;
+use crate::v1::{Frame, GroupStatus, Role};
 use dtkv_contract::metadata::{FORWARD, FORWARD_ON};
 use rand::seq::SliceRandom;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
@@ -155,6 +158,13 @@ impl Router {
         }
     }
 
+    /// A connection limit does not pass like a change of leader, so the review is due at once.
+    pub fn observe_failure(&self, way: &Way, error: &Error) {
+        if is_connection_limit(error) {
+            self.note_silence(&way.address);
+        }
+    }
+
     /// No node has served the group.
     pub fn note_failure(&self, group: u32) {
         if self.topology.lock().groups.entry(group).or_default().trouble.note_failure(Instant::now()) {
@@ -180,7 +190,7 @@ impl Router {
     /// Asks all nodes, and decides for the groups with trouble or a detour. Returns whether there are detours now.
     pub async fn review(&self, channels: &Channels) -> bool {
         let addresses = self.addresses();
-        let asked = futures::future::join_all(addresses.iter().map(|to| ask(channels, to.clone()))).await;
+        let asked = futures::future::join_all(addresses.iter().map(|to| ask_usable(channels, to))).await;
         let (mut topology, mut answers) = (self.topology.lock(), Vec::new());
         for (address, (nodes, groups)) in
             asked.into_iter().filter_map(|(at, answer)| Some((at, answer.ok()?)))
@@ -195,6 +205,24 @@ impl Router {
         }
         topology.groups.values().any(|route| !route.relays.is_empty())
     }
+}
+
+/// Like [`ask`], but fails for a node that lists its groups and refuses calls on keys, as it does on a connection beyond
+/// its limit.
+async fn ask_usable(channels: &Channels, address: &Address) -> (Address, Listing) {
+    let probe = timeout(ASK_TIMEOUT, Box::pin(send_no_frames(channels, address)));
+    match tokio::join!(ask(channels, address.clone()), probe) {
+        ((address, _), Ok(Err(refusal))) if is_connection_limit(&refusal) => (address, Err(refusal)),
+        (answer, _) => answer,
+    }
+}
+
+async fn send_no_frames(channels: &Channels, address: &Address) -> Result<(), Error> {
+    let failed = |status| call_error(address, &status);
+    let mut kv = channels.kv(address)?;
+    let mut replies = kv.pipe(futures::stream::empty::<Frame>()).await.map_err(failed)?.into_inner();
+    // Dropping the stream before its end would reset it, and nodes limit resets.
+    replies.message().await.map(drop).map_err(failed)
 }
 
 #[cfg(test)]

@@ -37,8 +37,8 @@ async fn interrupted_initialization_is_completed() {
     world.cluster_ids.lock().insert(2, "before".to_string());
     let endpoints: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
     let client = Client::connect(endpoints).await.unwrap();
-    let report = client.admin().cluster_init(ClusterInit::new(1, 3), |_| {}).await.unwrap();
-    assert_eq!(report.cluster_id, "before");
+    let report = client.admin().cluster_init(ClusterInit::new(0, 3), |_| {}).await.unwrap();
+    assert_eq!((report.cluster_id.as_str(), report.created), ("before", true));
 }
 
 #[tokio::test]
@@ -208,4 +208,56 @@ async fn no_revival_is_proposed_while_a_survivor_is_stopping() {
     nodes[0].settings().identity.health.get_or_insert_default().stopping = true;
     let refusal = admin.propose_revival(&[], &[1]).await.unwrap_err();
     assert!(refusal.is_definite() && refusal.message().contains("n1 is stopping"), "{refusal}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_client_reads_through_a_node_whose_disk_stalls() {
+    let (_world, nodes) = World::simulate(1, 1);
+    nodes[0].settings().stalls_in_destroy = true;
+    let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
+    assert!(client.group(1).get("a").await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_ends_when_its_learner_stalls() {
+    for (is_silent, words) in [(false, "the disk of n2 has stalled"), (true, "did not answer")] {
+        let (world, nodes) = World::simulate(2, 1);
+        world.members.lock().insert(1, vec![1]);
+        let admin = Client::connect([nodes[0].address.as_str()]).await.unwrap().admin();
+        let learner = admin.nodes().await.unwrap().remove(1).address;
+        nodes[0].settings().change_delay = Duration::from_secs(1);
+        nodes[1].settings().answers_only_pings = is_silent;
+        nodes[1].settings().identity.health.get_or_insert_default().disk_wait_ms = 3_000;
+        let admin = admin.with_timeout(Duration::from_secs(3));
+        let learners = [learner];
+        let added = tokio::time::timeout(Duration::from_secs(5), admin.add_voters(1, &learners)).await;
+        let error = added.unwrap().unwrap_err();
+        assert!(!error.is_definite() && error.message().contains(words), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn empty_nodes_join_no_cluster_but_the_one_that_was_begun_with_them() {
+    // The nodes and groups of the running cluster, and the id of the empty node.
+    for (count, groups, id, why) in
+        [(3, 0, 2, "has had another n2"), (3, 0, 4, "also has n2"), (1, 1, 2, "is in use")]
+    {
+        let (world, running) = World::simulate(count, groups);
+        world.cluster_ids.lock().extend((1..=count).map(|node| (node, "old".to_owned())));
+        let other = Arc::new(World::default());
+        let empty = FakeNode::start(id, &other, 0);
+        let client = Client::connect([&running[0].address, &empty.address]).await.unwrap();
+        let error = client.admin().cluster_init(ClusterInit::new(0, 1), drop).await.unwrap_err();
+        assert!(error.is_definite() && error.message().contains(why), "{error}");
+        assert!(other.cluster_ids.lock().is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_has_lost_its_disk_does_not_join_again() {
+    let (world, nodes) = World::simulate(3, 1);
+    world.cluster_ids.lock().extend((1..=2).map(|node| (node, "old".to_owned())));
+    let client = Client::connect(nodes.iter().map(|node| node.address.as_str())).await.unwrap();
+    let error = client.admin().cluster_init(ClusterInit::new(1, 3), drop).await.unwrap_err();
+    assert_eq!((error.reason(), world.cluster_ids.lock().len()), (Reason::Precondition, 2));
 }

@@ -5,6 +5,7 @@ use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_client::{Client, Group};
 use dtkv_fake_node::{Act, FakeNode, World};
 use std::sync::Arc;
+use std::time::Duration;
 
 async fn three_nodes(forward_frames: bool) -> (Arc<World>, Vec<FakeNode>, Group) {
     let (world, nodes) = World::simulate(3, 1);
@@ -53,4 +54,26 @@ async fn a_write_waits_for_its_leader_if_the_other_nodes_run_a_release_that_forw
     world.lead(1, 2);
     write.await.unwrap().unwrap();
     assert_eq!(world.puts.lock()[&b"b"[..]], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_go_around_nodes_at_their_connection_limit_until_the_leader_accepts_them() {
+    let (_world, nodes) = World::simulate(3, 1);
+    nodes.iter().for_each(|node| node.settings().forwards_frames = true);
+    nodes[..2].iter().for_each(|node| node.settings().is_at_connection_limit = true);
+    let builder = Client::builder().request_timeout(Duration::from_millis(500)).exactly_once(false);
+    let group = builder.connect([nodes[0].address.as_str()]).await.unwrap().group(1);
+    for _ in 0..30 {
+        group.put("a", "1").await.unwrap();
+        assert!(group.get("a").await.unwrap().is_some());
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(nodes[2].relayed(), 60);
+
+    nodes[0].settings().is_at_connection_limit = false;
+    eventually("a write goes to the leader", || async {
+        group.put("a", "1").await.unwrap();
+        !nodes[0].seen().is_empty()
+    })
+    .await;
 }

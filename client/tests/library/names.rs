@@ -5,8 +5,8 @@ use dtkv_checker::wait::eventually;
 use dtkv_client::Client;
 use dtkv_client::admin::{ClusterInit, InitProgress};
 use dtkv_client::v1::failure::Reason;
-use dtkv_fake_node::World;
 use dtkv_fake_node::network::{Port, connect, simulate};
+use dtkv_fake_node::{FakeNode, World};
 use dtkv_host::network::Duplex;
 use futures::future::join_all;
 use std::sync::Arc;
@@ -135,4 +135,21 @@ async fn a_name_that_leads_only_to_empty_nodes_is_tried_again_but_seldom() {
 
     change.send_replace(Fate::Reaches(members[0].address.clone()));
     eventually("a write", || async { group.put("a", "1").await.is_ok() }).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_created_through_a_name_that_leads_to_an_empty_node_and_to_a_member() {
+    simulate();
+    let (running, members) = cluster("a", 1);
+    members[0].settings().identity.incarnation = "old".into();
+    for (id, has_same_id) in [(1, true), (2, false)] {
+        let new = Arc::new(World::default());
+        let empty = FakeNode::start(id, &new, 0);
+        let fates = [&empty, &members[0]].map(|node| Fate::Reaches(node.address.clone()));
+        let admin = Client::connect([name(fates.into_iter().cycle()).await]).await.unwrap().admin();
+        let error = admin.cluster_init(ClusterInit::new(2, 1), drop).await.unwrap_err();
+        assert!(error.is_definite() && error.message().contains("is empty, but n1 at"), "{error}");
+        assert_eq!(admin.check_node_ids().await.is_err(), has_same_id);
+        assert!(new.cluster_ids.lock().is_empty() && running.members.lock().len() == 1);
+    }
 }

@@ -7,7 +7,8 @@ use crate::admin::known::Attendance;
 use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, numbers_of};
-use crate::metadata::FORWARD_OFF;
+use crate::metadata::{FORWARD_OFF, FORWARD_ON};
+use crate::retry::is_connection_limit;
 use crate::text;
 use crate::v1::{GroupStatus, IdentityResponse, Keyspace, ListKeyspacesResponse};
 use dtkv_health::merge_groups;
@@ -152,12 +153,18 @@ impl Catalog {
     }
 
     /// Returns whether the conditions held. Calls the leader itself, because the right of local callers to operate does not
-    /// apply to a forwarded call.
+    /// apply to a forwarded call. Only if the leader is at its connection limit do the other nodes forward it.
     pub(super) async fn try_write(&self, change: Change) -> Result<bool, Error> {
         let mut run = Run::new(&self.admin, String::new());
         loop {
             let leader = self.admin.group_status(CATALOG_GROUP, false).await?.node_id;
-            match self.admin.node(leader).write_catalog(change.clone(), FORWARD_OFF).await {
+            let mut outcome = self.admin.node(leader).write_catalog(change.clone(), FORWARD_OFF).await;
+            for relay in &self.nodes {
+                if relay.node_id != leader && outcome.as_ref().is_err_and(is_connection_limit) {
+                    outcome = self.admin.node(relay.node_id).write_catalog(change.clone(), FORWARD_ON).await;
+                }
+            }
+            match outcome {
                 Err(error) if error.is_definite() => run.pause_after(error).await?,
                 outcome => return outcome,
             }
@@ -166,7 +173,7 @@ impl Catalog {
 
     /// Has every node update its copy, so that a change applies everywhere when its call returns.
     pub async fn publish(&self) {
-        let admin = &self.admin.clone().with_timeout(PUBLISH_TIMEOUT);
+        let admin = &self.admin.clone().with_timeout(PUBLISH_TIMEOUT.min(self.admin.timeout));
         let update = |id: u64| async move { drop(admin.node(id).list_keyspaces(true).await) };
         join_all(self.nodes.iter().map(|node| update(node.node_id))).await;
     }

@@ -10,6 +10,9 @@ use dtkv_contract::history::{DATA_FORMAT, SIZE_BYTES_DEFAULT, SIZE_BYTES_MIN};
 use dtkv_health::widest_limits;
 use tokio::time::Instant;
 
+/// Leaders apply new limits in the background, which may take longer than a request.
+const APPLY_TIMEOUT_MIN: std::time::Duration = std::time::Duration::from_secs(5);
+
 impl Admin {
     /// Sets how much of its past a keyspace keeps; an age of 0 turns its history off. **Lower limits erase
     /// changes for good.** It returns once every shard has applied the limits, so the next write is recorded.
@@ -32,6 +35,7 @@ impl Admin {
     pub(super) async fn await_history(&self, entry: &Keyspace) -> Result<(), Error> {
         let unfinished = format!("the history of {} is set, but not yet in every shard", entry.name);
         let mut run = Run { number: Some(entry.number), has_written: true, ..Run::new(self, unfinished) };
+        run.deadline = run.deadline.max(Instant::now() + APPLY_TIMEOUT_MIN);
         loop {
             let attempt = async {
                 let catalog = Catalog::open(self).await?;
