@@ -115,7 +115,7 @@ pub struct Global {
     /// Numbered group of the keys, instead of a keyspace; 1 if neither is given
     #[arg(short, long, global = true, env = "DTKV_GROUP", hide_env_values = true, value_name = "ID")]
     pub group: Option<u32>,
-    /// Deadline of each request: 500ms, 5s, 1m
+    /// Deadline of each request: 500ms, 5s, 1m; default: 5s, or 1m for changes to the cluster
     #[arg(long, global = true, env = "DTKV_TIMEOUT", hide_env_values = true, value_parser = parse_duration)]
     #[arg(value_name = "TIME")]
     pub timeout: Option<Duration>,
@@ -277,8 +277,8 @@ Examples:
     Ttl(TtlArgs),
     /// Renew everything that an owner has: its temporary nodes and the locks that it holds
     #[command(after_help = "\
-Each gets its full time again. With --every, the command repeats this until interrupted. The exit
-code is 1 if the owner has nothing.
+Each gets its full time again. With --every, the command repeats this until interrupted, also
+while the store fails. As soon as a renewal finds that the owner has nothing, it exits with 1.
 
 Examples:
   dtkv keep-alive --owner web-1

@@ -6,8 +6,13 @@ pub mod progress;
 
 pub use dtkv_cli::report::{Layout, Report, render, write};
 pub use dtkv_client::text::{age, count, count_of, nodes, pairs, size, table};
+use dtkv_host::stderr::{self, FlushOnDrop};
 use serde::{Serialize, Serializer};
 use std::io::{self, IsTerminal};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Whether logs go through bounded queues. Other commands write at once, in order with their questions and results.
+static IS_LOG_QUEUED: AtomicBool = AtomicBool::new(false);
 
 const CHANGED: &str = "dtkv: note: control characters are shown like \\x1b, and values that are not UTF-8 as hex; \
      dtkv get KEY --raw writes the exact bytes";
@@ -22,10 +27,28 @@ pub fn print(report: &impl Report, layout: Layout) -> io::Result<()> {
     Ok(())
 }
 
+/// From now on, [`log`] and [`log_result`] drop lines rather than wait for a reader. Keep the result until the exit.
+pub fn log_without_blocking() -> FlushOnDrop {
+    IS_LOG_QUEUED.store(true, Ordering::Relaxed);
+    stderr::capture_panics()
+}
+
 /// Writes a line to standard error. A log that has gone away must not end the process, as `eprintln!` would.
 pub fn log(message: &str) {
     use std::io::Write;
-    let _ = std::io::stderr().write_all(format!("dtkv: {}\n", show(message.as_bytes())).as_bytes());
+    let line = format!("dtkv: {}", show(message.as_bytes()));
+    if IS_LOG_QUEUED.load(Ordering::Relaxed) {
+        return stderr::line(line);
+    }
+    let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
+}
+
+/// Like [`log`], for standard output: reports what the command has done, and never fails it.
+pub fn log_result(line: &str) {
+    if IS_LOG_QUEUED.load(Ordering::Relaxed) {
+        return stderr::stdout_line(line);
+    }
+    let _ = write(format!("{line}\n"));
 }
 
 /// Makes bytes safe for a terminal: control characters become escapes as in `$'…'`, and bytes that are not

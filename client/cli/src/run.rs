@@ -14,9 +14,16 @@ use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use std::future::Future;
 use std::pin::Pin;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+/// How long tasks may clean up after the command. Threads that hang, as in a DNS lookup, are then left behind.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub fn main() -> Exit {
-    report(run(args::parse()))
+    let cli = args::parse();
+    let _flush = is_service(&cli.command).then(output::log_without_blocking);
+    report(run(cli))
 }
 
 /// Prints a failure on standard error and returns its exit code.
@@ -45,8 +52,14 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
         runtime.worker_threads(1).max_blocking_threads(3);
     }
     let runtime = runtime.enable_all().build()?;
-    match cli.command {
-        Command::Shell => shell::run(&runtime, settings),
+    let result = execute(&runtime, settings, cli.command);
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    result
+}
+
+fn execute(runtime: &Runtime, settings: Settings, command: Command) -> Result<Exit, CommandError> {
+    match command {
+        Command::Shell => shell::run(runtime, settings),
         Command::Cert(command) => cert::run(command, settings.layout),
         Command::Token(args) => token::run(args, settings.layout),
         Command::Console(args) => runtime.block_on(console::run(&settings, &args)),
@@ -74,6 +87,15 @@ fn with_keeper(command: &Command) -> Option<CommandError> {
         // Process 1 has to collect the orphans of its container.
         Command::Render(_) if std::process::id() == 1 => Some(commands::process::killed()),
         _ => None,
+    }
+}
+
+/// Whether a program depends on the command, so that its work matters more than its log.
+fn is_service(command: &Command) -> bool {
+    match command {
+        Command::Run(_) | Command::Render(_) | Command::Lock(_) => true,
+        Command::KeepAlive(args) => args.every.is_some(),
+        _ => false,
     }
 }
 

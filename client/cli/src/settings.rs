@@ -105,7 +105,7 @@ pub struct Settings {
     pub keyspace: Option<String>,
     pub group: u32,
     pub timeout: Duration,
-    /// Timeout of requests that a node may need long for: a minute unless the user set a timeout.
+    /// Timeout of changes to the cluster, and other requests that may take long: a minute unless the user set a timeout.
     pub patience: Duration,
     pub freshness: Freshness,
     pub layout: Layout,

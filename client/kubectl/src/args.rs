@@ -79,9 +79,21 @@ pub struct Global {
     /// Connect to the pods without the API server; works only inside the Kubernetes cluster
     #[arg(long, global = true)]
     pub direct: bool,
-    /// Deadline of each request to the store or the API server: 500ms, 5s, 1m
-    #[arg(long, global = true, value_parser = parse_duration, default_value = "5s", value_name = "TIME")]
-    pub timeout: Duration,
+    /// Deadline of each request to the store or the API server: 500ms, 5s, 1m; default: 5s, or 30s for changes in the store
+    #[arg(long, global = true, value_parser = parse_duration, value_name = "TIME")]
+    pub timeout: Option<Duration>,
+}
+
+impl Global {
+    /// The deadline of a request.
+    pub fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(Duration::from_secs(5))
+    }
+
+    /// The deadline of a change in the store, which may have to wait for an election.
+    pub fn change_timeout(&self) -> Duration {
+        self.timeout.unwrap_or(Duration::from_secs(30))
+    }
 }
 
 #[derive(Debug, Subcommand)]

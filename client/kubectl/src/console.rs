@@ -26,7 +26,7 @@ pub async fn run(
     let builder =
         directory.as_ref().map_or_else(Client::builder, |it| Client::builder().credentials(it.path()));
     let store = Store::open_with(kubernetes, &objects, global, builder).await?;
-    let console = Console::connect(store.client(), global.timeout).await;
+    let console = Console::connect(store.client(), global.timeout()).await;
     let console = console
         .map_err(|e| CommandError { exit: Exit::from(&e), message: store.why(e.message()) }.then(advice))?;
     console.run(args, global.output).await.map_err(|e| CommandError::failed(e.to_string()))?;

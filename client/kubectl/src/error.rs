@@ -1,5 +1,6 @@
 //! Turns errors of the API server into failures of commands.
 
+use crate::kubernetes::deadline::TimedOut;
 pub use dtkv_cli::error::CommandError;
 pub use dtkv_cli::exit::Exit;
 
@@ -7,6 +8,10 @@ pub use dtkv_cli::exit::Exit;
 pub fn from_api(error: kube::Error) -> CommandError {
     match error {
         kube::Error::Api(status) => from_server(&status),
+        kube::Error::Service(error) if error.downcast_ref().is_some_and(|it: &TimedOut| it.is_change) => {
+            CommandError::unfinished(format!("the API server may have made the change: {error}"))
+                .then("Check the object with kubectl get, or raise --timeout.")
+        }
         other => CommandError::failed(format!("cannot reach the API server: {}", deepest(&other)))
             .then("Check it with kubectl version. Use --context or --kubeconfig to select another one."),
     }

@@ -1,5 +1,6 @@
 //! Connects to the API server, and reads and changes the objects of a cluster.
 
+pub mod deadline;
 pub mod forward;
 
 use crate::args::{Global, NodeName};
@@ -99,10 +100,10 @@ impl Kubernetes {
                 unusable(of_file.map_or_else(|| e.to_string(), chain))
             })?,
         };
-        config.connect_timeout = Some(global.timeout);
+        config.connect_timeout = Some(global.timeout());
         let namespace = global.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         let client = Client::try_from(config).map_err(|e| unusable(deepest(&e)))?;
-        Ok(Kubernetes { client, namespace })
+        Ok(Kubernetes { client: deadline::with_timeout(client, global.timeout()), namespace })
     }
 
     /// The objects of one kind in the namespace.

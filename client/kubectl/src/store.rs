@@ -21,15 +21,13 @@ use futures::future::try_join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Minimum timeout of changes: they may have to wait for an election or a learner.
-const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// A client of the cluster's nodes that have a pod.
 pub struct Store {
     client: Client,
     forwards: BTreeMap<u64, Forward>,
     has_pods: bool,
     timeout: Duration,
+    change_timeout: Duration,
 }
 
 /// Like `carts/3` or `catalog`, by group id.
@@ -155,7 +153,7 @@ impl Store {
         global: &Global,
         builder: ClientBuilder,
     ) -> Result<Store, CommandError> {
-        let mut builder = builder.connect_timeout(global.timeout).request_timeout(global.timeout);
+        let mut builder = builder.connect_timeout(global.timeout()).request_timeout(global.timeout());
         let status = objects.cluster.status.as_ref();
         if let Some(id) = status.and_then(|status| status.cluster_id.as_deref()) {
             // Pods that belong to another cluster refuse requests with this id.
@@ -176,7 +174,13 @@ impl Store {
             endpoints.push(advertised(1));
         }
         let client = builder.connect_lazily(endpoints)?;
-        Ok(Store { client, forwards, has_pods, timeout: global.timeout })
+        Ok(Store {
+            client,
+            forwards,
+            has_pods,
+            timeout: global.timeout(),
+            change_timeout: global.change_timeout(),
+        })
     }
 
     /// The client, whose forwarded ports close when the store is dropped.
@@ -192,7 +196,7 @@ impl Store {
     /// For changes, which carry this epoch of the operator. Nodes refuse older epochs, so that a change fails
     /// if another operator has taken over meanwhile.
     pub fn change(&self, epoch: u64) -> Admin {
-        self.client.admin().with_epoch(epoch).with_timeout(self.timeout.max(STEP_TIMEOUT))
+        self.client.admin().with_epoch(epoch).with_timeout(self.change_timeout)
     }
 
     /// The id of the group or shard that the user means.

@@ -38,16 +38,16 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Minimum timeout of changes: they may have to wait for an election or for a learner to catch up.
+/// Minimum wait for the elections of many groups, or for a learner to catch up. Both take longer than a request.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often to retry the removal of a replica, and the pause between attempts.
 const CLEAN_UP_ATTEMPTS: u32 = 10;
 const CLEAN_UP_PAUSE: Duration = Duration::from_millis(300);
 
-/// An admin client with a longer timeout, for changes. Queries keep the user's timeout. It sees shards too.
+/// An admin client whose changes have a longer timeout, unless the user has set one. It sees shards too.
 pub fn patient(context: &Context) -> Admin {
-    context.admin().with_shards().with_change_timeout(step_timeout(context))
+    context.admin().with_shards().with_change_timeout(context.settings.patience)
 }
 
 /// Like [`patient`], with the epoch of the operator, for the repairs that an operator leaves to people.
@@ -173,7 +173,10 @@ async fn address(admin: &Admin, id: u64) -> Result<NodeAddress, CommandError> {
 async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let address = address(&admin, node).await?;
-    let config_index = admin.add_learner(id, address, None, wait).await?;
+    let config_index = match wait {
+        true => catch_up(context, id, address).await?,
+        false => admin.add_learner(id, address, None, false).await?,
+    };
     let progress = if wait { " and has caught up" } else { "" };
     // Adding a voter changes nothing, so the node need not be a learner.
     let text = format!("n{node} receives the log of group {id}{progress} (config index {config_index})");
@@ -182,6 +185,19 @@ async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Resul
         json!({ "group_id": id, "node_id": node, "config_index": config_index }),
     ))?;
     Ok(Exit::Done)
+}
+
+/// Adds a learner and waits for its copy. That may exceed the timeout, unless the leader or the learner stalls.
+async fn catch_up(context: &Context, id: u32, learner: NodeAddress) -> Result<u64, Error> {
+    let admin = patient(context);
+    let status = context.admin().with_timeout(context.settings.patience).group_status(id, true).await?;
+    let (from, to) = (admin.node(status.node_id), admin.node(learner.node_id));
+    let admin = admin.with_change_timeout(step_timeout(context));
+    tokio::select! {
+        added = admin.add_learner(id, learner, None, true) => added,
+        error = from.stalled() => Err(error),
+        error = to.stalled() => Err(error),
+    }
 }
 
 async fn change(
@@ -193,7 +209,7 @@ async fn change(
 ) -> Result<Exit, CommandError> {
     let admin = patient(context);
     // The group may be electing a leader.
-    let before = context.admin().with_timeout(step_timeout(context)).group_status(id, true).await?;
+    let before = context.admin().with_timeout(context.settings.patience).group_status(id, true).await?;
     let expected = config_index.unwrap_or(before.config_index);
     let successor = successor(&before, &voters).filter(|_| expected == before.config_index);
     if let Some(successor) = successor {

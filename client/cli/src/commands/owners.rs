@@ -51,13 +51,15 @@ pub async fn keep_alive(context: &Context, args: KeepAliveArgs) -> Result<Exit, 
         return Ok(if owned.count == 0 { Exit::Refused } else { Exit::Done });
     };
     tokio::select! {
-        error = renew_every(context, group, owner, every) => Err(error),
+        () = renew_every(context, group, owner, every) => {
+            Err(CommandError::refused("the owner has nothing to renew; create its nodes again"))
+        }
         _ = tokio::signal::ctrl_c() => Ok(Exit::Done),
     }
 }
 
-/// Renews at the interval until an answer cannot be printed.
-async fn renew_every(context: &Context, mut group: Group, owner: [u8; 16], every: Duration) -> CommandError {
+/// Renews at the interval until the owner has nothing. A renewal succeeds only if all shards have answered.
+async fn renew_every(context: &Context, mut group: Group, owner: [u8; 16], every: Duration) {
     if group.keyspace_name().is_some() {
         // A shard that does not answer must not delay the renewals on the others.
         group = group.with_timeout(context.settings.timeout.min(every.max(Duration::from_millis(500))));
@@ -66,12 +68,14 @@ async fn renew_every(context: &Context, mut group: Group, owner: [u8; 16], every
         let begun = tokio::time::Instant::now();
         match group.keep_alive().await {
             Ok(owned) => {
-                if let Err(error) = context.print(&Changed::new(owner, owned, "renewed")) {
-                    return error;
+                let report = output::render(&Changed::new(owner, owned, "renewed"), context.settings.layout);
+                output::log_result(report.trim_end());
+                if owned.count == 0 {
+                    return;
                 }
             }
             // The next renewal may succeed.
-            Err(error) => eprintln!("dtkv: {error}"),
+            Err(error) => output::log(&error.to_string()),
         }
         tokio::time::sleep_until(begun + every).await;
     }

@@ -85,7 +85,7 @@ impl Job<'_> {
         match args.file.as_deref() {
             Some(file) => {
                 let done = self.update(follower, file).await?;
-                self.report(file, done)?;
+                self.report(file, done);
             }
             None => output::write(output::for_reader(&self.render(follower).await?.text))?,
         }
@@ -101,8 +101,7 @@ impl Job<'_> {
                         log(&format!("{} follows the keys again", file.display()));
                     }
                     if std::mem::take(&mut is_first) || done != Done::default() {
-                        // The file matters more than the log.
-                        let _ = self.report(file, done);
+                        self.report(file, done);
                     }
                 }
                 Err(error) => follower.failed(&error),
@@ -173,7 +172,7 @@ impl Job<'_> {
         Ok(rendered)
     }
 
-    fn report(&self, file: &Path, Done { changed, reloaded }: Done) -> std::io::Result<()> {
+    fn report(&self, file: &Path, Done { changed, reloaded }: Done) {
         let file = file.display().to_string();
         let what = match (changed, reloaded) {
             (true, true) => "written and reloaded",
@@ -181,9 +180,9 @@ impl Job<'_> {
             (false, true) => "reloaded",
             (false, false) => "is up to date",
         };
-        output::write(match self.layout {
-            Layout::Table => format!("{file} {what}\n"),
-            Layout::Json => format!("{}\n", json!({"file": file, "changed": changed, "reloaded": reloaded})),
-        })
+        output::log_result(&match self.layout {
+            Layout::Table => format!("{file} {what}"),
+            Layout::Json => json!({"file": file, "changed": changed, "reloaded": reloaded}).to_string(),
+        });
     }
 }

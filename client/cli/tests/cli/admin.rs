@@ -325,3 +325,14 @@ fn a_history_is_refused_while_a_node_runs_an_earlier_release() {
         );
     }
 }
+
+#[test]
+fn the_timeout_ends_a_change_but_a_copy_only_if_a_node_stalls() {
+    let user = User::new();
+    user.fake.settings().change_delay = Duration::from_millis(1_200);
+    user.done("--timeout 1s group add-learner 1 1");
+    user.fake.settings().change_delay = Duration::from_secs(50);
+    user.fake.settings().identity.health.get_or_insert_default().disk_wait_ms = 1_000;
+    user.fails("--timeout 1s group add-learner 1 1", 4, "the disk of n1 has stalled");
+    user.fails(&format!("--timeout 1s group destroy 2 --confirm {CLUSTER_ID}"), 4, "within 1000 ms");
+}

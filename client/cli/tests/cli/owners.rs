@@ -26,6 +26,7 @@ fn temporary_values_are_owned_renewed_and_dropped() {
     assert!(user.done(&format!("owned -l --owner {OWNER}")).contains(OWNER));
     assert_eq!(user.done(&format!("drop-owner --owner {OWNER}")), "1 node removed (index 5)\n");
     assert_eq!(user.run(&format!("keep-alive --owner {OWNER}")).code, 1, "nothing is left");
+    user.fails(&format!("keep-alive --every 50ms --owner {OWNER}"), 1, "nothing to renew");
 }
 
 #[test]
@@ -84,6 +85,7 @@ fn run_with_text(user: &User, words: &[&str], input: &str) -> Finished {
 #[test]
 fn renewals_are_interrupted_while_they_fail() {
     let user = User::new();
+    user.done(&format!("put a 1 --ttl 1h --owner {OWNER}"));
     let mut command = user.bare(&["keep-alive", "--every", "50ms", "--owner", OWNER]);
     let mut child = command.env("DTKV_ENDPOINTS", &user.fake.address).spawn().unwrap();
     let first_line = |out: &mut dyn Read| BufReader::new(out).lines().next().unwrap().unwrap();

@@ -5,7 +5,10 @@ use super::{Finished, User, signal};
 use dtkv_checker::wait::eventually_blocking;
 use nix::sys::signal::SIGTERM;
 use std::fs::{self, Permissions};
+use std::io::Write;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 /// Renders a template, which gets the name `t.yaml.j2`.
@@ -176,4 +179,29 @@ fn file_follows_the_keys_and_the_template() {
     wait_for(&user, "reloads", "c=2\n");
     signal(&render.0, SIGTERM);
     assert_eq!((render.code(), read(&user, "reloads").as_str()), (Some(0), "1 1\nc=1\nc=2\n"));
+}
+
+#[test]
+fn a_log_that_hangs_or_is_gone_stops_neither_render_nor_run() {
+    let render = ["render", "t.j2", "out", "--follow", "--reload", "echo reloading && cp out seen"];
+    let run = ["run", "--key", "A=a", "--", "sh", "-c", "printf $A >seen; exec sleep 1000"];
+    for (line, is_gone) in [(&render[..], false), (&render[..], true), (&run[..], false)] {
+        let user = User::new();
+        fs::write(user.path("t.j2"), "{{ get('a') }}").unwrap();
+        let (reader, mut log) = UnixStream::pair().unwrap();
+        log.set_nonblocking(true).unwrap();
+        while log.write(&[b'.'; 4096]).is_ok() {}
+        log.set_nonblocking(false).unwrap();
+        let _reader = (!is_gone).then_some(reader);
+        put(&user, "a", b"first");
+        let mut command = user.bare(line);
+        command.env("DTKV_ENDPOINTS", &user.fake.address);
+        command.stdout(OwnedFd::from(log.try_clone().unwrap())).stderr(OwnedFd::from(log));
+        let mut dtkv = Background(command.spawn().unwrap());
+        wait_for(&user, "seen", "first");
+        put(&user, "a", b"second");
+        wait_for(&user, "seen", "second");
+        signal(&dtkv.0, SIGTERM);
+        assert!(dtkv.code().is_some());
+    }
 }

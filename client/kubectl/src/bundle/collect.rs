@@ -206,7 +206,7 @@ impl<'a> Collector<'a> {
     async fn collect_metrics(&mut self, pods: Api<Pod>, pod: &Pod, port: u16) -> Result<(), CommandError> {
         let name = pod.name_any();
         let file = format!("metrics/{name}.prom");
-        match http_get(&pods, &name, port, "/metrics", self.global.timeout).await {
+        match http_get(&pods, &name, port, "/metrics", self.global.timeout()).await {
             Ok(metrics) => self.archive.add(&file, &metrics)?,
             Err(why) => self.leave_out(&file, &why),
         }

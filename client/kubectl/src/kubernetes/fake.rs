@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Answers by path, and the changes that were requested.
 #[derive(Clone, Default)]
@@ -94,7 +93,7 @@ fn text_response(code: u16, body: &str) -> Response<Body> {
 }
 
 pub fn global() -> Global {
-    Global { timeout: Duration::from_secs(5), ..Global::default() }
+    Global::default()
 }
 
 /// The path of the objects of a kind.

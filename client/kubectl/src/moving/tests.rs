@@ -8,7 +8,7 @@ use http::Method;
 
 /// Repeats a move of g1 from n3 to n2, of which only the removal of the replica is left.
 async fn last_step(api: &Fake, generation: u64) -> (Result<Exit, CommandError>, Vec<FakeNode>) {
-    let (world, nodes, store) = fake::start(global().timeout);
+    let (world, nodes, store) = fake::start(global().timeout());
     world.members.lock().insert(1, vec![1, 2]);
     nodes[2].settings().leftovers =
         vec![GroupStatus { group_id: 1, node_id: 3, generation, ..Default::default() }];

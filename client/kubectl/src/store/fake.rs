@@ -13,5 +13,9 @@ pub fn start(timeout: Duration) -> (Arc<World>, Vec<FakeNode>, Store) {
     world.cluster_ids.lock().extend((1..=3).map(|node| (node, "c-1".to_owned())));
     let endpoints: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     let client = Client::builder().connect_lazily(endpoints).expect("valid addresses");
-    (world, nodes, Store { client, forwards: BTreeMap::new(), has_pods: true, timeout })
+    (
+        world,
+        nodes,
+        Store { client, forwards: BTreeMap::new(), has_pods: true, timeout, change_timeout: timeout },
+    )
 }

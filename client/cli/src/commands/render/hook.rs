@@ -5,8 +5,10 @@ use crate::commands::follow::Snapshot;
 use crate::commands::process::FRONT;
 use crate::output::shell_word;
 use dtkv_cli::error::CommandError;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
@@ -63,13 +65,23 @@ async fn keep_start(reader: &mut pipe::Receiver, output: &mut Vec<u8>) -> io::Re
 
 /// The output goes straight to the log, because a server that the command starts inherits it.
 pub async fn reload(line: &str, file: &Path, limit: Duration) -> Result<(), CommandError> {
-    let log = io::stderr().as_fd().try_clone_to_owned()?;
-    run(line, file, limit, log).await.map_err(|failure| {
+    run(line, file, limit, usable_log()?).await.map_err(|failure| {
         CommandError::unfinished(format!(
             "{} is written, but the reload {failure}; it is still due",
             file.display()
         ))
     })
+}
+
+/// Standard error, or `/dev/null` while its reader hangs or is gone: a write would then block or kill the command.
+fn usable_log() -> io::Result<OwnedFd> {
+    let log = io::stderr();
+    let mut polled = [PollFd::new(log.as_fd(), PollFlags::POLLOUT)];
+    let is_known = poll(&mut polled, PollTimeout::ZERO).is_ok();
+    if is_known && polled[0].revents() != Some(PollFlags::POLLOUT) {
+        return File::options().write(true).open("/dev/null").map(OwnedFd::from);
+    }
+    log.as_fd().try_clone_to_owned()
 }
 
 /// The error continues a sentence about the command.
