@@ -8,6 +8,8 @@ mod connections;
 mod cost;
 #[path = "service/dev.rs"]
 mod dev;
+#[path = "service/discovery.rs"]
+mod discovery;
 #[path = "service/disk.rs"]
 mod disk;
 #[path = "service/external.rs"]

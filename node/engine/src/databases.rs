@@ -59,6 +59,9 @@ pub trait Databases: Send + Sync {
     /// not purged.
     fn owed_bytes(&self, log_bytes: u64) -> u64;
 
+    /// The part of [`Databases::owed_bytes`] that is for compactions. They pause while they do not fit.
+    fn compaction_bytes(&self, log_bytes: u64) -> u64;
+
     /// The room that the removal of many keys needs before it frees any.
     fn removal_bytes(&self) -> u64 {
         0

@@ -1,4 +1,5 @@
-//! Watches the disk for lack of space and for stalls.
+//! Watches the disk for lack of space, slow syncs and stalls.
 
 pub(crate) mod space;
 pub(crate) mod stall;
+pub(crate) mod sync_time;

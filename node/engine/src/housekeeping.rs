@@ -8,11 +8,11 @@ use crate::write::commit::Commit;
 use crate::write::flush::{self, Flusher};
 use crate::write::reclaim::{self, Reclaimer};
 use dtkv_host::thread::Thread;
+use dtkv_node_base::supervisor::Supervisor;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
 pub(crate) struct Housekeeping {
-    #[cfg(test)]
     pub rocks: Arc<Rocks>,
     pub reclaimer: Arc<Reclaimer>,
     flusher: Arc<Flusher>,
@@ -28,18 +28,16 @@ impl Housekeeping {
         commit: Arc<Commit>,
         space: Arc<SpaceWatch>,
         metrics: EngineMetrics,
+        supervisor: &Supervisor,
     ) -> Housekeeping {
         let reclaimer = Arc::new(Reclaimer::new(rocks.clone(), space.clone()));
         let keeper = Arc::new(WatermarkKeeper::new(commit, rocks.clone(), space, reclaimer.clone(), metrics));
-        let threads = [flush::spawn(&flusher), reclaim::spawn(&reclaimer), watermark::spawn(&keeper, file)];
-        Housekeeping {
-            #[cfg(test)]
-            rocks,
-            reclaimer,
-            flusher,
-            keeper,
-            threads: Mutex::new(Some(threads)),
-        }
+        let threads = [
+            flush::spawn(&flusher, supervisor),
+            reclaim::spawn(&reclaimer, supervisor),
+            watermark::spawn(&keeper, file, supervisor),
+        ];
+        Housekeeping { rocks, reclaimer, flusher, keeper, threads: Mutex::new(Some(threads)) }
     }
 
     /// Ends the threads. The engine must have written everything.

@@ -4,7 +4,8 @@
 
 use bytes::Bytes;
 use dtkv_host::thread::{self, Thread};
-use dtkv_node_base::disk_format::Family;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::{Family, group_state_range};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
 use std::io;
@@ -34,7 +35,7 @@ pub use write::settle::Mark;
 
 use databases::{Databases, Scan, StateBatch};
 use directory::{foreign, format, inspect, manifest, watermark, write_ahead};
-use health::space::{Limit, STATE_COPIES, SpaceWatch};
+use health::space::{Debt, Limit, STATE_COPIES, SpaceWatch};
 use health::stall::StallWatch;
 use housekeeping::Housekeeping;
 use rocks::Rocks;
@@ -179,7 +180,9 @@ impl Engine {
         let mut inner =
             Inner::start(options, format.unwrap_or(format::FIRST), &metrics, rocks.clone(), commit);
         let (commit, space) = (inner.commit.clone(), inner.space.clone());
-        inner.housekeeping = Some(Housekeeping::start(rocks, file, flusher, commit, space, metrics));
+        let supervisor = &inner.options.supervisor;
+        inner.housekeeping =
+            Some(Housekeeping::start(rocks, file, flusher, commit, space, metrics, supervisor));
         Ok(Engine(Arc::new(inner)))
     }
 
@@ -318,6 +321,23 @@ impl Engine {
         Ok(())
     }
 
+    /// Deletes all state of a group, and gives its disk space back. That needs no free space: most of it is in tables that have
+    /// nothing else. A crash may bring back any part of this state, so no replica may use its epochs again. Nothing may
+    /// write to the group meanwhile.
+    ///
+    /// # Errors
+    /// When the disk failed or the engine was shut down.
+    pub async fn destroy_state(&self, group: GroupId) -> io::Result<()> {
+        if let Some(rocks) = self.0.housekeeping.as_ref().map(|housekeeping| housekeeping.rocks.clone()) {
+            // First, because a dropped table may have the deletion of records in other tables.
+            let dropped = thread::spawn_blocking(move || rocks.drop_tables(&group_state_range(group)));
+            dropped.await.map_err(io::Error::other)?;
+        }
+        self.write_state(vec![WriteOp::delete_range(Family::State, group_state_range(group))]).await?;
+        self.reclaim(group);
+        Ok(())
+    }
+
     /// Gives the disk space of a group back in the background, after its records were deleted.
     pub fn reclaim(&self, group: GroupId) {
         if let Some(housekeeping) = &self.0.housekeeping {
@@ -363,12 +383,23 @@ impl Engine {
 
     /// Whether that room is enough for so many more bytes of it.
     pub fn has_room_for_snapshot(&self, bytes: usize, replaced_bytes: u64) -> bool {
+        self.fits_state(bytes, || self.room_for_snapshot(replaced_bytes))
+    }
+
+    /// Whether a snapshot of `total_bytes` is smaller than the margin of the reserve, and so many more bytes of it fit. Such
+    /// a snapshot may also use the space for compactions: it is how a replica that lags learns of a removal.
+    pub fn has_room_for_small_snapshot(&self, total_bytes: u64, bytes: usize, replaced_bytes: u64) -> bool {
+        self.0.space.is_within_margin(total_bytes)
+            && self.fits_state(bytes, || self.0.space.room_for_small_snapshot(replaced_bytes))
+    }
+
+    fn fits_state(&self, bytes: usize, headroom: impl Fn() -> u64) -> bool {
         // The estimate counts the latest chunks twice, which must not end a snapshot that fits.
         (0..3).any(|attempt| {
             if attempt > 0 {
                 self.look_at_space();
             }
-            self.room_for_snapshot(replaced_bytes) > STATE_COPIES * bytes as u64
+            headroom() > STATE_COPIES * bytes as u64
         })
     }
 
@@ -407,6 +438,16 @@ impl Engine {
     /// For how long the disk has kept writes from completing. With `Durability::Os`, most do not wait for a sync.
     pub fn disk_holds_writes_for(&self) -> std::time::Duration {
         self.0.commit.holds_writes_for()
+    }
+
+    /// The median time of the last five syncs of the log. Those that are older than a minute count as zero.
+    pub fn recent_sync_time(&self) -> std::time::Duration {
+        self.0.commit.sync_times.median(clock::now())
+    }
+
+    /// Why compactions have stopped, or why one has failed within the last minute. Never waits for the disk.
+    pub fn background_error(&self) -> Option<String> {
+        self.0.housekeeping.as_ref()?.rocks.background_error()
     }
 
     /// Whether the disk was stalled at the last check.
@@ -509,10 +550,12 @@ impl Inner {
     ) -> Inner {
         let (commit, settler) = (Arc::new(commit), Arc::new(Settler::new(&options, databases.clone())));
         let mut threads = commit::spawn(&commit);
-        threads.push(settle::spawn(&settler, &commit));
+        threads.push(settle::spawn(&settler, &commit, &options.supervisor));
         let (owing, queue) = (databases.clone(), commit.clone());
-        let owed = move |log_bytes| {
-            (owing.owed_bytes(log_bytes) + DISK_COPIES * queue.queue_bytes() as u64, owing.removal_bytes())
+        let owed = move |log_bytes| Debt {
+            bytes: owing.owed_bytes(log_bytes) + DISK_COPIES * queue.queue_bytes() as u64,
+            compaction_bytes: owing.compaction_bytes(log_bytes),
+            removal_bytes: owing.removal_bytes(),
         };
         Inner {
             format: AtomicU32::new(format),

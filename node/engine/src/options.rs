@@ -2,6 +2,7 @@
 
 use super::{DiskProbe, Durability, advice, disk_size};
 use dtkv_node_base::config::Config;
+use dtkv_node_base::supervisor::Supervisor;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +47,8 @@ pub struct EngineOptions {
     pub settle_interval: Duration,
     /// Called when the disk fails.
     pub fail_stop: FailStop,
+    /// Stops the node when a thread of the engine dies.
+    pub supervisor: Supervisor,
 }
 
 impl EngineOptions {
@@ -78,6 +81,7 @@ impl EngineOptions {
             disk_probe: Arc::new(disk_size),
             settle_interval: Duration::from_secs(5),
             fail_stop: Arc::new(abort),
+            supervisor: Supervisor::default(),
         }
     }
 }
@@ -89,9 +93,10 @@ fn abort(cause: &str) {
         advice,
         "disk write failed; stopping the node so that no unsynced write is acknowledged"
     );
-    eprintln!(
+    dtkv_host::stderr::line(format_args!(
         "disk write failed; stopping the node so that no unsynced write is acknowledged: {cause}. {advice}."
-    );
+    ));
+    dtkv_host::stderr::flush();
     std::process::abort();
 }
 

@@ -1,7 +1,9 @@
 //! The engine's two databases on RocksDB, and the conversion of its errors.
 
+pub(crate) mod background;
 pub(crate) mod cursor;
 pub(crate) mod damage;
+pub(crate) mod levels;
 pub(crate) mod room;
 pub(crate) mod salvage;
 pub(crate) mod scan;
@@ -13,6 +15,7 @@ use crate::databases::{Cursor, Databases, Record, Scan, SnapshotScan, StateBatch
 use crate::directory::format;
 use crate::directory::inspect::incomplete;
 use crate::directory::manifest::DATABASES;
+use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{Family, KeyRange, MetaKey};
 use parking_lot::Mutex;
 use rocksdb::properties::{
@@ -20,8 +23,8 @@ use rocksdb::properties::{
     TOTAL_SST_FILES_SIZE,
 };
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, Direction, FlushOptions, IteratorMode,
-    Options, ReadOptions, WriteBatch,
+    BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, Direction,
+    FlushOptions, IteratorMode, Options, ReadOptions, WriteBatch,
 };
 use seal::Seal;
 use std::io;
@@ -49,6 +52,9 @@ pub(super) struct Rocks {
     state_batch_bytes: AtomicUsize,
     accounts: room::Accounts,
     damage: damage::Damage,
+    failures: Arc<background::Failures>,
+    /// For each family, whether its automatic compactions are off.
+    paused: Mutex<[bool; Family::ALL.len()]>,
     /// The families whose originals this start has kept.
     kept: Vec<Family>,
 }
@@ -56,8 +62,13 @@ pub(super) struct Rocks {
 impl Rocks {
     pub(super) fn open(options: &EngineOptions) -> Result<Rocks, EngineError> {
         let cache = Cache::new_lru_cache(options.write_buffer_bytes / 4);
+        let failures = Arc::new(background::Failures::default());
         let open = |family| {
-            let (path, database, families) = layout(options, family, &cache)?;
+            let (path, mut database, families) = layout(options, family, &cache)?;
+            if family == Family::State {
+                database.set_paranoid_checks(false);
+                database.set_info_logger(failures.logger());
+            }
             DB::open_cf_descriptors(&database, path, families).map_err(|e| open_error(&options.path, e))
         };
         let (mut log, mut state) = (open(Family::Log)?, open(Family::State)?);
@@ -74,6 +85,8 @@ impl Rocks {
             state_batch_bytes: AtomicUsize::new(0),
             accounts: room::Accounts::new(),
             damage: damage::Damage::default(),
+            failures,
+            paused: Mutex::default(),
             kept,
         })
     }
@@ -126,6 +139,9 @@ impl Rocks {
     }
 
     /// Fixes a view of the records and calls `ready`. If that returns true, calls `each` for them.
+    ///
+    /// The view is an iterator, which only keeps the present tables. A snapshot of RocksDB would make every compaction copy
+    /// all that is deleted meanwhile, in any group.
     pub(super) fn scan_snapshot(
         &self,
         family: Family,
@@ -134,18 +150,21 @@ impl Rocks {
         ready: impl FnOnce() -> bool,
         mut each: impl FnMut(io::Result<Record>) -> bool,
     ) {
-        let snapshot = self.database(family).snapshot();
+        let mut options = range_options(from, to);
+        options.set_readahead_size(SNAPSHOT_READAHEAD_BYTES);
+        let mut records = self.database(family).raw_iterator_cf_opt(self.family(family), options);
         if !ready() || from >= to {
             return;
         }
-        let mode = IteratorMode::From(from, Direction::Forward);
-        let mut options = range_options(from, to);
-        options.set_readahead_size(SNAPSHOT_READAHEAD_BYTES);
-        let records = snapshot.iterator_cf_opt(self.family(family), options, mode);
-        for record in records {
-            if !each(record.map_err(|e| self.failed(family, e))) {
+        records.seek(from);
+        while let Some((key, value)) = records.item() {
+            if !each(Ok((key.into(), value.into()))) {
                 return;
             }
+            records.next();
+        }
+        if let Err(error) = records.status() {
+            each(Err(self.failed(family, error)));
         }
     }
 
@@ -161,22 +180,63 @@ impl Rocks {
         self.database(family).get_approximate_sizes_cf(self.family(family), &[range]).into_iter().sum()
     }
 
-    /// Rewrites the tables of a range without what was deleted, and returns when this is done. Writes, and the
-    /// compactions that RocksDB begins by itself, go on.
-    pub(super) fn compact(&self, family: Family, (from, to): &KeyRange) {
+    /// Moves the tables with the keys `from..=to` to the last level, without what was deleted, and returns whether it has
+    /// succeeded. Writes, and the compactions that RocksDB begins by itself, go on.
+    pub(super) fn compact(&self, family: Family, range: &KeyRange) -> bool {
+        self.compact_with(family, range, BottommostLevelCompaction::Skip)
+    }
+
+    /// Like [`Rocks::compact`], but also merges the tables that are in the last level already.
+    pub(super) fn rewrite(&self, family: Family, range: &KeyRange) -> bool {
+        self.compact_with(family, range, BottommostLevelCompaction::Force)
+    }
+
+    fn compact_with(
+        &self,
+        family: Family,
+        (from, to): &KeyRange,
+        last_level: BottommostLevelCompaction,
+    ) -> bool {
         if self.damage(family).is_some() {
-            return;
+            return false;
         }
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
+        options.set_bottommost_level_compaction(last_level);
+        let failed_at = self.failures.compaction_failed_at();
+        // The call returns no status.
         self.database(family).compact_range_cf_opt(self.family(family), Some(from), Some(to), &options);
+        self.check_background().is_ok()
+            && self.failures.compaction_failed_at() == failed_at
+            && !self.failures.is_lasting(family)
+    }
+
+    /// Drops the tables of the state that have only keys of this range, except for new ones and those in a compaction. This
+    /// may uncover older records of the range. A scan keeps its files until it ends.
+    pub(super) fn drop_tables(&self, (from, to): &KeyRange) {
+        if let Err(error) = self.state.delete_file_in_range_cf(self.family(Family::State), from, to) {
+            tracing::warn!(%error, "cannot drop the tables of a destroyed group; a compaction will");
+        }
+    }
+
+    /// Writes the memtables of the database that has this family to tables.
+    pub(super) fn flush(&self, family: Family) -> io::Result<()> {
+        match family {
+            Family::State => self.flush_state(),
+            _ => self.log.flush_cfs_opt(&self.logged_families(), &FlushOptions::default()).map_err(io_error),
+        }
+    }
+
+    /// See [`crate::Engine::background_error`].
+    pub(super) fn background_error(&self) -> Option<String> {
+        self.failures.current(clock::now())
     }
 
     /// Continues the write-ahead log in the next recycled file. RocksDB cuts the current one to what it has written there.
     pub(super) fn switch_log_file(&self) -> io::Result<()> {
         // RocksDB stays in a file that is empty. No record has this key.
         self.write_sealed(0, |batch| batch.delete_cf(self.family(Family::Meta), b""))?;
-        self.log.flush_cfs_opt(&self.logged_families(), &FlushOptions::default()).map_err(io_error)
+        self.flush(Family::Log)
     }
 
     /// Interrupts compactions and flushes, and allows no others. Nothing may be written any more.
@@ -226,7 +286,7 @@ impl Databases for Rocks {
         writes
             .iter()
             .flat_map(|write| &write.ops)
-            .for_each(|op| self.accounts.note(op.family(), room::garbage_of(op)));
+            .for_each(|op| self.accounts.record(op.family(), room::Change::of(op)));
         Ok(size)
     }
 
@@ -239,16 +299,16 @@ impl Databases for Rocks {
         // A batch that grows is copied to new pages each time. Room that stays unused takes no memory.
         let recent_bytes = self.state_batch_bytes.load(Ordering::Relaxed);
         let room = STATE_BATCH_ROOM_MAX.min(2 * recent_bytes);
-        let (mut batch, mut garbage) = (WriteBatch::with_capacity_bytes(room), 0);
+        let (mut batch, mut change) = (WriteBatch::with_capacity_bytes(room), room::Change::default());
         for op in ops {
             debug_assert_eq!(op.family(), Family::State);
             add(&mut batch, handle, &op);
-            garbage += room::garbage_of(&op);
+            change.add(room::Change::of(&op));
         }
         self.state_batch_bytes.store(batch.size_in_bytes().max(recent_bytes / 4 * 3), Ordering::Relaxed);
         Box::new(move || {
             self.state.write_without_wal(batch).map_err(|e| self.failed(Family::State, e))?;
-            self.accounts.note(Family::State, garbage);
+            self.accounts.record(Family::State, change);
             Ok(self.latest_sequence(Family::State))
         })
     }
@@ -261,12 +321,21 @@ impl Databases for Rocks {
         self.owed(log_bytes)
     }
 
+    fn compaction_bytes(&self, log_bytes: u64) -> u64 {
+        let families = [Family::Log, Family::State1, Family::State];
+        families.map(|family| self.automatic_compaction_bytes(family, log_bytes)).iter().sum()
+    }
+
     fn removal_bytes(&self) -> u64 {
         self.room_to_remove()
     }
 
     fn flush_state(&self) -> io::Result<()> {
-        self.state.flush_cf(self.family(Family::State)).map_err(|e| self.failed(Family::State, e))
+        let flushed = self.state.flush_cf(self.family(Family::State));
+        match self.failures.flush() {
+            Some(cause) => Err(io::Error::other(cause)),
+            None => flushed.map_err(|e| self.failed(Family::State, e)),
+        }
     }
 
     fn write_format(&self, version: u32) -> io::Result<()> {
@@ -411,3 +480,6 @@ pub(super) fn io_error(error: rocksdb::Error) -> io::Error {
     };
     io::Error::new(kind, error.to_string())
 }
+
+#[cfg(test)]
+mod tests;

@@ -531,6 +531,23 @@ fn small_writes_wait_for_the_end_of_a_sync() {
 }
 
 #[test]
+fn slow_syncs_show_in_the_recent_sync_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, slow) = (open(dir.path()), Duration::from_millis(30));
+    for index in 0..3 {
+        assert!(engine.recent_sync_time().is_zero());
+        engine.hold_syncs(true);
+        engine.submit(super::Write { ops: vec![put(index, b"x")], done: None });
+        eventually_blocking("a sync has begun", || {
+            get(&engine, index).is_some() && engine.disk_busy_for() > slow
+        });
+        engine.hold_syncs(false);
+        eventually_blocking("it has ended", || engine.queue_bytes() == 0);
+    }
+    assert!(!engine.recent_sync_time().is_zero());
+}
+
+#[test]
 fn a_failed_sync_completes_every_write() {
     let dir = tempfile::tempdir().unwrap();
     let fail_stop: FailStop = Arc::new(|_| {});

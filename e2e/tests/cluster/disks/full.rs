@@ -20,7 +20,6 @@ const VALUE_BYTES: usize = 128 << 10;
 const AT_ONCE: usize = 8;
 /// A disk counts as full when it has been low for this long. Until then, compactions may free more.
 const FULL_FOR: Duration = Duration::from_secs(3);
-const FILL_TIME_MIN: Duration = Duration::from_secs(4);
 const WITHIN: Duration = Duration::from_secs(120);
 
 /// A mounted file system. It is unmounted when it is dropped, after its node.
@@ -67,19 +66,10 @@ async fn let_n1_lead(cluster: &Cluster) -> Result<()> {
 }
 
 /// Writes until `is_done` with the MiB that were stored, and with the refusal if the disk is full.
-///
-/// A node measures its disk five times a second, and the margin of a tiny disk is tiny too. So the writes take at least
-/// `FILL_TIME_MIN` for `usable_mib`, which only slows them down on such a disk.
-async fn fill(
-    cluster: &mut Cluster,
-    usable_mib: usize,
-    is_done: impl Fn(usize, Option<&Failure>) -> bool,
-) -> Result<()> {
+async fn fill(cluster: &mut Cluster, is_done: impl Fn(usize, Option<&Failure>) -> bool) -> Result<()> {
     let (mut sent, mut stored, mut stored_at) = (0, 0, Instant::now());
-    let round_time = FILL_TIME_MIN.mul_f64((AT_ONCE * VALUE_BYTES) as f64 / (usable_mib << 20) as f64);
     loop {
-        let puts = join_all((sent..sent + AT_ONCE).map(|number| put(cluster, number)));
-        let (results, ()) = tokio::join!(puts, sleep(round_time));
+        let results = join_all((sent..sent + AT_ONCE).map(|number| put(cluster, number))).await;
         sent += AT_ONCE;
         for node in cluster.node_ids() {
             cluster.node_mut(node).check_alive()?;
@@ -122,14 +112,13 @@ async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usi
     cluster.restart_all().await?;
     let_n1_lead(&cluster).await?;
 
-    fill(&mut cluster, usable_mib, |mib, refusal| mib >= usable_mib && refusal.is_some_and(names_full_disk))
-        .await?;
+    fill(&mut cluster, |mib, refusal| mib >= usable_mib && refusal.is_some_and(names_full_disk)).await?;
 
     cluster.kill_all()?;
     cluster.restart_all().await?;
     let (group, recursive) = (cluster.store(), RemoveOptions { recursive: true, ..Default::default() });
     wait_until("the removal", WITHIN, async || Ok(group.remove_with("data", recursive).await)).await?;
-    fill(&mut cluster, usable_mib, |mib, _| mib >= usable_mib).await?;
+    fill(&mut cluster, |mib, _| mib >= usable_mib).await?;
     cluster.same_digest(cluster.group(), &[1, 2, 3]).await?;
     cluster.finish()
 }

@@ -8,7 +8,7 @@ use crate::errors;
 use crate::monitoring::statuses;
 use crate::service::Service;
 use dtkv_contract::leaders::{PIN_DEFAULT, PIN_MAX, PIN_METADATA};
-use dtkv_contract::metadata::{SHARDS, SHARDS_ON};
+use dtkv_contract::metadata::{DISCOVERY, DISCOVERY_ON, SHARDS, SHARDS_ON};
 use dtkv_contract::v1::admin_server::Admin;
 use dtkv_contract::v1::{self};
 use dtkv_credentials::names::cluster_label;
@@ -52,8 +52,10 @@ impl Admin for Service {
         request: Request<v1::ListGroupsRequest>,
     ) -> CallResult<v1::ListGroupsResponse> {
         let has_shards = request.metadata().get(SHARDS).is_some_and(|value| value == SHARDS_ON);
+        let is_discovery = is_discovery(&request);
         self.ask_store("ListGroups", request, |store, _| async move {
-            let mut groups = store.between_destructions(statuses).await;
+            let mut groups =
+                if is_discovery { statuses(&store) } else { store.between_destructions(statuses).await };
             groups.retain(|status| has_shards || !status.of_keyspaces);
             groups.retain(|status| !is_missed_child(&store, status.group_id));
             Ok(v1::ListGroupsResponse { groups })
@@ -78,9 +80,10 @@ impl Admin for Service {
     }
 
     async fn list_nodes(&self, request: Request<v1::ListNodesRequest>) -> CallResult<v1::ListNodesResponse> {
+        let is_discovery = is_discovery(&request);
         let mut answer = self
             .ask_store("ListNodes", request, |store, _| async move {
-                Ok(store.list_nodes_between_removals().await)
+                Ok(if is_discovery { store.list_nodes() } else { store.list_nodes_between_removals().await })
             })
             .await?;
         for node in &mut answer.get_mut().nodes {
@@ -466,8 +469,9 @@ impl Service {
                 .into_iter()
                 .for_each(|line| entrance.audit.write(Line { outcome: errors::outcome(result), ..line }));
         });
-        let result = tokio::spawn(step).await;
-        let result = result.unwrap_or_else(|error| Err(Failure::internal(error.to_string()).unknown()));
+        let result = tokio::spawn(self.0.store.supervisor().contain(step)).await;
+        let result =
+            result.unwrap_or_else(|error| Err(Failure::internal(error.to_string()).unknown())).flatten();
         call.ended(&result);
         result.map(Response::new).map_err(|failure| self.status(caller, failure))
     }
@@ -526,4 +530,9 @@ fn is_missed_child(store: &Store, id: u32) -> bool {
     planted::has(Mistake::DestroyMissesChild)
         && store.group(GroupId(id)).is_ok_and(|group| group.client_generation() != group.generation())
         && store.catalog().of_group(id).is_none_or(|entry| entry.state() != v1::keyspace::State::Ready)
+}
+
+/// Whether a client only searches for nodes and groups. It needs no durable answer, and must not wait for a stalled disk.
+fn is_discovery<T>(request: &Request<T>) -> bool {
+    request.metadata().get(DISCOVERY).is_some_and(|value| value == DISCOVERY_ON)
 }

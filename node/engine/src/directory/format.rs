@@ -60,7 +60,7 @@ mod tests {
             write(dir.path(), format).unwrap();
             assert_eq!(read(dir.path()).unwrap(), Some(format));
         }
-        assert_eq!(fs::read_to_string(dir.path().join(FILE)).unwrap(), "dtkv data format 9\n");
+        assert_eq!(fs::read_to_string(dir.path().join(FILE)).unwrap(), "dtkv data format 10\n");
     }
 
     #[test]
@@ -68,7 +68,7 @@ mod tests {
         let dir = directory();
         write(dir.path(), FORMAT_VERSION + 1).unwrap();
         let error = read(dir.path()).unwrap_err();
-        assert!(matches!(error, EngineError::NewerFormat { found: 10, known: 9, .. }), "{error}");
+        assert!(matches!(error, EngineError::NewerFormat { found: 11, known: 10, .. }), "{error}");
         assert!(error.to_string().contains("run the newer build"));
     }
 

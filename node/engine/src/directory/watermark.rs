@@ -11,6 +11,7 @@ use crate::write::reclaim::Reclaimer;
 use crate::{EngineError, EngineMetrics};
 use dtkv_host::thread::Thread;
 use dtkv_node_base::disk_format::Family;
+use dtkv_node_base::supervisor::{Supervisor, Task};
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -156,7 +157,7 @@ fn decode(record: &[u8; RECORD_BYTES]) -> Option<Watermark> {
         .then(|| Watermark { manifests: Default::default(), ..found })
 }
 
-/// Updates the file, and also measures sizes and the free space.
+/// Updates the file, measures sizes and the free space, and checks the background work of RocksDB.
 pub(crate) struct WatermarkKeeper {
     commit: Arc<Commit>,
     rocks: Arc<Rocks>,
@@ -192,7 +193,7 @@ impl WatermarkKeeper {
         self.wake.notify_all();
     }
 
-    fn run(&self, mut file: WatermarkFile) {
+    fn run(&self, mut file: WatermarkFile, task: &Task) {
         for round in 0u32.. {
             let stopping = self.wait();
             if let Err(cause) = file.update(self.commit.durable()) {
@@ -201,13 +202,18 @@ impl WatermarkKeeper {
             if stopping {
                 return;
             }
+            if let Err(cause) = self.rocks.check_background() {
+                return self.commit.fail(&format!("flush of the state: {cause}"), Vec::new());
+            }
             self.space.look();
-            if self.space.state().is_low {
+            let is_paused = self.rocks.fit_compactions(self.space.free_bytes(), self.space.logs().bytes);
+            if is_paused || self.space.state().is_low {
                 self.reclaimer.disk_is_low();
             }
             if round.is_multiple_of(SIZES_EVERY) {
                 self.look_up_sizes();
             }
+            task.succeeded();
         }
     }
 
@@ -235,9 +241,9 @@ impl WatermarkKeeper {
 }
 
 /// Starts the thread.
-pub(crate) fn spawn(keeper: &Arc<WatermarkKeeper>, file: WatermarkFile) -> Thread {
+pub(crate) fn spawn(keeper: &Arc<WatermarkKeeper>, file: WatermarkFile, supervisor: &Supervisor) -> Thread {
     let keeper = keeper.clone();
-    Thread::spawn("engine-mark", move || keeper.run(file))
+    supervisor.spawn_thread("engine-mark", move |task| keeper.run(file, &task))
 }
 
 #[cfg(test)]

@@ -72,8 +72,18 @@ pub struct Logs {
     pub unsaved_bytes: u64,
 }
 
-/// How many bytes the engine has yet to write, if the logs have this size, and how many the removal of keys would add.
-pub(crate) type Owed = Box<dyn Fn(u64) -> (u64, u64) + Send + Sync>;
+/// What the engine has yet to write.
+#[derive(Default)]
+pub(crate) struct Debt {
+    pub bytes: u64,
+    /// The part of `bytes` that is for compactions.
+    pub compaction_bytes: u64,
+    /// What the removal of keys would add.
+    pub removal_bytes: u64,
+}
+
+/// The debt while the logs have this size.
+pub(crate) type Owed = Box<dyn Fn(u64) -> Debt + Send + Sync>;
 
 /// The steps in which a filling disk stops taking data.
 #[derive(Clone, Copy)]
@@ -91,6 +101,7 @@ struct Measurement {
     free: u64,
     total: u64,
     owed: u64,
+    compaction_bytes: u64,
     unsaved_bytes: u64,
 }
 
@@ -159,7 +170,24 @@ impl SpaceWatch {
 
     /// How much is left for a snapshot after which so many bytes of entries need no checkpoint.
     pub(crate) fn room_for_snapshot(&self, replaced_bytes: u64) -> u64 {
-        let Measurement { seen, free, total, owed, unsaved_bytes } = *self.measurement.lock();
+        let measurement = *self.measurement.lock();
+        self.snapshot_headroom(measurement, replaced_bytes)
+    }
+
+    /// Like [`SpaceWatch::room_for_snapshot`], if compactions may wait.
+    pub(crate) fn room_for_small_snapshot(&self, replaced_bytes: u64) -> u64 {
+        let measurement = *self.measurement.lock();
+        let owed = measurement.owed - measurement.compaction_bytes;
+        self.snapshot_headroom(Measurement { owed, ..measurement }, replaced_bytes)
+    }
+
+    /// Whether so many bytes are at most the margin of the reserve.
+    pub(crate) fn is_within_margin(&self, bytes: u64) -> bool {
+        bytes <= margin(self.measurement.lock().total)
+    }
+
+    fn snapshot_headroom(&self, measurement: Measurement, replaced_bytes: u64) -> u64 {
+        let Measurement { seen, free, total, owed, unsaved_bytes, .. } = measurement;
         let owed = owed - STATE_COPIES * replaced_bytes.min(unsaved_bytes);
         let [.., floor] = self.floors(total, owed, 0);
         let limit = seen.saturating_add(free.saturating_sub(floor));
@@ -180,14 +208,17 @@ impl SpaceWatch {
         // The writes since the previous measurement count once more: they may be neither in `logs` nor on the disk yet.
         let seen = std::mem::replace(&mut *taken_at_look, self.taken.load(Ordering::Relaxed));
         let logs = self.logs();
-        let (owed, removal) = (self.owed)(logs.bytes);
-        let owed = owed + STATE_COPIES * logs.unsaved_bytes + self.copied.load(Ordering::Relaxed);
+        let debt = (self.owed)(logs.bytes);
+        // The tables may have changed between the two sums.
+        let compaction_bytes = debt.compaction_bytes.min(debt.bytes);
+        let owed = debt.bytes + STATE_COPIES * logs.unsaved_bytes + self.copied.load(Ordering::Relaxed);
         let DiskSize { free, total } = match (self.probe)(&self.directory) {
             Ok(size) => size,
             Err(error) => return tracing::debug!(%error, "cannot read the free space of the data directory"),
         };
-        *self.measurement.lock() = Measurement { seen, free, total, owed, unsaved_bytes: logs.unsaved_bytes };
-        let floors @ [reserve, for_entries, _] = self.floors(total, owed, removal);
+        *self.measurement.lock() =
+            Measurement { seen, free, total, owed, compaction_bytes, unsaved_bytes: logs.unsaved_bytes };
+        let floors @ [reserve, for_entries, _] = self.floors(total, owed, debt.removal_bytes);
         let was_low = self.state().is_low;
         let is_low = free < reserve.saturating_add(if was_low { reserve / RELIEF_PART } else { 0 });
         let is_exhausted = free < for_entries;
@@ -212,8 +243,7 @@ impl SpaceWatch {
 
     /// For each [`Limit`], the free space below which it applies.
     fn floors(&self, total: u64, owed: u64, removal: u64) -> [u64; 3] {
-        let usual = RESERVE_BYTES_MAX.min(total / RESERVE_PART);
-        let margin = MARGIN_BYTES.min(total / MARGIN_PART).max(usual / 4);
+        let (usual, margin) = (usual_reserve(total), margin(total));
         match self.configured_reserve.or(planted::has(Mistake::ReserveIgnoresOwed).then_some(usual)) {
             None => [usual.max(owed + removal + margin), owed + margin / 2, owed + margin / 4],
             Some(reserve) => {
@@ -225,6 +255,20 @@ impl SpaceWatch {
     pub(crate) fn state(&self) -> DiskSpace {
         *self.state.lock()
     }
+
+    /// The free space at the last measurement. Unlimited if the disk cannot be measured.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        let DiskSpace { free_bytes, total_bytes, .. } = self.state();
+        if total_bytes == 0 { u64::MAX } else { free_bytes }
+    }
+}
+
+fn usual_reserve(total: u64) -> u64 {
+    RESERVE_BYTES_MAX.min(total / RESERVE_PART)
+}
+
+fn margin(total: u64) -> u64 {
+    MARGIN_BYTES.min(total / MARGIN_PART).max(usual_reserve(total) / 4)
 }
 
 fn as_gauge(bytes: u64) -> i64 {
@@ -247,7 +291,7 @@ mod tests {
             free,
             SpaceWatch::new(
                 &options,
-                Box::new(|bytes| (bytes, 0)),
+                Box::new(|bytes| Debt { bytes, compaction_bytes: bytes / 4 * 3, ..Debt::default() }),
                 EngineMetrics::register(&Registry::new()),
             ),
         )
@@ -290,6 +334,18 @@ mod tests {
         assert_eq!(rooms, [0, 0, 26_875, 26_875]);
         watch.take(875);
         assert_eq!(watch.room_for_snapshot(15_000), 26_000);
+    }
+
+    #[test]
+    fn a_small_snapshot_may_use_the_space_for_compactions_but_not_that_for_flushes() {
+        let (_, watch) = watch(None);
+        watch.set_logs(Logs { bytes: 60_000, unsaved_bytes: 0 });
+        watch.look();
+        assert_eq!(
+            (watch.room_for_snapshot(0), watch.room_for_small_snapshot(0)),
+            (0, 50_000 - 15_000 - 3_125)
+        );
+        assert_eq!([12_500, 12_501].map(|bytes| watch.is_within_margin(bytes)), [true, false]);
     }
 
     #[test]

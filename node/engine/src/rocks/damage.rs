@@ -1,7 +1,8 @@
 //! Notes that RocksDB has found a damaged table.
 //!
-//! Only a compaction drops a table, and one that meets a damaged block makes RocksDB refuse all writes until it is opened
-//! again. So compactions stop, and a file in the folder of the database makes the next start rewrite it (`salvage`).
+//! Only a compaction drops a table, and one that meets a damaged block fails. In the database of the log, RocksDB then
+//! refuses all writes. So compactions stop, and a file in the folder of the database makes the next start rewrite it
+//! (`salvage`).
 
 use super::{Rocks, io_error};
 use crate::directory::advice::REWRITTEN_AT_START;
@@ -58,23 +59,28 @@ impl Rocks {
         if !is_damage(&error) {
             return io_error(error);
         }
-        self.damage.of(family).get_or_init(|| {
-            self.contain_damage(family);
-            tracing::error!(%error, "a table is damaged; its database is not compacted until the node restarts");
-            error.to_string()
-        });
+        self.record_damage(family, error.as_ref());
         io::Error::new(io::ErrorKind::InvalidData, format!("{error}; {REWRITTEN_AT_START}"))
     }
 
-    fn contain_damage(&self, family: Family) {
-        let database = self.database(family);
-        let families = if family == Family::State { &[Family::State][..] } else { &Family::LOGGED };
-        for family in families {
-            // RocksDB may refuse if a compaction has found the damage, but then it begins no other one.
-            let _ = database.set_options_cf(self.family(*family), &[("disable_auto_compactions", "true")]);
-        }
-        if let Err(error) = mark(database.path()) {
-            tracing::warn!(%error, "cannot note the damage on disk; the next start has to find it again");
+    /// Stops the compactions of the database that has this family, and marks it.
+    pub(super) fn record_damage(&self, family: Family, cause: &str) {
+        let mut is_first = false;
+        self.damage.of(family).get_or_init(|| {
+            is_first = true;
+            // Before anybody learns of the damage, which may end the process.
+            if let Err(error) = mark(self.database(family).path()) {
+                tracing::warn!(%error, "cannot record the damage on disk; the next start has to find it again");
+            }
+            cause.to_owned()
+        });
+        if is_first {
+            let families = if family == Family::State { &[Family::State][..] } else { &Family::LOGGED };
+            families.iter().for_each(|family| self.pause_compactions(*family, true));
+            tracing::error!(
+                error = cause,
+                "a table is damaged; its database is not compacted until the node restarts"
+            );
         }
     }
 }

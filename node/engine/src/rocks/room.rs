@@ -1,11 +1,15 @@
 //! How much room on the disk RocksDB still needs for what it has taken, and how much it could give back.
 
+use super::levels::{Levels, LiveBytes};
 use super::{Rocks, tuning};
 use crate::WriteOp;
+use crate::databases::Record;
 use dtkv_node_base::disk_format::{Family, KeyRange};
 use parking_lot::Mutex;
-use rocksdb::LiveFile;
-use rocksdb::properties::{AGGREGATED_TABLE_PROPERTIES, BASE_LEVEL, CURRENT_SUPER_VERSION_NUMBER};
+use rocksdb::properties::{
+    AGGREGATED_TABLE_PROPERTIES, BASE_LEVEL, CURRENT_SUPER_VERSION_NUMBER, LIVE_SST_FILES_SIZE,
+};
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Less than this is left to RocksDB: a compaction also rewrites the neighbours in the same tables.
@@ -13,12 +17,28 @@ pub(crate) const WORTHWHILE_BYTES: u64 = 1 << 20;
 /// Number of tables of the last level in one piece of a compaction of all state.
 const PIECE_TABLES: usize = 8;
 /// Greater than every key.
-pub(crate) const END: [u8; 32] = [0xff; 32];
+const END: [u8; 32] = [0xff; 32];
+/// Earlier releases let one table overlap so many of the next level. A table that overlaps more has a deleted range, which
+/// a compaction does not copy.
+const OVERLAPPED_TABLES_MAX: u64 = 12;
+/// The reserve has space for at most so many tables of tombstones.
+const REMOVAL_TABLES_MAX: u64 = 12;
+/// Live records are measured in steps of this fraction of a table, and a table below it is small.
+const TABLE_DIVISOR: u64 = 16;
+/// So many small tables in a row are merged.
+const SMALL_TABLES_MAX: usize = 8;
+
+/// The range of all keys.
+pub(crate) fn everything() -> KeyRange {
+    (Vec::new(), END.to_vec())
+}
 
 /// What is known about each family.
 pub(super) struct Accounts {
     /// About how much the writes since the last compaction of everything may have made obsolete.
     garbage: [AtomicU64; Family::ALL.len()],
+    /// The size of all writes since the start.
+    written: [AtomicU64; Family::ALL.len()],
     tables: Mutex<[Option<Tables>; Family::ALL.len()]>,
 }
 
@@ -26,61 +46,165 @@ pub(super) struct Accounts {
 #[derive(Clone, Copy)]
 struct Tables {
     version: u64,
-    /// The input of the largest compaction that can begin.
+    /// The most that one compaction writes.
     compaction_bytes: u64,
     /// What the keys take. Their removal writes as much.
     key_bytes: u64,
+    has_small_ones: bool,
+}
+
+/// The live records of a family at one moment.
+pub(crate) struct Measured {
+    live: LiveBytes,
+    /// The size of all writes until then.
+    written: u64,
+}
+
+/// What operations add to the accounts.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Change {
+    written: u64,
+    garbage: u64,
+}
+
+impl Change {
+    /// A removal may free any amount, and a record of the state may replace one of its size.
+    pub(super) fn of(op: &WriteOp) -> Change {
+        let garbage = match op {
+            // Neither is measured, and they are most of all operations.
+            WriteOp::Put { family: Family::Log | Family::Meta, .. } => return Change::default(),
+            WriteOp::Put { value, .. } => value.len() as u64,
+            WriteOp::Delete { .. } | WriteOp::DeleteRange { .. } => WORTHWHILE_BYTES,
+        };
+        Change { written: op.bytes() as u64, garbage }
+    }
+
+    pub(super) fn add(&mut self, other: Change) {
+        self.written += other.written;
+        self.garbage += other.garbage;
+    }
 }
 
 impl Accounts {
     /// An earlier run may have left anything.
     pub(super) fn new() -> Accounts {
-        Accounts { garbage: Family::ALL.map(|_| AtomicU64::new(WORTHWHILE_BYTES)), tables: Mutex::default() }
+        Accounts {
+            garbage: Family::ALL.map(|_| AtomicU64::new(WORTHWHILE_BYTES)),
+            written: Default::default(),
+            tables: Mutex::default(),
+        }
     }
 
     /// To be called after the write, so that the compaction that it causes sees it.
-    pub(super) fn note(&self, family: Family, garbage_bytes: u64) {
-        if garbage_bytes > 0 {
-            self.garbage[family as usize].fetch_add(garbage_bytes, Ordering::Relaxed);
+    pub(super) fn record(&self, family: Family, change: Change) {
+        if change.written > 0 {
+            self.written[family as usize].fetch_add(change.written, Ordering::Relaxed);
+            self.garbage[family as usize].fetch_add(change.garbage, Ordering::Relaxed);
         }
     }
-}
 
-/// A removal may free any amount, and a record of the state may replace one of its size.
-pub(super) fn garbage_of(op: &WriteOp) -> u64 {
-    match op {
-        WriteOp::Put { family: Family::Log | Family::Meta, .. } => 0,
-        WriteOp::Put { value, .. } => value.len() as u64,
-        WriteOp::Delete { .. } | WriteOp::DeleteRange { .. } => WORTHWHILE_BYTES,
+    fn written(&self, family: Family) -> u64 {
+        self.written[family as usize].load(Ordering::Relaxed)
     }
 }
 
 impl Rocks {
     /// See [`crate::databases::Databases::owed_bytes`].
     pub(super) fn owed(&self, log_bytes: u64) -> u64 {
-        let (memtables, tables) = self.sizes(Family::Log);
-        // A compaction also copies the entries whose purge is still in a memtable.
-        let log = memtables + (memtables + tables).min(log_bytes + self.log_buffer_bytes as u64);
+        let log = self.sizes(Family::Log).0 + self.automatic_compaction_bytes(Family::Log, log_bytes);
         let state = [Family::State1, Family::State].map(|family| {
             // New tables are written once by a flush, and once more by the compaction that takes them in.
-            self.tables(family).compaction_bytes + 2 * self.sizes(family).0
+            self.automatic_compaction_bytes(family, log_bytes) + 2 * self.sizes(family).0
         });
         log + state.iter().sum::<u64>()
+    }
+
+    /// The most that a compaction writes which RocksDB begins by itself, while the logs have this size.
+    pub(super) fn automatic_compaction_bytes(&self, family: Family, log_bytes: u64) -> u64 {
+        if family != Family::Log {
+            return self.tables(family).compaction_bytes;
+        }
+        let (memtables, tables) = self.sizes(family);
+        // A compaction also copies the entries whose purge is still in a memtable.
+        (memtables + tables).min(log_bytes + self.log_buffer_bytes as u64)
     }
 
     /// A removal writes its key twice. Removals are compacted in pieces, so only those of one piece need room at a time.
     pub(super) fn room_to_remove(&self) -> u64 {
         let key_bytes = self.tables(Family::State1).key_bytes + self.tables(Family::State).key_bytes;
-        (2 * key_bytes).min(tuning::compaction_bytes_max(self.log_buffer_bytes))
+        (2 * key_bytes).min(REMOVAL_TABLES_MAX * self.usual_table_bytes())
     }
 
-    /// The room that [`Rocks::compact`] needs for one of the [`Rocks::pieces`], while the logs have this size.
-    pub(crate) fn room_to_compact(&self, family: Family, log_bytes: u64) -> u64 {
-        let (memtables, tables) = self.sizes(family);
+    /// The most that [`Rocks::flush`] writes, while the logs have this size.
+    pub(crate) fn flush_bytes(&self, family: Family, log_bytes: u64) -> u64 {
+        let memtables = |family| self.sizes(family).0;
         match family {
-            Family::Log => memtables.min(log_bytes) + (memtables + tables).min(log_bytes),
-            _ => 2 * memtables + self.tables(family).compaction_bytes,
+            Family::State => memtables(family),
+            _ => memtables(Family::Log).min(log_bytes) + memtables(Family::State1) + memtables(Family::Meta),
         }
+    }
+
+    /// Reads all records of a family, which verifies their blocks. None if that fails or is interrupted.
+    pub(crate) fn measure(&self, family: Family, is_interrupted: impl Fn() -> bool) -> Option<Measured> {
+        let written = self.accounts.written(family);
+        let (mut live, mut is_whole) = (LiveBytes::new(self.usual_table_bytes() / TABLE_DIVISOR), true);
+        let add = |record: io::Result<Record>| {
+            is_whole = record.map(|(key, value)| live.add(&key, &value)).is_ok() && !is_interrupted();
+            is_whole
+        };
+        self.scan_snapshot(family, &[], &END, || true, add);
+        is_whole.then_some(Measured { live, written })
+    }
+
+    /// The free space that [`Rocks::compact`] needs for a range after a flush, while the logs have this size. It goes through
+    /// the levels in steps, each of which frees its input.
+    pub(crate) fn room_to_compact(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        measured: Option<&Measured>,
+        log_bytes: u64,
+    ) -> u64 {
+        if family == Family::Log {
+            return self.log_output(log_bytes);
+        }
+        let (levels, live) = (self.levels(family), measured.map(|measured| &measured.live));
+        let step = levels
+            .output_of_base(live)
+            .max(levels.output_of_widest(range, live))
+            .max(self.step_bytes(&levels));
+        step + measured.map_or(0, |measured| self.written_since(family, measured))
+    }
+
+    /// Like [`Rocks::room_to_compact`], for all keys, even if no step frees its input.
+    pub(crate) fn room_to_compact_all(&self, family: Family, measured: &Measured, log_bytes: u64) -> u64 {
+        match family {
+            Family::Log => self.log_output(log_bytes),
+            _ => {
+                self.levels(family).output_of_all(Some(&measured.live)) + self.written_since(family, measured)
+            }
+        }
+    }
+
+    fn log_output(&self, log_bytes: u64) -> u64 {
+        let (memtables, tables) = self.sizes(Family::Log);
+        (memtables + tables).min(log_bytes)
+    }
+
+    fn written_since(&self, family: Family, measured: &Measured) -> u64 {
+        self.accounts.written(family) - measured.written
+    }
+
+    /// The most that a compaction below the first level writes, if earlier steps have written its tables.
+    fn step_bytes(&self, levels: &Levels) -> u64 {
+        let limit = tuning::compaction_bytes_max(self.log_buffer_bytes) + levels.largest_bytes();
+        if levels.has_middle_levels() { limit.min(levels.output_of_all(None)) } else { 0 }
+    }
+
+    /// The size of the tables that compactions have replaced, and that a scan still keeps.
+    pub(crate) fn pinned_bytes(&self, family: Family) -> u64 {
+        let all = self.sizes(family).1;
+        all.saturating_sub(self.property(family, LIVE_SST_FILES_SIZE).unwrap_or(all))
     }
 
     /// Whether a compaction of this family may free space. It then counts as clean, until [`Rocks::keep_garbage`].
@@ -98,42 +222,51 @@ impl Rocks {
 
     /// Ranges that cover a family, each with a few tables. RocksDB can compact the log only as a whole.
     pub(crate) fn pieces(&self, family: Family) -> Vec<KeyRange> {
-        let files = if family == Family::Log { Vec::new() } else { self.files(family) };
-        let last_level = files.iter().map(|file| file.level).max();
-        let last = files.into_iter().filter(|file| Some(file.level) == last_level);
-        let mut ends: Vec<Vec<u8>> = last.filter_map(|file| file.end_key).collect();
-        ends.sort();
-        let cuts = ends.into_iter().skip(PIECE_TABLES - 1).step_by(PIECE_TABLES).chain([END.to_vec()]);
+        if family == Family::Log {
+            return vec![everything()];
+        }
+        let levels = self.levels(family);
+        let cuts = levels.bottom_ends().skip(PIECE_TABLES - 1).step_by(PIECE_TABLES).chain([&END[..]]);
         let mut from = Vec::new();
-        cuts.map(|to| (std::mem::replace(&mut from, [&to[..], &[0]].concat()), to)).collect()
+        cuts.map(|to| (std::mem::replace(&mut from, [to, &[0]].concat()), to.to_vec())).collect()
     }
 
-    fn files(&self, family: Family) -> Vec<LiveFile> {
+    /// The keys of some small tables that are worth a merge.
+    pub(crate) fn small_tables(&self, family: Family) -> Option<KeyRange> {
+        self.tables(family).has_small_ones.then(|| self.small_run(&self.levels(family)))?
+    }
+
+    fn small_run(&self, levels: &Levels) -> Option<KeyRange> {
+        levels.small_run(SMALL_TABLES_MAX, self.usual_table_bytes() / TABLE_DIVISOR)
+    }
+
+    fn usual_table_bytes(&self) -> u64 {
+        tuning::table_bytes(self.log_buffer_bytes)
+    }
+
+    fn levels(&self, family: Family) -> Levels {
         let mut files = self.database(family).live_files().unwrap_or_default();
         files.retain(|file| file.column_family_name == family.name());
-        files
+        Levels::new(files, self.property(family, BASE_LEVEL).unwrap_or(u64::MAX) as usize)
     }
 
     fn tables(&self, family: Family) -> Tables {
         let version = self.property(family, CURRENT_SUPER_VERSION_NUMBER).unwrap_or(0);
         let known = &mut self.accounts.tables.lock()[family as usize];
         let current = known.filter(|tables| tables.version == version);
-        *known.insert(current.unwrap_or_else(|| Tables {
-            version,
-            compaction_bytes: self.compaction_bytes(family),
-            key_bytes: self.key_bytes(family),
-        }))
+        *known.insert(current.unwrap_or_else(|| self.list_tables(family, version)))
     }
 
-    /// New tables are merged into the whole first level. Every other compaction has a limit, but takes at least one table.
-    fn compaction_bytes(&self, family: Family) -> u64 {
-        let (files, first_level) =
-            (self.files(family), self.property(family, BASE_LEVEL).unwrap_or(u64::MAX));
-        let size = |file: &LiveFile| file.size as u64;
-        let upper: u64 = files.iter().filter(|file| file.level as u64 <= first_level).map(size).sum();
-        let limited =
-            tuning::compaction_bytes_max(self.log_buffer_bytes) + files.iter().map(size).max().unwrap_or(0);
-        upper.max(limited).min(files.iter().map(size).sum())
+    fn list_tables(&self, family: Family, version: u64) -> Tables {
+        let levels = self.levels(family);
+        let widest_max = OVERLAPPED_TABLES_MAX * self.usual_table_bytes() + levels.largest_bytes();
+        let widest = levels.output_of_widest(&everything(), None).min(widest_max);
+        Tables {
+            version,
+            compaction_bytes: levels.output_of_base(None).max(widest).max(self.step_bytes(&levels)),
+            key_bytes: self.key_bytes(family),
+            has_small_ones: self.small_run(&levels).is_some(),
+        }
     }
 
     fn key_bytes(&self, family: Family) -> u64 {
@@ -183,10 +316,10 @@ mod tests {
         let rocks = engine.rocks();
         assert_eq!(rocks.log_buffer_bytes as u64, MIB);
         fill(&engine, 40);
-        rocks.pieces(Family::State).iter().for_each(|piece| rocks.compact(Family::State, piece));
+        assert!(rocks.pieces(Family::State).iter().all(|piece| rocks.compact(Family::State, piece)));
         assert!(rocks.pieces(Family::State).len() > 2);
         let owed = rocks.owed(0);
-        assert!((12 * MIB..16 * MIB).contains(&owed), "{owed}");
+        assert!((4 * MIB..8 * MIB).contains(&owed), "{owed}");
     }
 
     #[test]
@@ -204,7 +337,7 @@ mod tests {
         let put = |key: u32| WriteOp::put(Family::State, key.to_be_bytes().repeat(250), vec![1]);
         engine.write_state_blocking((0..10_000).map(put)).unwrap();
         engine.rocks().flush_tables();
-        assert_eq!(engine.rocks().room_to_remove(), super::tuning::compaction_bytes_max(MIB as usize));
+        assert_eq!(engine.rocks().room_to_remove(), super::REMOVAL_TABLES_MAX * MIB);
     }
 
     #[test]

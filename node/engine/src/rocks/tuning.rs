@@ -27,9 +27,14 @@ pub(crate) const RECYCLED_FILES: usize = 4;
 
 /// A table of the state is as large as its memtable, but has at least this size.
 const TABLE_BYTES_MIN: usize = 1 << 20;
-/// The first level of the state has so many tables, and a compaction of a later one takes at most so many.
-const FIRST_LEVEL_TABLES: u64 = 8;
-const COMPACTION_TABLES_MAX: u64 = 12;
+/// The first level of the state has so many tables, and a compaction of a later one takes about so many. A nearly full
+/// disk must have space for the output of one compaction to get any back.
+const FIRST_LEVEL_TABLES: u64 = 4;
+const COMPACTION_TABLES_MAX: u64 = 4;
+
+/// RocksDB appends each flush and compaction to its MANIFEST, and begins a new one at this size (less on a tiny disk), or at
+/// six times the size of the list of its tables if that is more. Its default is 1 GiB.
+const MANIFEST_BYTES_MAX: usize = 1 << 20;
 
 /// Flushes at the same time. One that waits for another one can stop all writes.
 const FLUSHES_AT_ONCE: i32 = 4;
@@ -66,7 +71,8 @@ pub(crate) fn log_database(options: &EngineOptions, threads: &Env) -> Options {
 
 /// Options of the database with the state.
 pub(crate) fn state_database(options: &EngineOptions, threads: &Env) -> Options {
-    let mut db = without_preallocation();
+    // The engine flushes before it stops. RocksDB would wait for ever after a failed flush; see `background`.
+    let mut db = with_option(without_preallocation(), "avoid_flush_during_shutdown=true");
     // Small, so that a table file does not reach the disk in one burst that every sync of the log waits for.
     db.set_bytes_per_sync(256 << 10);
     db.set_auto_tuned_ratelimiter(STATE_BYTES_PER_SECOND_MAX, RATE_PERIOD_US, RATE_FAIRNESS);
@@ -77,7 +83,12 @@ pub(crate) fn state_database(options: &EngineOptions, threads: &Env) -> Options 
 /// RocksDB would take the room for a whole file in advance, and for a compaction as much as its input has, however little of
 /// that is still needed. On a small disk, another write fails meanwhile.
 fn without_preallocation() -> Options {
-    Options::default().get_options_from_string("allow_fallocate=false").expect("RocksDB has this option")
+    with_option(Options::default(), "allow_fallocate=false")
+}
+
+/// For options that have no setter.
+fn with_option(mut options: Options, option: &str) -> Options {
+    options.get_options_from_string(option).expect("RocksDB has this option")
 }
 
 fn common(db: &mut Options, options: &EngineOptions, threads: &Env) {
@@ -94,6 +105,7 @@ fn common(db: &mut Options, options: &EngineOptions, threads: &Env) {
     db.set_allow_mmap_reads(options.maps_tables);
     db.set_advise_random_on_open(!options.maps_tables);
     db.set_max_file_opening_threads(2);
+    db.set_max_manifest_file_size(MANIFEST_BYTES_MAX.min(options.write_buffer_bytes / 16));
     db.set_keep_log_file_num(4);
     db.set_max_log_file_size((options.write_buffer_bytes / 16).clamp(64 << 10, 4 << 20));
     db.set_stats_dump_period_sec(0);
@@ -153,11 +165,13 @@ fn levels(options: &mut Options, log_buffer_bytes: usize) {
     options.set_max_compaction_bytes(compaction_bytes_max(log_buffer_bytes));
 }
 
-fn table_bytes(log_buffer_bytes: usize) -> u64 {
+/// The usual size of a table of the state.
+pub(crate) fn table_bytes(log_buffer_bytes: usize) -> u64 {
     TABLE_BYTES_MIN.max(log_buffer_bytes / STATE_PART) as u64
 }
 
-/// The limit for the input of a compaction of the state, except for one into the first level.
+/// The limit for the input of a compaction of the state. RocksDB exceeds it for a merge into the first level, by the last
+/// table that it takes, and by all tables that one deleted range covers.
 pub(crate) fn compaction_bytes_max(log_buffer_bytes: usize) -> u64 {
     COMPACTION_TABLES_MAX * table_bytes(log_buffer_bytes)
 }

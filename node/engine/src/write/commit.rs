@@ -4,6 +4,7 @@
 //! flight, the same thread writes it, syncs it and notifies the caller.
 
 use crate::databases::Databases;
+use crate::health::sync_time::SyncTimes;
 use crate::write::flush::Flusher;
 use crate::{Completion, Durability, EngineMetrics, EngineOptions, FailStop, Write, WriteOp};
 use dtkv_host::thread::{Condvar, Thread};
@@ -40,6 +41,7 @@ pub(crate) struct Commit {
     durable: AtomicU64,
     /// Sequence number of the last write with a completion. It is raised before the completion runs.
     pub(crate) acknowledged: Arc<AtomicU64>,
+    pub(crate) sync_times: SyncTimes,
     room: tokio::sync::Notify,
     pub(crate) faults: faults::Faults,
 }
@@ -109,6 +111,7 @@ impl Commit {
             queue_bytes: AtomicUsize::new(0),
             durable: AtomicU64::new(durable),
             acknowledged: Arc::default(),
+            sync_times: SyncTimes::default(),
             room: tokio::sync::Notify::new(),
             faults: faults::Faults::default(),
         }
@@ -305,7 +308,9 @@ impl Commit {
 
     fn sync(&self, written: Written) {
         let timer = self.metrics.sync_seconds.start_timer();
+        let began = clock::now();
         let result = self.sync_log();
+        self.sync_times.record(clock::now().saturating_duration_since(began));
         timer.observe_duration();
         if let Err(cause) = result {
             return self.fail(&format!("sync of the write-ahead log: {cause}"), written.done);

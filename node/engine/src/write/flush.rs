@@ -5,6 +5,7 @@
 
 use crate::rocks::Rocks;
 use dtkv_host::thread::Thread;
+use dtkv_node_base::supervisor::{Supervisor, Task};
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 
@@ -37,13 +38,14 @@ impl Flusher {
         self.wake.notify_one();
     }
 
-    fn run(&self) {
+    fn run(&self, task: &Task) {
         while self.wait() {
             // RocksDB often refuses to flush now, and the next purge tries again. If the disk is broken,
             // writes notice it.
             if let Err(refusal) = self.rocks.flush_purged_log() {
                 tracing::info!(%refusal, "cannot flush the memtable of the log now");
             }
+            task.succeeded();
         }
     }
 
@@ -59,7 +61,7 @@ impl Flusher {
 }
 
 /// Starts the thread.
-pub(crate) fn spawn(flusher: &Arc<Flusher>) -> Thread {
+pub(crate) fn spawn(flusher: &Arc<Flusher>, supervisor: &Supervisor) -> Thread {
     let flusher = flusher.clone();
-    Thread::spawn("engine-flush", move || flusher.run())
+    supervisor.spawn_thread("engine-flush", move |task| flusher.run(&task))
 }

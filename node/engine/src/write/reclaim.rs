@@ -1,31 +1,34 @@
 //! Gives disk space back: that of destroyed groups, and while the disk is low, that of everything that was removed or purged.
 //! A deletion only hides records; their tables shrink when RocksDB compacts them, which may never happen by itself.
 //!
-//! Whole files are never deleted here: the group may exist again by now, and then they hold its new records.
-//!
 //! Recycled write-ahead files keep their size, too. They shrink as soon as the node is quiet or its disk is low.
 
-use crate::databases::{Databases, Record};
+use crate::databases::Databases;
 use crate::health::space::SpaceWatch;
 use crate::rocks::Rocks;
-use crate::rocks::room::{END, WORTHWHILE_BYTES};
+use crate::rocks::room::{WORTHWHILE_BYTES, everything};
 use crate::rocks::tuning::RECYCLED_FILES;
 use dtkv_host::thread::Thread;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{Family, group_log_range, group_state_range};
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::supervisor::{Supervisor, Task};
 use parking_lot::{Condvar, Mutex};
-use std::collections::VecDeque;
-use std::io;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A node is quiet if it logs less than [`WORTHWHILE_BYTES`] in this time.
-const QUIET_TIME: Duration = Duration::from_secs(2);
+/// How often the thread retries what it had to put off. A node is quiet if it logs less than [`WORTHWHILE_BYTES`] in this time.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// How often votes and descriptors are read. Nothing else reads most of them, and a compaction that finds them damaged ends a
+/// node that cannot start again.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(10);
 /// After it has compacted everything, the thread rests so many times as long, within these bounds.
 const REST: u32 = 2;
 const REST_MIN: Duration = Duration::from_millis(500);
 const REST_MAX: Duration = Duration::from_secs(30);
+/// A compaction leaves this much for the writes that go on meanwhile.
+const SLACK_BYTES: u64 = 1 << 20;
 
 pub(crate) struct Reclaimer {
     rocks: Arc<Rocks>,
@@ -36,7 +39,7 @@ pub(crate) struct Reclaimer {
 
 #[derive(Default)]
 struct State {
-    destroyed: VecDeque<GroupId>,
+    destroyed: BTreeSet<GroupId>,
     is_disk_low: bool,
     rests_until: Option<Instant>,
     /// What had been logged when the write-ahead files last shrank.
@@ -49,9 +52,9 @@ impl Reclaimer {
         Reclaimer { rocks, space, state: Mutex::default(), wake: Condvar::new() }
     }
 
-    /// Notes that the records of a group were deleted.
+    /// Records that a group was deleted.
     pub(crate) fn destroyed(&self, group: GroupId) {
-        self.state.lock().destroyed.push_back(group);
+        self.state.lock().destroyed.insert(group);
         self.wake.notify_one();
     }
 
@@ -71,64 +74,90 @@ impl Reclaimer {
         self.rocks.stop_compactions();
     }
 
-    fn run(&self) {
-        while self.compact_next(None) {
-            if self.has_large_log_files() && self.wait_until_quiet() && self.has_large_log_files() {
-                self.shrink_log_files();
+    fn run(&self, task: &Task) {
+        let (mut destroyed, mut is_shrink_due) = (BTreeSet::new(), false);
+        let (mut interval_began, mut logged) = (clock::now(), self.rocks.logged_bytes());
+        let mut scrubbed = clock::now();
+        while let Some((mut new, is_disk_low)) = self.wait() {
+            is_shrink_due |= !new.is_empty() || is_disk_low;
+            destroyed.append(&mut new);
+            destroyed.retain(|group| !self.compact_group(*group));
+            if is_disk_low {
+                self.compact_all();
             }
+            if interval_began.elapsed() >= INTERVAL {
+                let is_quiet = self.rocks.logged_bytes() - logged < WORTHWHILE_BYTES;
+                if is_quiet && std::mem::take(&mut is_shrink_due) {
+                    self.shrink_log_files();
+                }
+                self.merge_small_tables();
+                (interval_began, logged) = (clock::now(), self.rocks.logged_bytes());
+            }
+            if scrubbed.elapsed() >= SCRUB_INTERVAL {
+                self.is_sound(Family::Meta);
+                scrubbed = clock::now();
+            }
+            task.succeeded();
         }
     }
 
-    fn has_large_log_files(&self) -> bool {
-        let logged_at_shrink = self.state.lock().logged_at_shrink;
-        self.rocks.logged_bytes() - logged_at_shrink >= WORTHWHILE_BYTES
+    /// Waits for an interval at most. Returns the groups that were destroyed, and whether the disk is low; None if the engine
+    /// stops.
+    fn wait(&self) -> Option<(BTreeSet<GroupId>, bool)> {
+        let mut state = self.state.lock();
+        let is_idle = |state: &mut State| state.destroyed.is_empty() && !state.is_disk_low && !state.stopping;
+        self.wake.wait_while_for(&mut state, is_idle, INTERVAL);
+        (!state.stopping).then(|| (std::mem::take(&mut state.destroyed), state.is_disk_low))
     }
 
     fn shrink_log_files(&self) {
-        self.state.lock().logged_at_shrink = self.rocks.logged_bytes();
+        let logged = self.rocks.logged_bytes();
+        if logged - self.state.lock().logged_at_shrink < WORTHWHILE_BYTES || !self.fits(self.flush_bytes()) {
+            return;
+        }
+        self.state.lock().logged_at_shrink = logged;
         // The current file and each recycled one must be used once more. If the disk is broken, writes notice it.
         if let Err(refusal) = (0..RECYCLED_FILES + 2).try_for_each(|_| self.rocks.switch_log_file()) {
             tracing::info!(%refusal, "cannot shrink the write-ahead files now");
         }
     }
 
-    /// False: the engine stops.
-    fn wait_until_quiet(&self) -> bool {
-        loop {
-            let (logged, began) = (self.rocks.logged_bytes(), clock::now());
-            if !self.compact_next(Some(QUIET_TIME)) {
-                return false;
-            }
-            if began.elapsed() >= QUIET_TIME && self.rocks.logged_bytes() - logged < WORTHWHILE_BYTES {
-                return true;
+    /// False: it must be tried again.
+    fn compact_group(&self, group: GroupId) -> bool {
+        let state = || group_state_range(group);
+        let mut is_done = true;
+        for (family, range) in
+            [(Family::State, state()), (Family::State1, state()), (Family::Log, group_log_range(group))]
+        {
+            // The first compaction usually covers the neighbours as well, and they are not worth another one.
+            if self.rocks.table_bytes(family, &range) >= WORTHWHILE_BYTES {
+                let needed =
+                    self.flush_bytes() + self.rocks.room_to_compact(family, &range, None, self.log_bytes());
+                is_done &= self.may_compact(family, needed)
+                    && self.is_safe(family)
+                    && self.rocks.compact(family, &range);
             }
         }
+        is_done
     }
 
-    /// Waits for a destroyed group or a low disk, at most for `timeout`, and compacts. False: the engine stops.
-    fn compact_next(&self, timeout: Option<Duration>) -> bool {
-        if let Some(group) = self.next(timeout) {
-            // The first compaction usually covers the neighbours as well, and they are not worth another one.
-            let state = || group_state_range(group);
-            for (family, range) in
-                [(Family::State, state()), (Family::State1, state()), (Family::Log, group_log_range(group))]
-            {
-                if self.rocks.table_bytes(family, &range) >= WORTHWHILE_BYTES && !self.state.lock().stopping {
-                    self.rocks.compact(family, &range);
-                }
+    /// A flush often leaves a table that overlaps no other one, such as that with the deletion of a new group. RocksDB moves it
+    /// to the last level as it is, where it would stay for ever, and take memory and a file descriptor.
+    fn merge_small_tables(&self) {
+        for family in [Family::Meta, Family::State1, Family::State] {
+            let Some(range) = self.rocks.small_tables(family) else { continue };
+            let needed = self.flush_bytes()
+                + self.rocks.room_to_compact(family, &range, None, self.log_bytes())
+                + self.rocks.table_bytes(family, &range);
+            if self.may_compact(family, needed) && self.is_safe(family) {
+                self.rocks.rewrite(family, &range);
             }
         }
-        if self.state.lock().is_disk_low {
-            self.compact_all();
-        }
-        !self.state.lock().stopping
     }
 
     fn compact_all(&self) {
         let began = clock::now();
-        if self.has_large_log_files() && self.has_room_to_compact(Family::Log) {
-            self.shrink_log_files();
-        }
+        self.shrink_log_files();
         for family in [Family::Log, Family::State1, Family::State] {
             if self.rocks.take_garbage(family) && !self.compact_in_pieces(family) {
                 self.rocks.keep_garbage(family);
@@ -139,46 +168,70 @@ impl Reclaimer {
         state.rests_until = Some(clock::now() + (began.elapsed() * REST).clamp(REST_MIN, REST_MAX));
     }
 
-    /// False: it had to stop. A snapshot that is being sent keeps the old tables, so each piece can leave less room.
+    /// False: some piece is left.
     fn compact_in_pieces(&self, family: Family) -> bool {
-        if !self.has_room_to_compact(family) {
+        if !self.may_compact(family, 0) {
             return false;
         }
-        self.look_for_damage(family);
+        let Some(live) = self.rocks.measure(family, || self.is_stopping()) else { return false };
+        // The compactions must see every deletion that the measurement has seen.
+        if !self.fits(self.rocks.flush_bytes(family, self.log_bytes())) || self.rocks.flush(family).is_err() {
+            return false;
+        }
+        if self.may_compact(family, self.rocks.room_to_compact_all(family, &live, self.log_bytes())) {
+            return self.rocks.compact(family, &everything());
+        }
+        let mut is_done = true;
         for piece in self.rocks.pieces(family) {
-            if self.state.lock().stopping || !self.has_room_to_compact(family) {
-                return false;
-            }
-            self.rocks.compact(family, &piece);
+            let needed = self.rocks.room_to_compact(family, &piece, Some(&live), self.log_bytes());
+            is_done &= self.may_compact(family, needed) && self.rocks.compact(family, &piece);
         }
-        true
+        is_done
     }
 
-    /// A damaged block that a compaction meets ends the node, and with it the sound state in memory. One that a read
-    /// meets prevents the compaction, and begins a repair.
-    fn look_for_damage(&self, family: Family) {
-        let reads_on = |record: io::Result<Record>| record.is_ok() && !self.state.lock().stopping;
-        self.rocks.scan_snapshot(family, &[], &END[..], || true, reads_on);
+    /// A long scan, as for a backup, keeps the tables that it began with. Once it keeps some that are replaced, further
+    /// compactions would only take space.
+    fn may_compact(&self, family: Family, needed: u64) -> bool {
+        !self.is_stopping()
+            && self.rocks.damage(family).is_none()
+            && self.rocks.pinned_bytes(family) < WORTHWHILE_BYTES
+            && self.fits(needed)
     }
 
-    fn has_room_to_compact(&self, family: Family) -> bool {
+    /// A damaged block that a compaction of the log's database meets ends the node. One that a read meets prevents the
+    /// compaction, and lets the replicas save their states.
+    fn is_safe(&self, family: Family) -> bool {
+        family == Family::State || self.is_sound(family)
+    }
+
+    fn is_sound(&self, family: Family) -> bool {
+        self.rocks.measure(family, || self.is_stopping()).is_some()
+    }
+
+    fn fits(&self, needed: u64) -> bool {
         self.space.look();
-        self.space.state().free_bytes > self.rocks.room_to_compact(family, self.space.logs().bytes)
+        self.space.free_bytes() > needed + SLACK_BYTES
     }
 
-    fn next(&self, timeout: Option<Duration>) -> Option<GroupId> {
-        let mut state = self.state.lock();
-        let is_idle = |state: &mut State| state.destroyed.is_empty() && !state.is_disk_low && !state.stopping;
-        match timeout {
-            Some(timeout) => _ = self.wake.wait_while_for(&mut state, is_idle, timeout),
-            None => self.wake.wait_while(&mut state, is_idle),
-        }
-        state.destroyed.pop_front()
+    /// What the flushes write with which a compaction may begin.
+    fn flush_bytes(&self) -> u64 {
+        [Family::Log, Family::State]
+            .map(|family| self.rocks.flush_bytes(family, self.log_bytes()))
+            .iter()
+            .sum()
+    }
+
+    fn log_bytes(&self) -> u64 {
+        self.space.logs().bytes
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.state.lock().stopping
     }
 }
 
 /// Starts the thread.
-pub(crate) fn spawn(reclaimer: &Arc<Reclaimer>) -> Thread {
+pub(crate) fn spawn(reclaimer: &Arc<Reclaimer>, supervisor: &Supervisor) -> Thread {
     let reclaimer = reclaimer.clone();
-    Thread::spawn("engine-reclaim", move || reclaimer.run())
+    supervisor.spawn_thread("engine-reclaim", move |task| reclaimer.run(&task))
 }

@@ -8,6 +8,7 @@ use crate::write::commit::{self, Commit};
 use dtkv_host::thread::{Condvar, Thread};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::Family;
+use dtkv_node_base::supervisor::{Supervisor, Task};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
@@ -92,7 +93,7 @@ impl Settler {
         self.wake.notify_one();
     }
 
-    fn run(&self) -> io::Result<()> {
+    fn run(&self, task: &Task) -> io::Result<()> {
         let mut logged = 0;
         loop {
             let (has_news, stopping) = self.wait(logged)?;
@@ -101,6 +102,7 @@ impl Settler {
                 let settled = Mark(self.databases.latest_sequence(Family::State));
                 self.databases.flush_state()?;
                 self.progress.send_modify(|progress| progress.settled = settled);
+                task.succeeded();
             }
             if stopping {
                 return Ok(());
@@ -138,13 +140,13 @@ impl Settler {
 }
 
 /// Starts the thread.
-pub(crate) fn spawn(settler: &Arc<Settler>, commit: &Arc<Commit>) -> Thread {
+pub(crate) fn spawn(settler: &Arc<Settler>, commit: &Arc<Commit>, supervisor: &Supervisor) -> Thread {
     let (settler, commit) = (settler.clone(), commit.clone());
-    let run = move || {
-        if let Err(cause) = settler.run() {
+    let run = move |task| {
+        if let Err(cause) = settler.run(&task) {
             commit.fail(&format!("flush of the state: {cause}"), Vec::new());
         }
         settler.progress.send_modify(|progress| progress.has_ended = true);
     };
-    Thread::spawn("engine-settle", run)
+    supervisor.spawn_thread("engine-settle", run)
 }

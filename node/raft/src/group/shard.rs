@@ -86,6 +86,10 @@ impl Group {
 
     #[cold]
     fn behind(&self) -> Failure {
+        // A replica that could not load its state does not know what it is either.
+        if let Err(damaged) = self.0.replica.check_sound() {
+            return self.refuse_write(damaged);
+        }
         let message =
             format!("{} is not the requested shard yet; try again, and see dtkv keyspace ls", self.id());
         self.refuse_write(Failure {

@@ -187,6 +187,7 @@ impl Store {
             return Err(Failure::invalid("group ids start at 1"));
         }
         self.check_known(&members)?;
+        self.leave_first_format().await?;
         let is_of_keyspaces = shards::is_of_keyspaces(request.group_id, &request.layout_hash);
         if is_of_keyspaces {
             self.reach_format_with_all(FORMAT_KEYSPACES).await?;
@@ -641,9 +642,7 @@ impl Store {
             self.0.failed.write().insert(id, failure.message.clone());
         })?;
         drop(destroying);
-        self.0.engine.write_state(vec![lifecycle::delete_state_op(id)]).await.map_err(io_failure)?;
-        self.0.engine.reclaim(id);
-        Ok(())
+        self.0.engine.destroy_state(id).await.map_err(io_failure)
     }
 
     async fn stop_for_good(

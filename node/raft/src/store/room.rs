@@ -14,6 +14,7 @@ use dtkv_node_base::memory::COPIES;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::peer_v1::{self as pb, DiskReport, MemoryReport};
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::supervisor::Task;
 use dtkv_node_engine::{DISK_COPIES, Logs};
 use dtkv_node_machine::tree::Demand;
 use parking_lot::RwLock;
@@ -47,11 +48,17 @@ pub(super) struct MemberRoom {
     reports: RwLock<FxHashMap<NodeId, (Instant, MemoryReport)>>,
     /// The fewest bytes in flight that any of them may not have room for, so that most writes need no lookup.
     least_room: AtomicU64,
+    /// The writes that this node has admitted since the last update. A fast writer can fill a small disk between two reports.
+    admitted_bytes: AtomicU64,
 }
 
 impl Default for MemberRoom {
     fn default() -> MemberRoom {
-        MemberRoom { reports: RwLock::default(), least_room: AtomicU64::new(u64::MAX) }
+        MemberRoom {
+            reports: RwLock::default(),
+            least_room: AtomicU64::new(u64::MAX),
+            admitted_bytes: AtomicU64::new(0),
+        }
     }
 }
 
@@ -59,6 +66,10 @@ impl MemberRoom {
     /// Adds a report, if there is one, and forgets those that are too old.
     pub(super) fn update(&self, new: Option<(NodeId, MemoryReport)>) {
         let mut reports = self.reports.write();
+        let admitted = self.admitted_bytes.swap(0, Ordering::Relaxed);
+        for (_, report) in reports.values_mut() {
+            report.disk = report.disk.map(|disk| after_writes(disk, admitted));
+        }
         reports.extend(new.map(|(node, report)| (node, (clock::now(), report))));
         reports.retain(|_, (at, _)| {
             at.elapsed() < REPORT_AGE_MAX || planted::has(Mistake::FullMemberRemembered)
@@ -79,6 +90,11 @@ impl MemberRoom {
     fn stays_any_exhausted(&self) -> bool {
         self.reports.read().values().any(|(_, report)| report.disk.is_some_and(|disk| disk.stays_exhausted))
     }
+}
+
+/// What a report would say after so many bytes of writes.
+fn after_writes(disk: DiskReport, bytes: u64) -> DiskReport {
+    DiskReport { room_bytes: disk.room_bytes.saturating_sub(DISK_COPIES * bytes), ..disk }
 }
 
 /// How many bytes of writes fit into this much memory and disk space.
@@ -102,9 +118,17 @@ impl Store {
     /// # Errors
     /// OVERLOADED, with the node that is full.
     pub fn check_room(&self, group: &Group, ops: &[u8], in_flight: u64) -> Result<(), Failure> {
+        self.check_members(group, ops, in_flight)?;
+        self.0.member_room.admitted_bytes.fetch_add(ops.len() as u64, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn check_members(&self, group: &Group, ops: &[u8], in_flight: u64) -> Result<(), Failure> {
         let (members, own) =
             (&self.0.member_room, room_in_flight(self.memory().room(), self.0.engine.disk_room()));
-        if own.min(members.least_room.load(Ordering::Relaxed)) > in_flight || !group.is_leader() {
+        let admitted = members.admitted_bytes.load(Ordering::Relaxed);
+        let of_others = members.least_room.load(Ordering::Relaxed).saturating_sub(admitted);
+        if own.min(of_others) > in_flight || !group.is_leader() {
             return Ok(());
         }
         let demand = group.demand_of(ops)?;
@@ -116,7 +140,10 @@ impl Store {
             if demand == Demand::Growth && report.oversized_groups.contains(&group.id().0) {
                 return Err(oversized(node, group.id()));
             }
-            report.disk.map_or(Ok(()), |disk| judge_disk((node, disk), demand, DISK_COPIES * in_flight))
+            // The engine of this node has counted the writes itself.
+            let unreported = if node == self.node_id() { 0 } else { admitted };
+            let disk = report.disk.map(|disk| after_writes(disk, unreported));
+            disk.map_or(Ok(()), |disk| judge_disk((node, disk), demand, DISK_COPIES * in_flight))
         };
         judge((self.node_id(), &self.report()))?;
         let nodes = group.member_nodes();
@@ -286,7 +313,7 @@ fn is_short(report: &MemoryReport) -> bool {
 }
 
 /// Regularly, and when the memory changes, fits the caches to the room and reports it, until the store is dropped.
-pub(super) async fn report(store: Weak<Inner>) {
+pub(super) async fn report(store: Weak<Inner>, task: Task) {
     let Some(memory) = store.upgrade().map(|inner| inner.options.memory.clone()) else { return };
     let (mut sent, mut sent_at) = (MemoryReport::default(), clock::now());
     let mut unexhausted_at = clock::now();
@@ -296,6 +323,7 @@ pub(super) async fn report(store: Weak<Inner>) {
         let (room, options) = (memory.room(), &store.0.options.group);
         options.log_budget.fit(room / CACHE_PART);
         options.watch.node.fit(room / CACHE_PART);
+        task.succeeded();
         let has_changed = room.abs_diff(sent.room_bytes) > sent.room_bytes / REPORTED_CHANGE_PART
             || memory.has_reserve() != sent.has_reserve;
         if !has_changed && sent_at.elapsed() < REPORT_INTERVAL {
@@ -343,6 +371,22 @@ mod tests {
         assert_eq!((least_room(Duration::ZERO), least_room(REPORT_AGE_MAX)), (0, 7));
         let _planted = Mistake::FullMemberRemembered.plant();
         assert_eq!(least_room(REPORT_AGE_MAX), 0);
+    }
+
+    #[test]
+    fn admitted_writes_count_against_the_disk_of_a_member_until_its_next_report() {
+        let members = MemberRoom::default();
+        let disk = Some(DiskReport { room_bytes: 100 * DISK_COPIES, ..DiskReport::default() });
+        let report = MemoryReport { room_bytes: 1 << 40, disk, ..MemoryReport::default() };
+        let after_update = |reporter: u64, admitted| {
+            members.admitted_bytes.store(admitted, Ordering::Relaxed);
+            members.update(Some((NodeId(reporter), report.clone())));
+            members.least_room.load(Ordering::Relaxed)
+        };
+        assert_eq!(
+            [(2, 0), (3, 30), (3, 30), (2, 10)].map(|(node, bytes)| after_update(node, bytes)),
+            [100, 70, 40, 90]
+        );
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Deletes the state of replicas that were destroyed shortly before a crash. Their tombstones are durable at once, but
 //! the deletion of their state is not. An interrupted restore leaves the same behind.
 
-use crate::group::lifecycle::delete_state_op;
 use crate::store::{Inner, Store, records};
 use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::ids::GroupId;
@@ -26,8 +25,7 @@ impl Store {
                 && records::descriptor(&self.0.engine, group)?.is_none()
                 && self.has_state(group)?
             {
-                self.0.engine.write_state(vec![delete_state_op(group)]).await?;
-                self.0.engine.reclaim(group);
+                self.0.engine.destroy_state(group).await?;
             }
         }
         Ok(())

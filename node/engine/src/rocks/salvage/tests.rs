@@ -141,8 +141,13 @@ fn a_compaction_that_finds_damage_among_deleted_records_fails_only_once() {
             engine.rocks().compact(family, &(vec![0], vec![1]));
             write()
         };
-        let error = delete_and_compact(&engine).unwrap_err().to_string();
-        assert!(advice(&error).contains("Restart the node on the same directory"), "{error}");
+        let written = delete_and_compact(&engine);
+        assert!(engine.damage(family).is_some() && engine.background_error().is_some());
+        // Only the database of the log refuses writes then.
+        assert_eq!(written.is_err(), family == Family::Log);
+        if let Some(error) = written.err().map(|error| error.to_string()) {
+            assert!(advice(&error).contains("Restart the node on the same directory"), "{error}");
+        }
         drop(engine);
         let engine = open(directory.path()).unwrap();
         delete_and_compact(&engine).unwrap();

@@ -152,7 +152,12 @@ impl SnapshotReceiver {
     }
 
     fn check_disk_has_room(&self, bytes: usize) -> Result<(), Failure> {
-        if self.engine.has_room_for_snapshot(bytes, self.group.bytes_replaced_by(&self.header)) {
+        let replaced_bytes = self.group.bytes_replaced_by(&self.header);
+        // The sender's checkpoint may predate a removal, and be larger than it has said.
+        let total_bytes = self.header.state_bytes.max(self.received_bytes);
+        if self.engine.has_room_for_small_snapshot(total_bytes, bytes, replaced_bytes)
+            || self.engine.has_room_for_snapshot(bytes, replaced_bytes)
+        {
             return Ok(());
         }
         let index = self.header.last_log_id.map_or(0, |id| id.index);

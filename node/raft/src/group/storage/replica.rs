@@ -509,6 +509,7 @@ impl Replica {
             self.written_index.store(index, Ordering::Relaxed);
             if is_sound {
                 outcome.results.reserve(commands.count as usize);
+                state.machine.set_term(term_of(Some(entry.log_id)));
                 apply_commands(self.id, &mut state.machine, index, commands, &mut outcome);
             }
             self.may_displace_owners.store(state.machine.may_displace_owners(), Ordering::Relaxed);

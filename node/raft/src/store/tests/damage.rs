@@ -4,12 +4,13 @@ use super::harness::{Cluster, Options};
 use crate::group::Group;
 use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::first_index::beginning_at;
+use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::FORMAT_VERSION;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::message::Body;
-use dtkv_node_base::peer_v1::{CopyRequest, Lane, Message};
+use dtkv_node_base::peer_v1::{CopyRequest, CreateChild, Lane, Message};
 use dtkv_node_engine::DiskSize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -100,6 +101,48 @@ async fn a_single_node_saves_all_groups_of_a_damaged_block_from_memory() {
         cluster.put(cluster.leader(group).await, group, "later", "value").await.unwrap();
         cluster.wait_equal(group, &[1]).await;
     }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_destroy_whose_compaction_meets_the_damaged_block_of_a_neighbour_loses_nothing() {
+    let mut cluster = filled(&[1], &[1, 2]).await;
+    for key in 0..3 {
+        cluster.put(1, 2, &format!("large{key}"), &"x".repeat(500_000)).await.unwrap();
+    }
+    store_applied(&cluster, 1).await;
+    cluster.flip_bit(1, "state", "<g1:12>");
+    let request = v1::DestroyGroupRequest { cluster_id: "c".into(), group_id: 2, ..Default::default() };
+    assert!(cluster.store(1).destroy_group(request).await.unwrap().destroyed);
+    let why = cluster.store(1).broken_replica(Duration::ZERO).await;
+    assert!(why.contains("a table is damaged"), "{why}");
+    assert!(cluster.store(1).0.engine.background_error().is_some(), "a compaction has found it");
+    cluster.restart(1).await;
+    assert_has_all_keys(&cluster, 1, 1).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_shard_without_its_definition_says_that_it_is_damaged() {
+    let free = Arc::new(AtomicU64::new(1 << 30));
+    let seen = free.clone();
+    let probe = move |_: &_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: 1 << 30 });
+    let options = Options::no_checkpoints().and_no_settling().with_disk(1, Arc::new(probe));
+    let cluster = filled_with(&[1], &[1], options).await;
+    // The closed child of a split lacks it, as does a shard that could not load its state.
+    let id = v1::Keyspace { number: 1, ..Default::default() }.group_id(1);
+    let child = CreateChild { layout_hash: format!("{LAYOUT_PREFIX}split/7/1/0"), nodes: vec![1] };
+    cluster.store(1).create_child(GroupId(id), child).await.unwrap();
+    let shard = replica(&cluster, cluster.leader(id).await, id);
+    store_applied(&cluster, 1).await;
+    assert!(shard.check_stamp(0, false).unwrap_err().message.contains("not the requested shard yet"));
+    // This block also has the shard's records. A full disk holds the repair up.
+    cluster.flip_bit(1, "state", "<g1:19>");
+    free.store(8 << 20, Ordering::Relaxed);
+    shard.read_back().await;
+    let refusal = shard.check_stamp(0, false).unwrap_err();
+    assert!(refusal.message.contains("is damaged"), "{refusal}");
+    drop(shard);
     cluster.stop().await;
 }
 

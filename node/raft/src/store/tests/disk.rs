@@ -6,10 +6,11 @@ use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};
+use dtkv_node_base::disk_format::{Family, state_key};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::{self as pb, message::Body};
-use dtkv_node_engine::DiskSize;
+use dtkv_node_engine::{DiskSize, WriteOp};
 use dtkv_node_net::transport::{Inbound, NodeAddress, ReplySender, SnapshotSink};
 use futures::future::BoxFuture;
 use std::ops::Range;
@@ -217,5 +218,24 @@ async fn a_group_does_not_grow_while_its_snapshot_does_not_fit_on_a_member() {
         cluster.put(1, 1, "old", "v").await.unwrap();
     }
     eventually("growth", || async { admit(&cluster, Kind::Put, "new") }).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_snapshot_is_accepted_although_the_next_compaction_has_no_space() {
+    let (cluster, free) = with_small_disk(3).await;
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    let (replica, engine) = (cluster.store(3).group(GroupId(1)).unwrap(), cluster.store(3).0.engine.clone());
+    // The state of another group, which a compaction would copy.
+    let record = WriteOp::put(Family::State, state_key(GroupId(9), 1, b"key"), vec![1; 12 << 20]);
+    engine.settle(engine.write_state(vec![record]).await.unwrap()).await.unwrap();
+    free.store(EXHAUSTED_BYTES, Ordering::Relaxed);
+    let last_log_id = Some(pb::LogId { term: replica.term(), index: replica.applied_index() + 3 });
+    for (state_bytes, is_accepted) in [(1 << 20, true), (100 << 20, false)] {
+        (0..2).for_each(|_| engine.look_at_space());
+        let header = pb::SnapshotHeader { last_log_id, state_bytes, ..pb::SnapshotHeader::default() };
+        let mut snapshot = replica.receive_snapshot(engine.clone(), header).await.unwrap();
+        assert_eq!(snapshot.records(Default::default()).await.is_ok(), is_accepted);
+    }
     cluster.stop().await;
 }

@@ -1,0 +1,152 @@
+//! Detects failed flushes and compactions, and keeps compactions from filling the disk.
+//!
+//! By default, RocksDB refuses all writes after a compaction has met a damaged block, and further compactions after one has
+//! run out of space. The database of the state runs without these `paranoid_checks`, so that replicas can still save
+//! their states. RocksDB then reports such a failure only in its info log, which this module reads.
+//!
+//! The database of the log keeps the checks: without them, recovery would skip bad records of the write-ahead log, and a
+//! sync could succeed after a failed write.
+
+use super::Rocks;
+use super::damage::is_damage;
+use dtkv_node_base::clock;
+use dtkv_node_base::disk_format::Family;
+use parking_lot::Mutex;
+use rocksdb::{ErrorKind, InfoLogger, LogLevel, WaitForCompactOptions};
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+/// How long a failed compaction is reported. Retries follow sooner, so a lasting cause is reported without a gap.
+const REPORTED_FOR: Duration = Duration::from_secs(60);
+
+/// The failures of background jobs.
+#[derive(Default)]
+pub(super) struct Failures {
+    /// Of the first flush of the state that has failed.
+    flush: OnceLock<String>,
+    /// Of the first compaction of the state that has met a damaged block.
+    damage: OnceLock<String>,
+    /// Of the latest compaction of the state that has failed.
+    compaction: Mutex<Option<(Instant, String)>>,
+    /// The errors that RocksDB keeps for the log and for the state, until it recovers or is opened again.
+    lasting: Mutex<[Option<String>; 2]>,
+}
+
+impl Failures {
+    /// The info log for the database of the state. RocksDB may call it under its own mutex.
+    pub(super) fn logger(self: &Arc<Self>) -> InfoLogger {
+        let failures = self.clone();
+        InfoLogger::new_callback_logger(LogLevel::Info, move |level, line| {
+            tracing::debug!(target: "rocksdb", "{line}");
+            if level == LogLevel::Error {
+                failures.observe(line);
+            }
+        })
+    }
+
+    fn observe(&self, line: &str) {
+        if let Some(cause) = cause_in(line, "Waiting after background flush error: ") {
+            self.flush.get_or_init(|| cause.to_owned());
+        }
+        if let Some(cause) = cause_in(line, "Waiting after background compaction error: ") {
+            let now = clock::now();
+            if self.recent_compaction(now).is_none() {
+                tracing::error!(cause, "a compaction of the state has failed");
+            }
+            if cause.starts_with("Corruption") {
+                self.damage.get_or_init(|| cause.to_owned());
+            }
+            *self.compaction.lock() = Some((now, cause.to_owned()));
+        }
+    }
+
+    fn recent_compaction(&self, now: Instant) -> Option<String> {
+        let (at, cause) = self.compaction.lock().clone()?;
+        (now.saturating_duration_since(at) < REPORTED_FOR).then_some(cause)
+    }
+
+    /// When the latest compaction of the state has failed.
+    pub(super) fn compaction_failed_at(&self) -> Option<Instant> {
+        self.compaction.lock().as_ref().map(|(at, _)| *at)
+    }
+
+    /// Whether the database of this family had a lasting error at the last check.
+    pub(super) fn is_lasting(&self, family: Family) -> bool {
+        self.lasting.lock()[usize::from(family == Family::State)].is_some()
+    }
+
+    pub(super) fn flush(&self) -> Option<&str> {
+        self.flush.get().map(String::as_str)
+    }
+
+    /// See [`crate::Engine::background_error`].
+    pub(super) fn current(&self, now: Instant) -> Option<String> {
+        let failed = || Some(format!("a compaction has failed: {}", self.recent_compaction(now)?));
+        let [log, state] = self.lasting.lock().clone();
+        log.or(state).or_else(failed)
+    }
+}
+
+fn cause_in<'a>(line: &'a str, prefix: &str) -> Option<&'a str> {
+    let (_, rest) = line.split_once(prefix)?;
+    rest.split("Accumulated background error counts").next().map(|cause| cause.trim_end_matches([',', ' ']))
+}
+
+impl Rocks {
+    /// Acts on the failures of background jobs. To be called regularly.
+    ///
+    /// # Errors
+    /// When a flush of the state has failed.
+    pub(crate) fn check_background(&self) -> io::Result<()> {
+        if let Some(cause) = self.failures.damage.get() {
+            self.record_damage(Family::State, cause);
+        }
+        let lasting = [Family::Log, Family::State].map(|family| self.lasting_error(family));
+        let earlier = std::mem::replace(&mut *self.failures.lasting.lock(), lasting.clone());
+        for cause in lasting.iter().filter(|cause| !earlier.contains(cause)).flatten() {
+            tracing::error!(cause, "background work of RocksDB has stopped");
+        }
+        let Some(cause) = self.failures.flush() else { return Ok(()) };
+        // RocksDB does not retry the flush, so its callers would wait for ever.
+        self.state.cancel_all_background_work(false);
+        Err(io::Error::other(cause))
+    }
+
+    /// Only this call of RocksDB returns the error without a write.
+    fn lasting_error(&self, family: Family) -> Option<String> {
+        let mut at_once = WaitForCompactOptions::default();
+        at_once.set_timeout(1);
+        let error = self.database(family).wait_for_compact(&at_once).err()?;
+        if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::ShutdownInProgress) {
+            return None;
+        }
+        if is_damage(&error) {
+            self.record_damage(family, error.as_ref());
+        }
+        Some(format!("compactions have stopped, and a restart resumes them: {error}"))
+    }
+
+    /// Pauses the automatic compactions of each family whose next one may not fit, and resumes the others. A compaction that
+    /// takes the last byte would make a write to the log fail. Returns whether any are paused.
+    pub(crate) fn fit_compactions(&self, free_bytes: u64, log_bytes: u64) -> bool {
+        let mut is_any_paused = false;
+        for family in [Family::Log, Family::State1, Family::State] {
+            let lacks_space = free_bytes < self.automatic_compaction_bytes(family, log_bytes);
+            self.pause_compactions(family, lacks_space);
+            is_any_paused |= lacks_space;
+        }
+        is_any_paused
+    }
+
+    /// The compactions of a damaged database stay paused.
+    pub(super) fn pause_compactions(&self, family: Family, is_wanted: bool) {
+        let mut paused = self.paused.lock();
+        let is_paused = is_wanted || self.damage.of(family).get().is_some();
+        if std::mem::replace(&mut paused[family as usize], is_paused) != is_paused {
+            let option = ("disable_auto_compactions", if is_paused { "true" } else { "false" });
+            // The option takes effect even if RocksDB cannot write its OPTIONS file.
+            let _ = self.database(family).set_options_cf(self.family(family), &[option]);
+        }
+    }
+}
