@@ -2,10 +2,14 @@
 //! all groups; snapshots have connections of their own. The transport knows addresses, but not what a group
 //! is.
 
+mod admission;
 pub mod book;
 mod call;
+mod clock_offset;
+mod cluster_time;
 mod dial;
 mod disks;
+mod fence;
 mod forward;
 mod hello;
 mod links;
@@ -13,6 +17,7 @@ mod liveness;
 mod metrics;
 mod options;
 mod peer_stream;
+mod probe;
 mod queue;
 mod server;
 mod snapshot_stream;
@@ -23,6 +28,7 @@ mod wire;
 
 pub use book::{AddressBook, NodeAddress};
 pub use call::Session;
+pub use cluster_time::ClusterTime;
 pub use disks::{Disks, begin_run};
 pub use dtkv_contract::records::unpack as unpack_records;
 pub use forward::{ForwardHandler, Forwarder, PROBE};
@@ -63,6 +69,10 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 use wire::Wire;
+
+/// How long a starting node waits for a peer that is still probing its previous process.
+const UNDECIDED_GREETING_MAX: Duration = Duration::from_secs(10);
+const GREETING_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Receives everything that peers send. No method may block.
 pub trait Inbound: Send + Sync + 'static {
@@ -107,6 +117,12 @@ pub(crate) struct Shared {
     options: TransportOptions,
     book: AddressBook,
     disks: Arc<Disks>,
+    cluster_time: Arc<ClusterTime>,
+    admissions: Mutex<admission::Admissions>,
+    /// The peers that refuse this process as a duplicate, each with its message.
+    fenced_by: Mutex<BTreeMap<NodeId, String>>,
+    /// Whether there are any, so that a write takes no lock to find out.
+    has_refusals: AtomicBool,
     metrics: TransportMetrics,
     inbound: RwLock<Option<Arc<dyn Inbound>>>,
     forward_handler: RwLock<Option<ForwardHandler>>,
@@ -142,6 +158,8 @@ struct Peer {
     refused_snapshots: snapshot_stream::Refused,
     tunnels: tunnel::Tunnels,
     contact: Mutex<Contact>,
+    /// The last reading of its wall clock.
+    clock: Mutex<Option<cluster_time::PeerClock>>,
     /// Whether it said in its last hello that it answers roll calls. True until it has said hello.
     answers_roll_calls: AtomicBool,
     /// Whether its release knows receipts for snapshots.
@@ -174,6 +192,10 @@ impl Transport {
             options,
             book,
             disks: Arc::default(),
+            cluster_time: Arc::default(),
+            admissions: Mutex::default(),
+            fenced_by: Mutex::default(),
+            has_refusals: AtomicBool::new(false),
             metrics,
             inbound: RwLock::new(None),
             forward_handler: RwLock::new(None),
@@ -183,7 +205,9 @@ impl Transport {
             tunnel_port: Mutex::default(),
             log_limit: LogLimit::default(),
         });
-        shared.spawn(liveness::run(shared.clone()));
+        let owner = shared.clone();
+        let liveness = shared.options.supervisor.run("liveness", move |task| liveness::run(owner, task));
+        shared.tasks.lock().spawn(liveness);
         Transport(shared)
     }
 
@@ -236,6 +260,11 @@ impl Transport {
         &self.0.disks
     }
 
+    /// The time on which the wall clocks of most nodes agree.
+    pub fn cluster_time(&self) -> &Arc<ClusterTime> {
+        &self.0.cluster_time
+    }
+
     /// Limits and intervals.
     pub fn options(&self) -> &TransportOptions {
         &self.0.options
@@ -283,6 +312,18 @@ impl Transport {
     /// When it does not answer in time.
     pub async fn probe(&self, peer: NodeId, timeout: Duration) -> Result<(), Failure> {
         self.call_within(timeout, peer, pb::Lane::Control, peer_stream::ping()).await.map(drop)
+    }
+
+    /// Exchanges hellos with a peer, if it answers within `timeout`. A peer that has yet to accept this process gets
+    /// longer, because its hello may show that this disk is an older copy.
+    pub async fn greet(&self, peer: NodeId, timeout: Duration) {
+        let began = clock::now();
+        while let Err(failure) = self.probe(peer, timeout).await
+            && failure.message.contains(admission::UNDECIDED_TEXT)
+            && began.elapsed() < UNDECIDED_GREETING_MAX
+        {
+            tokio::time::sleep(GREETING_RETRY_DELAY).await;
+        }
     }
 
     /// Whether this node is receiving a snapshot.
@@ -415,11 +456,11 @@ impl Shared {
         self.peers.read().get(&node).cloned()
     }
 
-    /// Runs a task that ends by itself when the transport stops.
+    /// Runs a task that ends by itself when the transport stops. If it panics, the node stops.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(task);
+        tasks.spawn(self.options.supervisor.guard("transport", task));
     }
 
     fn link(self: &Arc<Self>, to: NodeId, lane: pb::Lane) -> Result<Arc<Link>, Failure> {
@@ -457,6 +498,7 @@ impl Shared {
             refused_snapshots: snapshot_stream::Refused::default(),
             tunnels: tunnel::Tunnels::default(),
             contact: Mutex::default(),
+            clock: Mutex::default(),
             answers_roll_calls: AtomicBool::new(true),
             sends_snapshot_receipts: AtomicBool::new(false),
             data_format: AtomicU32::new(0),
@@ -490,14 +532,27 @@ impl Shared {
         hello::knows_format(self.own_format.load(Ordering::Relaxed), theirs)
     }
 
+    /// The hello with which a snapshot, a tunnel or a probe begins.
+    fn introduction(&self, identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hello {
+        let run = self.disks.stamp().map_or(0, |stamp| stamp.run);
+        pb::Hello { run, is_fenced: self.check_fence().is_err(), ..hello::hello(identity, to, lane) }
+    }
+
     /// The hello with which a stream of batches begins.
     fn hello(&self, identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hello {
         let access = Some(self.options.entrance.peers.report());
-        pb::Hello { your_disk: self.disks.remembered(to), access, ..hello::hello(identity, to, lane) }
+        pb::Hello { your_disk: self.disks.remembered(to), access, ..self.introduction(identity, to, lane) }
     }
 
-    /// Checks a hello and stores what is new in it.
-    fn meet(&self, theirs: &pb::Hello) -> Result<(), Refusal> {
+    /// Checks whether a stream that began with this hello may stay open.
+    fn check_stream(&self, theirs: &pb::Hello) -> Result<(), Refusal> {
+        self.knows_format(theirs)?;
+        self.check_fence()?;
+        self.check_accepted(theirs)
+    }
+
+    /// Checks a hello and stores what is new in it. `is_dialled`: it answers a hello of this node.
+    async fn meet(self: &Arc<Self>, theirs: &pb::Hello, is_dialled: bool) -> Result<(), Refusal> {
         self.knows_format(theirs)?;
         let (node, identity) = (NodeId(theirs.node_id), self.identity());
         // The book has no tombstones from before this node joined. For a known node, only its own count.
@@ -507,6 +562,9 @@ impl Shared {
         {
             return Err(Refusal { reason: "tombstone", message: hello::removal(node) });
         }
+        hello::check(&identity, &self.book, theirs)?;
+        self.check_fence()?;
+        self.accept_process(theirs, is_dialled).await?;
         let learned = hello::judge(&identity, &self.book, theirs)?;
         if let Some(remembered) = &theirs.your_disk {
             self.disks.check(node, remembered);

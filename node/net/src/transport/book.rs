@@ -92,6 +92,11 @@ impl AddressBook {
         Ok(changed)
     }
 
+    /// The entry as [`AddressBook::put`] would store it.
+    pub(super) fn merged(&self, entry: NodeAddress) -> Result<NodeAddress, Failure> {
+        merge(&self.get(entry.node).unwrap_or_default(), entry)
+    }
+
     /// Marks the node as permanently removed and closes its streams. Returns the entry if it changed.
     pub fn tombstone(&self, node: NodeId) -> Option<NodeAddress> {
         let changed = {

@@ -17,6 +17,9 @@ use tonic::transport::{Channel, Endpoint, Error, Uri};
 /// Pings only give a quiet connection some bytes. Their answers may wait behind data, so `Wire` judges it instead.
 const PING_TIMEOUT: Duration = Duration::from_secs(86_400);
 
+/// How long an attempt to connect waits for DNS, besides its own timeout. A later answer serves the next attempt.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A new connection to a peer.
 pub(super) struct Dialled {
     pub client: PeerClient<Channel>,
@@ -49,6 +52,11 @@ impl Obstacle {
     }
 }
 
+/// Waits until the name in an address is resolved, so that slow DNS does not use up the timeout for connecting.
+pub(super) async fn resolve(address: &str) -> Result<(), Obstacle> {
+    network::resolve_ahead(address, LOOKUP_TIMEOUT).await.map_err(|error| Obstacle::of(&error))
+}
+
 /// Opens a new connection to a peer.
 pub(super) async fn dial(
     options: &TransportOptions,
@@ -57,6 +65,7 @@ pub(super) async fn dial(
     patience: Duration,
 ) -> Result<Dialled, Obstacle> {
     let endpoint = endpoint(options, address)?.connect_timeout(patience);
+    resolve(address).await?;
     match dial_tls(options, peer, &endpoint).await? {
         Some(dialled) => Ok(Dialled { is_tls: true, ..dialled }),
         None => connect(options, &endpoint, network::open).await.map_err(|e| Obstacle::of(&e)),

@@ -2,9 +2,10 @@
 
 use super::book::{AddressBook, NodeAddress};
 use dtkv_node_base::disk_format::{
-    FORMAT_ANNOTATIONS, FORMAT_EMPTY_VALUES, FORMAT_KEYSPACES, FORMAT_PINNED_SESSIONS, FORMAT_RULES_IN_ENTRY,
-    FORMAT_SEPARATE_OWNER, FORMAT_VERSION,
+    FORMAT_ANNOTATIONS, FORMAT_EMPTY_VALUES, FORMAT_JOURNAL, FORMAT_KEYSPACES, FORMAT_PINNED_SESSIONS,
+    FORMAT_RULES_IN_ENTRY, FORMAT_SEPARATE_OWNER, FORMAT_VERSION,
 };
+use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 
@@ -59,9 +60,18 @@ pub(super) fn hello(identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hell
         answers_forwarded: true,
         takes_snapshot_receipts: true,
         opens_tunnels: true,
+        run: 0,
+        is_probe: false,
+        is_fenced: false,
         your_disk: None,
         access: None,
     }
+}
+
+/// The hello in the first batch of a stream. Earlier releases name their run only in its stamp.
+pub(super) fn in_batch(batch: pb::Batch) -> Option<pb::Hello> {
+    let hello = batch.hello?;
+    Some(pb::Hello { run: batch.disk.map_or(hello.run, |stamp| stamp.run), ..hello })
 }
 
 /// The release of the peer if it differs from this one, as during a rolling upgrade.
@@ -79,6 +89,16 @@ pub(super) fn judge(
     book: &AddressBook,
     hello: &pb::Hello,
 ) -> Result<Option<NodeAddress>, Refusal> {
+    let entry = check(identity, book, hello)?;
+    book.put(entry).map_err(other_incarnation)
+}
+
+/// Checks a hello, and changes nothing. Returns what it says about its sender.
+pub(super) fn check(
+    identity: &Identity,
+    book: &AddressBook,
+    hello: &pb::Hello,
+) -> Result<NodeAddress, Refusal> {
     same_protocol(hello)?;
     same_cluster(identity, hello)?;
     meant_for_us(identity, hello)?;
@@ -93,7 +113,11 @@ pub(super) fn judge(
         incarnation: hello.incarnation.clone(),
         tombstone: false,
     };
-    book.put(entry).map_err(|failure| Refusal::new("incarnation", failure.message))
+    book.merged(entry).map_err(other_incarnation)
+}
+
+fn other_incarnation(failure: Failure) -> Refusal {
+    Refusal::new("incarnation", failure.message)
 }
 
 /// The refusal of a node with a tombstone. That node recognizes it, so the text never changes.
@@ -114,7 +138,8 @@ pub(super) fn knows_format(own: u32, hello: &pb::Hello) -> Result<(), Refusal> {
         FORMAT_ANNOTATIONS => "0.21.0",
         FORMAT_KEYSPACES => "0.22.0",
         FORMAT_EMPTY_VALUES => "0.23.0",
-        _ => "0.25.0",
+        FORMAT_JOURNAL => "0.25.0",
+        _ => "0.26.0",
     };
     let text = format!(
         "n{} does not know data format {own} of this cluster; run {release} or later on it",
@@ -223,13 +248,14 @@ mod tests {
             (7, "0.22.0"),
             (8, "0.23.0"),
             (9, "0.25.0"),
+            (10, "0.26.0"),
         ] {
             let old = knowing(format - 1);
             assert_eq!((knows_format(format - 1, &old), knows_format(format, &new)), (Ok(()), Ok(())));
             let refusal = knows_format(format, &old).unwrap_err().message;
             assert!(refusal.contains(&format!("format {format} of this cluster; run {release} or later")));
         }
-        assert_eq!(FORMAT_VERSION, 9, "name the first release of the new format in the refusal");
+        assert_eq!(FORMAT_VERSION, 10, "name the first release of the new format in the refusal");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use super::peer_stream::Link;
 use super::{Peer, Transport};
 use dtkv_contract::v1;
+use dtkv_host::network;
 use dtkv_node_base::planted::{self, Mistake};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +13,14 @@ impl Transport {
     /// The links to all peers that this node has had to do with, except tombstoned ones.
     pub fn links(&self) -> Vec<v1::PeerLink> {
         let peers = self.0.peers().into_iter().filter(|peer| !self.0.book.is_tombstone(peer.node));
-        peers.map(|peer| peer.report(self.0.options.ping_interval)).collect()
+        let report =
+            |peer: Arc<Peer>| peer.report(self.0.book.peer_address(peer.node), self.0.options.ping_interval);
+        peers.map(report).collect()
     }
 }
 
 impl Peer {
-    fn report(&self, ping_interval: Duration) -> v1::PeerLink {
+    fn report(&self, address: Option<String>, ping_interval: Duration) -> v1::PeerLink {
         let lanes = || [&self.control, &self.append].into_iter().chain(self.forward.failed_link());
         let silence_of = |link: &Arc<Link>| link.undialled().map_or_else(|| link.silence(), |(time, _)| time);
         let silence = match planted::has(Mistake::LinkJudgedByContact) {
@@ -34,6 +37,8 @@ impl Peer {
                 .find_map(|link| link.failure().or_else(|| Some(link.undialled()?.1)))
                 .unwrap_or_default(),
             last_contact_ms: self.last_contact().map_or(u64::MAX, millis),
+            lookup_problem: address.as_deref().and_then(network::lookup_problem).unwrap_or_default(),
+            clock_offset_ms: self.clock_offset_ms(ping_interval),
         }
     }
 }

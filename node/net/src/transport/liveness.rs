@@ -2,17 +2,21 @@
 //!
 //! A silent peer gets no forwarded calls. Whether its groups need new leaders is for the roll calls to decide.
 
-use super::{Peer, Shared};
+use super::{Peer, Shared, clock_offset};
+use dtkv_host::network;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::supervisor::Task;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
 
 const PINGS_PER_ACCESS_REPORT: u64 = 4;
+const PINGS_PER_CLOCK_MEASUREMENT: u64 = 4;
+const PINGS_PER_LOOKUP: u64 = 100;
 
 /// Whether anything arrives from a peer, on any connection.
 #[derive(Debug, Default)]
@@ -58,7 +62,7 @@ impl Peer {
 }
 
 /// Looks at every peer until the transport stops.
-pub(super) async fn run(shared: Arc<Shared>) {
+pub(super) async fn run(shared: Arc<Shared>, task: Task) {
     let mut ticks = tokio::time::interval(shared.options.ping_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for tick in 0_u64.. {
@@ -70,6 +74,21 @@ pub(super) async fn run(shared: Arc<Shared>) {
         if tick.is_multiple_of(PINGS_PER_ACCESS_REPORT) {
             report_access(&shared);
         }
+        if tick.is_multiple_of(PINGS_PER_CLOCK_MEASUREMENT) {
+            shared.peers().into_iter().for_each(|peer| clock_offset::measure(&shared, peer));
+        }
+        clock_offset::update_cluster_time(&shared);
+        refresh_lookups(&shared, tick.is_multiple_of(PINGS_PER_LOOKUP));
+        task.succeeded();
+    }
+}
+
+/// Open streams need no DNS, so without these lookups a problem would show only at the next restart, and the report of
+/// one would outlast it.
+fn refresh_lookups(shared: &Shared, are_all_due: bool) {
+    let addresses = shared.peers().into_iter().filter_map(|peer| shared.book.peer_address(peer.node));
+    for address in addresses.filter(|address| are_all_due || network::lookup_problem(address).is_some()) {
+        network::refresh_lookup(&address);
     }
 }
 

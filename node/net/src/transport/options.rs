@@ -3,6 +3,7 @@
 use super::queue::QueueLimits;
 use crate::accept::{AcceptLimits, Entrance};
 use dtkv_node_base::config::Config;
+use dtkv_node_base::supervisor::Supervisor;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,11 @@ pub struct TransportOptions {
     pub call_timeout: Duration,
     /// Longest pause between two attempts to connect.
     pub reconnect_delay_max: Duration,
+    /// How long a peer must be absent before a new process at another address replaces it. Nodes that are started
+    /// together with their clones get this head start.
+    pub move_delay: Duration,
+    /// How long a peer must be absent before its duplicate replaces it. A reboot takes less.
+    pub takeover_delay: Duration,
     /// A gRPC message is sent when it has this size ...
     pub batch_bytes_max: usize,
     /// ... or contains this many messages.
@@ -53,6 +59,8 @@ pub struct TransportOptions {
     pub accept: AcceptLimits,
     /// The certificate, and the handshake of the peer port.
     pub entrance: Arc<Entrance>,
+    /// Stops the node if a task of the transport dies.
+    pub supervisor: Supervisor,
 }
 
 impl Default for TransportOptions {
@@ -71,6 +79,8 @@ impl TransportOptions {
             connect_timeout: Duration::from_millis(peers.connect_timeout_ms),
             call_timeout: Duration::from_secs(30),
             reconnect_delay_max: Duration::from_secs(1),
+            move_delay: Duration::from_secs(3),
+            takeover_delay: Duration::from_secs(600),
             batch_bytes_max: 1 << 20,
             batch_messages_max: 1024,
             queue_bytes_max: peers.queue_bytes_max.0,
@@ -87,6 +97,7 @@ impl TransportOptions {
             frame_bytes_max: 1 << 20,
             keep_alive_interval: Duration::from_secs(5),
             entrance,
+            supervisor: Supervisor::default(),
             accept: AcceptLimits {
                 connections_max: peers.connections_max,
                 late_max: 0,

@@ -2,14 +2,14 @@
 
 pub(super) mod renewal;
 
-use super::Shared;
 use super::call::{Pending, SessionLimits, push_failure, unreachable};
-use super::dial::{Dialled, Obstacle, describe, dial};
-use super::hello::{Identity, Refusal, other_release};
+use super::dial::{Dialled, Obstacle, describe, dial, resolve};
+use super::hello::{Identity, Refusal, in_batch, other_release};
 use super::metrics::{LaneMetrics, lane_name};
 use super::queue::{AppendBudget, BatchStream, Outbound, QueueLimits};
 use super::tunnel::Doorbell;
 use super::wire::Meter;
+use super::{Shared, clock_offset};
 use crate::tls::Loaded;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -294,6 +294,9 @@ impl Link {
             None => return Duration::ZERO,
         };
         let cut = self.connected(shared, &stream);
+        if let Some(peer) = shared.peer(self.peer).filter(|_| self.lane == pb::Lane::Control) {
+            clock_offset::measure(shared, peer);
+        }
         let since = clock::now();
         let why = loop {
             tokio::select! {
@@ -319,7 +322,7 @@ impl Link {
     }
 
     /// Dials the peer, or else asks it for a tunnel. Each failure takes the link down.
-    async fn connect_somehow(&self, shared: &Shared, basis: &Basis) -> Option<Opened> {
+    async fn connect_somehow(&self, shared: &Arc<Shared>, basis: &Basis) -> Option<Opened> {
         // Read first: a peer that has only just come back can be dialled at the next attempt.
         let doorbell = shared.doorbell(self.peer);
         let outbound = || self.state.lock().outbound.clone();
@@ -347,7 +350,7 @@ impl Link {
     /// With a doorbell, it asks for a tunnel instead of dialling.
     async fn connect(
         &self,
-        shared: &Shared,
+        shared: &Arc<Shared>,
         basis: &Basis,
         outbound: Arc<Outbound>,
         doorbell: Option<&Doorbell>,
@@ -365,6 +368,10 @@ impl Link {
         }
         if self.lane == pb::Lane::Forward && shared.predates_forwarding(self.peer) {
             return Err("it was downgraded to a release without forwarding".to_owned().into());
+        }
+        shared.check_may_dial(self.peer).map_err(|Refusal { message, .. }| message)?;
+        if doorbell.is_none() {
+            resolve(address).await?;
         }
         // A tunnel takes two connections, one after the other.
         let patience = self.patience(shared) * if doorbell.is_some() { 2 } else { 1 };
@@ -396,7 +403,7 @@ impl Link {
 
     async fn open(
         &self,
-        shared: &Shared,
+        shared: &Arc<Shared>,
         identity: &Identity,
         address: &str,
         outbound: Arc<Outbound>,
@@ -409,10 +416,11 @@ impl Link {
         };
         outbound.greet(shared.hello(identity, self.peer, self.lane));
         let batches = BatchStream(outbound.clone(), shared.disks.clone());
-        let answer = client.exchange(batches).await.map_err(|s| describe(&s))?;
-        let mut stream = answer.into_inner();
+        let answer = client.exchange(batches).await;
+        shared.update_fence(self.peer, answer.as_ref().err());
+        let mut stream = answer.map_err(|s| describe(&s))?.into_inner();
         let first = stream.message().await.map_err(|s| describe(&s))?;
-        let Some(pb::Batch { hello: Some(theirs), .. }) = first else {
+        let Some(theirs) = first.and_then(in_batch) else {
             return Err("it did not send a hello".to_owned().into());
         };
         if theirs.node_id != self.peer.0 {
@@ -420,7 +428,7 @@ impl Link {
                 format!("n{} answers at this address; correct the address of {}", theirs.node_id, self.peer);
             return Err(text.into());
         }
-        shared.meet(&theirs).map_err(|Refusal { message, .. }| message)?;
+        shared.meet(&theirs, true).await.map_err(|Refusal { message, .. }| message)?;
         if let Some(release) = other_release(&theirs) {
             tracing::info!(peer = %self.peer, release, "the peer runs another release");
         }
@@ -458,8 +466,8 @@ impl Link {
         cut: &CancellationToken,
     ) -> String {
         let mut changes = shared.book.changes();
-        // The format may have changed since the hello.
-        if shared.knows_format(theirs).is_err() {
+        // Something may have changed since the hello.
+        if shared.check_stream(theirs).is_err() {
             changes.mark_changed();
         }
         loop {
@@ -480,7 +488,7 @@ impl Link {
                 () = shared.stop.cancelled() => return "this node is stopping".into(),
                 _ = changes.changed() => if self.basis(shared) != *basis {
                     return "its address or this node's identity changed".into();
-                } else if let Err(refusal) = shared.knows_format(theirs) {
+                } else if let Err(refusal) = shared.check_stream(theirs) {
                     return refusal.message;
                 },
             }

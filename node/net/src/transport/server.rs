@@ -1,12 +1,15 @@
 //! The answering side of the transport, which serves the peer port.
 
-use super::hello::{Refusal, judge};
+use super::admission::{DUPLICATE, UNDECIDED};
+use super::clock_offset::CLOCK_NONCE;
+use super::hello::{self, Refusal, judge};
 use super::queue::{BatchStream, Outbound, PushError, Replies};
 use super::tunnel::Doorbell;
 use super::wire::Meter;
 use super::{Shared, snapshot_stream};
 use crate::accept::Origin;
 use crate::tls::PortKind;
+use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
@@ -118,8 +121,11 @@ impl Peer for PeerService {
 
     async fn exchange(&self, request: Request<Streaming<pb::Batch>>) -> Result<Response<Replies>, Status> {
         let (caller, mut stream) = (caller(&request)?, request.into_inner());
-        let theirs = self.first_hello(&mut stream, |batch| batch.hello).await?;
-        let connection = self.admit(&caller, &theirs)?;
+        let theirs = self.first_hello(&mut stream, hello::in_batch).await?;
+        if theirs.is_probe {
+            return self.answer_probe(&caller, &theirs).map(Response::new);
+        }
+        let connection = self.admit(&caller, &theirs).await?;
         let replies = Replies(BatchStream(connection.outbound.clone(), self.0.disks.clone()));
         self.0.spawn(read(self.0.clone(), connection, theirs, stream, caller.meter));
         Ok(Response::new(replies))
@@ -131,7 +137,7 @@ impl Peer for PeerService {
     ) -> Result<Response<Self::TunnelStream>, Status> {
         let (caller, mut stream) = (caller(&request)?, request.into_inner());
         let theirs = self.first_hello(&mut stream, |chunk| chunk.hello).await?;
-        self.0.admit(&caller, &theirs)?;
+        self.0.admit(&caller, &theirs).await?;
         let leaving = self.0.accept_tunnel(NodeId(theirs.node_id), stream)?;
         Ok(Response::new(leaving.map(Ok).boxed()))
     }
@@ -165,10 +171,21 @@ impl PeerService {
         first.and_then(hello_of).ok_or_else(|| Status::invalid_argument(RULE))
     }
 
+    /// Introduces this process, even if it is fenced, and takes nothing from the hello.
+    fn answer_probe(&self, caller: &Caller, theirs: &pb::Hello) -> Result<Replies, Status> {
+        let (shared, identity, lane) = (&self.0, self.0.identity(), pb::Lane::Append);
+        let checked = shared.check_certificate(caller, theirs);
+        let checked = checked.and_then(|()| hello::check(&identity, &shared.book, theirs));
+        checked.map_err(|refusal| shared.refuse(theirs, refusal))?;
+        let outbound = Outbound::new(shared.options.queue_limits(), shared.metrics.lane(lane).clone());
+        outbound.greet(shared.introduction(&identity, NodeId(theirs.node_id), lane));
+        Ok(Replies(BatchStream(outbound, shared.disks.clone())))
+    }
+
     /// Checks the hello and introduces this node.
-    fn admit(&self, caller: &Caller, theirs: &pb::Hello) -> Result<Arc<Connection>, Status> {
+    async fn admit(&self, caller: &Caller, theirs: &pb::Hello) -> Result<Arc<Connection>, Status> {
         let shared = &self.0;
-        shared.admit(caller, theirs)?;
+        shared.admit(caller, theirs).await?;
         let from = NodeId(theirs.node_id);
         let lane = pb::Lane::try_from(theirs.lane)
             .map_err(|_| Status::invalid_argument(format!("there is no lane {}", theirs.lane)))?;
@@ -185,16 +202,26 @@ impl PeerService {
 }
 
 impl Shared {
-    /// Checks the hello of a peer that opens a stream. Refusals are counted, and logged at a limited rate.
-    pub(super) fn admit(&self, caller: &Caller, theirs: &pb::Hello) -> Result<(), Status> {
-        let met = self.check_certificate(caller, theirs).and_then(|()| self.meet(theirs));
-        met.map_err(|Refusal { reason, message }| {
-            self.metrics.refused_hello(reason);
-            if self.log_limit.allows(NodeId(theirs.node_id)) {
-                tracing::warn!(peer = theirs.node_id, reason, "refused a peer: {message}");
-            }
+    /// Checks the hello of a peer that opens a stream.
+    pub(super) async fn admit(self: &Arc<Self>, caller: &Caller, theirs: &pb::Hello) -> Result<(), Status> {
+        self.check_certificate(caller, theirs).map_err(|refusal| self.refuse(theirs, refusal))?;
+        self.meet(theirs, false).await.map_err(|refusal| self.refuse(theirs, refusal))
+    }
+
+    /// Refusals are counted, and logged at a limited rate. An undecided one is part of an ordinary restart.
+    fn refuse(&self, theirs: &pb::Hello, Refusal { reason, message }: Refusal) -> Status {
+        if reason == UNDECIDED {
+            return Status::unavailable(message);
+        }
+        self.metrics.refused_hello(reason);
+        if self.log_limit.allows(NodeId(theirs.node_id)) {
+            tracing::warn!(peer = theirs.node_id, reason, "refused a peer: {message}");
+        }
+        if reason == DUPLICATE {
+            Status::already_exists(message)
+        } else {
             Status::failed_precondition(message)
-        })
+        }
     }
 
     /// A node may use only the id in its certificate. The port has already decided whether a certificate is required.
@@ -240,7 +267,8 @@ async fn read(
             },
             () = connection.cut.cancelled() => break,
             _ = changes.changed() => {
-                if judge(&shared.identity(), &shared.book, &theirs).is_err() || shared.knows_format(&theirs).is_err() {
+                // In this order, so that a replaced process does not put its address back.
+                if shared.check_stream(&theirs).is_err() || judge(&shared.identity(), &shared.book, &theirs).is_err() {
                     break;
                 }
             }
@@ -265,6 +293,9 @@ fn deliver(shared: &Shared, connection: &Arc<Connection>, batch: pb::Batch) {
     let inbound = shared.inbound().filter(|_| connection.lane != pb::Lane::Forward);
     for message in messages {
         match (&message.body, &inbound) {
+            (Some(Body::Ping(CLOCK_NONCE)), _) => {
+                reply.send(with_body(&message, Body::ClockPong(clock::wall_ms())))
+            }
             (Some(Body::Ping(nonce)), _) => reply.send(with_body(&message, Body::Pong(*nonce))),
             (Some(Body::AccessReport(report)), _) => {
                 shared.options.entrance.peers.hear(connection.from, Some(report))

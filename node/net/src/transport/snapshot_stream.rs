@@ -2,7 +2,6 @@
 
 use super::call::unreachable;
 use super::dial::{Dialled, describe};
-use super::hello::hello;
 use super::server::Caller;
 use super::wire::Meter;
 use super::{Shared, SnapshotSink, Transport};
@@ -341,7 +340,7 @@ pub(super) async fn send(
 ) -> Result<pb::SnapshotReply, Failure> {
     let address = shared.book.peer_address(to).ok_or_else(|| unreachable(to, "its address is not known"))?;
     let identity = shared.identity();
-    header.hello = Some(hello(&identity, to, pb::Lane::Control));
+    header.hello = Some(shared.introduction(&identity, to, pb::Lane::Control));
     header.format = disk_format::named_format(shared.own_format.load(Ordering::Relaxed));
     // The receiver of a snapshot sends no hello, so only its other streams show that it knows the format.
     if header.format > 0 && !shared.watch(to).append.is_connected() {
@@ -409,7 +408,7 @@ pub(super) async fn receive(
         return Err(Status::invalid_argument("a snapshot must begin with its header"));
     };
     let theirs = header.hello.take().unwrap_or_default();
-    shared.admit(caller, &theirs)?;
+    shared.admit(caller, &theirs).await?;
     let Ok(_permit) = shared.snapshots_incoming.try_acquire() else {
         shared.metrics.snapshots_refused.inc();
         let max = shared.options.snapshots_incoming_max;

@@ -1,5 +1,6 @@
 //! Transports over real sockets on loopback.
 
+mod clones;
 mod earlier_release;
 mod forward;
 mod links;

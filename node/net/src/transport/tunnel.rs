@@ -5,7 +5,6 @@
 //! proves both identities, and the inner one may speak only for the node that the peer has dialled.
 
 use super::dial::{Dialled, Obstacle, describe, dial, speak_over};
-use super::hello::hello;
 use super::peer_stream::renewal::AGE_MAX;
 use super::queue::Outbound;
 use super::server::Caller;
@@ -120,7 +119,7 @@ impl Shared {
         let Dialled { mut client, is_tls, .. } = dial(&self.options, to, &address, patience).await?;
         let (inner, leaving, inlet) = self.new_tunnel();
         let first = pb::TunnelChunk {
-            hello: Some(hello(&self.identity(), to, pb::Lane::Control)),
+            hello: Some(self.introduction(&self.identity(), to, pb::Lane::Control)),
             ..Default::default()
         };
         let arriving = client.tunnel(stream::iter([first]).chain(leaving)).await.map_err(|s| describe(&s))?;

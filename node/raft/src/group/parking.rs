@@ -110,9 +110,10 @@ impl Group {
     /// Checks whether this replica can work for a caller that is prepared to wait.
     ///
     /// # Errors
-    /// GROUP_NOT_READY when it leads and cannot reach a quorum; NOT_LEADER when it has resigned. Nothing has happened
-    /// then.
+    /// GROUP_NOT_READY when it leads and cannot reach a quorum, or when this process is fenced as a clone; NOT_LEADER
+    /// when it has resigned. Nothing has happened then.
     pub fn check_quorum(&self) -> Result<(), Failure> {
+        self.0.transport.check_fence()?;
         if self.0.contact.has_resigned() {
             return Err(Failure::not_leader(self.id(), None));
         }
@@ -143,7 +144,7 @@ impl Group {
         }
         // With deadlines, the scheduler has to keep running.
         if self.0.replica.until_deadline().is_none() {
-            tokio::spawn(self.clone().rest());
+            self.spawn("rest", self.clone().rest());
         }
     }
 

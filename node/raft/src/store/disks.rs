@@ -14,6 +14,7 @@ use dtkv_node_base::peer_v1 as peer;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_base::supervisor::Task;
 use dtkv_node_engine::{Durability, Write, WriteOp};
 use dtkv_node_net::transport::ReplySender;
 use futures::future::join_all;
@@ -31,7 +32,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 const STAMP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Saves what has changed, until the store is dropped.
-pub(super) async fn run(store: Weak<Inner>) {
+pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let parts =
         store.upgrade().map(|inner| (inner.transport.disks().clone(), inner.options.roll_call.interval));
     let Some((disks, interval)) = parts else { return };
@@ -59,6 +60,7 @@ pub(super) async fn run(store: Weak<Inner>) {
             }
             (stamp, stamped_at) = (acknowledged, clock::now());
         }
+        task.succeeded();
     }
 }
 
@@ -74,13 +76,13 @@ impl Store {
     }
 
     /// Exchanges hellos with every peer that can be reached, because any of them may know that this disk has gone
-    /// back. It takes no longer than a replica waits with its first vote.
+    /// back. A silent peer delays the start no longer than a replica waits with its first vote.
     pub(super) async fn greet_peers(self) {
         let patience = Duration::from_millis(self.0.options.group.election_timeout_min_ms).min(GREETING_MAX);
         let peers = self.0.transport.book().list().into_iter();
         let peers = peers.filter(|peer| !peer.tombstone && peer.node != self.node_id());
         if !self.cluster_id().is_empty() {
-            join_all(peers.map(|peer| self.0.transport.probe(peer.node, patience))).await;
+            join_all(peers.map(|peer| self.0.transport.greet(peer.node, patience))).await;
         }
     }
 
@@ -88,10 +90,11 @@ impl Store {
         self.save_unacknowledged(self.0.transport.disks().take_news().as_ref().map(records::peer_disks_op));
     }
 
-    /// Only with `fsync`. Otherwise a power cut could lose this write, and an idle node would count as gone back.
+    /// Only with `fsync`. Otherwise a power cut could lose this write, and an idle node would count as gone back. A fenced
+    /// process sends no stamps, and leaves its disk alone.
     fn advance_stamp(&self) {
         let is_due = self.0.engine.durability() == Durability::Fsync && !self.is_disk_late();
-        if is_due && !planted::has(Mistake::IdleDiskStandsStill) {
+        if is_due && !self.0.transport.is_fenced() && !planted::has(Mistake::IdleDiskStandsStill) {
             let ops = self.0.transport.disks().history().iter().map(records::disk_history_op).collect();
             self.0.engine.submit(Write { ops, done: Some(Box::new(drop)) });
         }

@@ -18,7 +18,7 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 use tokio::task::JoinHandle;
 
 type StartError = Box<dyn Error + Send + Sync>;
@@ -58,7 +58,8 @@ pub struct Server {
 }
 
 impl Server {
-    fn start(transport: Transport, listener: TcpListener) -> Server {
+    fn start(transport: Transport, port: TcpSocket) -> Server {
+        let listener = port.listen(1024).expect("the port is reserved");
         let serving = transport.clone();
         Server { transport, task: tokio::spawn(async move { drop(serving.serve(listener).await) }) }
     }
@@ -66,7 +67,7 @@ impl Server {
     /// Starts only the transport of a node: peers can connect, but no replica answers.
     pub async fn without_store(address: &v1::NodeAddress, directory: &Path, options: &NodeOptions) -> Server {
         let parts = Parts::open(address, directory, options).await.expect("the node opens");
-        Server::start(parts.transport, parts.listener)
+        Server::start(parts.transport, parts.port)
     }
 
     /// Closes all connections and the port.
@@ -91,8 +92,7 @@ impl TestNode {
         options: &NodeOptions,
         before_serving: impl FnOnce(&Store) -> Result<(), String>,
     ) -> Result<TestNode, StartError> {
-        let Parts { engine, identity, transport, listener } =
-            Parts::open(address, directory, options).await?;
+        let Parts { engine, identity, transport, port } = Parts::open(address, directory, options).await?;
         let options = StoreOptions {
             group: options.group.clone(),
             tick_interval: Duration::from_millis(10),
@@ -108,7 +108,7 @@ impl TestNode {
         let metrics = ReplicaMetrics::register(&Registry::new())?;
         let store = Store::open(options, identity, engine, transport.clone(), metrics).await?;
         before_serving(&store)?;
-        Ok(TestNode { store, server: Server::start(transport, listener) })
+        Ok(TestNode { store, server: Server::start(transport, port) })
     }
 
     /// Stops the node without handing over leadership.
@@ -123,7 +123,8 @@ struct Parts {
     engine: Engine,
     identity: identity::NodeIdentity,
     transport: Transport,
-    listener: TcpListener,
+    /// As in the program, it refuses connections until the node serves. Otherwise the probes of peers would hang.
+    port: TcpSocket,
 }
 
 impl Parts {
@@ -132,7 +133,9 @@ impl Parts {
         directory: &Path,
         options: &NodeOptions,
     ) -> Result<Parts, StartError> {
-        let listener = TcpListener::bind(&address.peer_address).await?;
+        let port = TcpSocket::new_v4()?;
+        port.set_reuseaddr(true)?;
+        port.bind(address.peer_address.parse()?)?;
         let engine = open_engine(directory, options).await?;
         let identity = identity::load(&engine, NodeId(address.node_id)).await?;
         let transport = Transport::new(
@@ -152,7 +155,7 @@ impl Parts {
             AddressBook::new(records::addresses(&engine)?),
             TransportMetrics::register(&Registry::new()),
         );
-        Ok(Parts { engine, identity, transport, listener })
+        Ok(Parts { engine, identity, transport, port })
     }
 }
 

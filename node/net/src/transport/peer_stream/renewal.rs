@@ -31,7 +31,7 @@ impl Link {
     /// Waits until the connection is due to be replaced, and opens the next one.
     pub(super) async fn successor(
         &self,
-        shared: &Shared,
+        shared: &Arc<Shared>,
         basis: &Basis,
         is_tls: bool,
         is_tunnel: bool,

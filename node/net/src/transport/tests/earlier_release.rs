@@ -82,7 +82,7 @@ async fn is_answered_when_it_asks() {
 }
 
 /// Starts such a node as n2, and waits until `a` reaches it.
-async fn earlier_peer_of(a: &Node) -> JoinHandle<Result<(), tonic::transport::Error>> {
+pub(super) async fn earlier_peer_of(a: &Node) -> JoinHandle<Result<(), tonic::transport::Error>> {
     let listener = bind("127.0.0.1:0").await;
     let peer_address = listener.local_addr().unwrap().to_string();
     let incoming = tonic::transport::server::TcpIncoming::from(listener);
@@ -97,6 +97,7 @@ async fn earlier_peer_of(a: &Node) -> JoinHandle<Result<(), tonic::transport::Er
 async fn is_understood_when_it_answers() {
     let a = Node::start(1, |_, _| {}).await;
     let serving = earlier_peer_of(&a).await;
+    assert_eq!(a.transport.links()[0].clock_offset_ms, None);
     // It would answer this as well, if it got it.
     let failure = a.transport.forward(NodeId(2), vote(7), clock::now() + PATIENCE).await.unwrap_err();
     assert!(!failure.outcome_unknown && a.transport.predates_forwarding(NodeId(2)), "{failure}");

@@ -19,19 +19,23 @@ async fn a_quiet_link_has_no_answer_overdue_and_a_broken_one_says_why() {
     })
     .await;
 
+    eventually("a clock offset", || ready(link().clock_offset_ms == Some(0))).await;
+    assert_eq!(link().lookup_problem, "");
+
     let address = b.stop().await;
     eventually("a broken link", || ready(link().failure.contains(&address) && !link().connected)).await;
+    eventually("the expiry of the offset", || ready(link().clock_offset_ms.is_none())).await;
     a.stop().await;
 }
 
 /// Passes connections on to `target`, until the returned token freezes those that are open.
-async fn proxy(target: String) -> (String, CancellationToken) {
+pub(super) async fn proxy(target: String) -> (String, CancellationToken) {
     let listener = bind("127.0.0.1:0").await;
     let (address, freeze) = (listener.local_addr().unwrap().to_string(), CancellationToken::new());
     let frozen = freeze.clone();
     tokio::spawn(async move {
         while let Ok((mut near, _)) = listener.accept().await {
-            let mut far = tokio::net::TcpStream::connect(&target).await.unwrap();
+            let Ok(mut far) = tokio::net::TcpStream::connect(&target).await else { continue };
             let frozen = if frozen.is_cancelled() { CancellationToken::new() } else { frozen.clone() };
             tokio::spawn(async move {
                 if frozen
@@ -93,6 +97,9 @@ async fn a_lane_gets_a_ping_only_after_an_interval_without_an_answer() {
     let (a, b) = (Node::start(1, no_looks).await, Node::start(2, no_looks).await);
     a.knows(&b);
     let control = a.transport.0.watch(b.id()).control.clone();
+    // Each end asks for the other's clock when its lane opens.
+    let has_offset = |node: &Node| node.transport.links().iter().any(|link| link.clock_offset_ms.is_some());
+    eventually("both clock offsets", || ready(has_offset(&a) && has_offset(&b))).await;
     let sent = || a.transport.0.metrics.sent(pb::Lane::Control).0;
     for (quiet_looks, messages) in [(0, 1), (0, 1), (2, 3)] {
         a.reach(b.id()).await;

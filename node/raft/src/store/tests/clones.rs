@@ -1,0 +1,45 @@
+//! A second process on a copy of a node's directory.
+
+use super::harness::{Cluster, Options, pack};
+use crate::group::GroupOptions;
+use crate::group::propose::WriteFrame;
+use crate::store::test_node::{self, NodeOptions, PATIENT_PINGS, TestNode};
+use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_node_base::clock;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_engine::crash::copy_unsynced_lost;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_clone_of_an_only_voter_commits_nothing() {
+    let mut cluster = Cluster::start(2, Options::default()).await;
+    cluster.bootstrap(1, &[1]).await;
+    cluster.put(cluster.leader(1).await, 1, "k", "v").await.unwrap();
+    let (directory, copy) = (cluster.store(1).0.engine.path().to_owned(), tempfile::tempdir().unwrap());
+    cluster.kill(1).await;
+    copy_unsynced_lost(&directory, copy.path());
+    cluster.revive(1).await;
+
+    let options = NodeOptions {
+        group: GroupOptions::default(),
+        silence_max: PATIENCE,
+        disk_stall: None,
+        disk_probe: None,
+        settle_interval: PATIENCE,
+        leader_priority: 1,
+        silent_pings_max: PATIENT_PINGS,
+    };
+    let clone = TestNode::start(&test_node::new_address(1), copy.path(), &options, |_| Ok(())).await.unwrap();
+    eventually("the fence", || async { clone.store.0.transport.is_fenced() }).await;
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    let (ops, deadline) = (pack(Op::new(Kind::Put, b"k", b"lost")), clock::now() + PATIENCE);
+    let reply = Box::new(move |result| drop(sender.send(result)));
+    clone.store.group(GroupId(1)).unwrap().propose(WriteFrame { ops, count: 1, deadline, reply });
+    let failure = answer.await.unwrap().unwrap_err();
+    assert!(failure.message.contains("two processes") && !failure.outcome_unknown, "{failure}");
+
+    cluster.put(cluster.leader(1).await, 1, "k", "w").await.unwrap();
+    assert_eq!([cluster.transport(1), &clone.store.0.transport].map(|it| it.disks().era()), [0, 0]);
+    clone.stop().await;
+    cluster.stop().await;
+}
