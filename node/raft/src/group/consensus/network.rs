@@ -3,6 +3,7 @@
 mod appends;
 mod known_log;
 mod notices;
+mod votes;
 
 use crate::group::consensus::types::{
     SnapshotMeta, TypeConfig, Vote, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
@@ -135,15 +136,15 @@ impl NetworkClient {
     async fn ask_vote(
         &self,
         body: impl FnOnce(pb::VoteRequest) -> Body,
-        rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        rpc: &VoteRequest<TypeConfig>,
+        timeout: Duration,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let request = pb::VoteRequest {
             vote: Some(vote_to_pb(&rpc.vote)),
             last_log_id: rpc.last_log_id.as_ref().map(log_id_to_pb),
             leader_transfer: rpc.leadership_transfer_from.is_some(),
         };
-        match self.ask(RPCTypes::Vote, body(request), option.soft_ttl()).await? {
+        match self.ask(RPCTypes::Vote, body(request), timeout).await? {
             Body::VoteReply(reply) => Ok(VoteResponse {
                 vote: vote_of(reply.vote.as_ref())?,
                 vote_granted: reply.granted,
@@ -220,7 +221,14 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(Body::Vote, rpc, option).await
+        let timeout = option.soft_ttl();
+        let answer = self.ask_vote(Body::Vote, &rpc, timeout + votes::STORE_TIMEOUT);
+        let is_cast = async {
+            let probed = self.ask_vote(Body::PreVote, &rpc, timeout).await;
+            probed.is_ok_and(|reply| reply.vote == rpc.vote)
+        };
+        let answer = votes::answer_if_cast_within(timeout, answer, is_cast).await;
+        answer.unwrap_or_else(|| Err(self.timeout(RPCTypes::Vote, timeout)))
     }
 
     async fn pre_vote(
@@ -228,7 +236,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(Body::PreVote, rpc, option).await
+        self.ask_vote(Body::PreVote, &rpc, option.soft_ttl()).await
     }
 
     /// Ignores the timeout in `option`, because a snapshot may take long. The transport watches its progress.

@@ -1,6 +1,6 @@
 //! Whether a replica has a leader, how long ago it was in contact with it, and how old its data may be.
 //!
-//! The vote on disk may name a leader that is long gone, so a known name is not enough. A follower must have accepted a
+//! The vote on disk may name a leader that is long gone, so a known name is not enough. A follower must have received a
 //! message of this leader, and a leader must have been confirmed by a quorum. From then on, the messages between the
 //! nodes count, whatever group they are for: a group may be silent for long.
 
@@ -29,7 +29,7 @@ pub enum Role {
     HandsOver(NodeId),
     /// It has resigned, while openraft still takes it for the leader.
     Resigned,
-    /// It has accepted a message of this leader, which has not turned out to be gone.
+    /// It has received a message of this leader, which has not turned out to be gone.
     Follows(NodeId, u64),
     /// It has no leader. Its vote may still name one.
     Searches(Option<NodeId>),

@@ -6,6 +6,10 @@
 //! A replica first asks the others whether they would vote for it, so that one that was merely cut off disturbs nobody.
 //! The voters take turns, in an order that differs from group to group: so they do not compete, and the groups of a lost
 //! node spread over those that remain.
+//!
+//! An election takes as long as two syncs, so no fixed pause between attempts would do. Instead, a replica that is
+//! storing a vote neither campaigns nor grants a pre-vote. An election that needs its vote cannot be overtaken then, and
+//! a majority that does not need it is not delayed.
 
 use crate::group::consensus::types::{LogId, Membership, Vote, log_id_to_pb};
 use crate::group::leader::contact::Role;
@@ -72,7 +76,7 @@ impl Group {
         if self.has_leader() || is_misled || self.0.search.is_running.swap(true, Ordering::SeqCst) {
             return;
         }
-        tokio::spawn(search(std::sync::Arc::downgrade(&self.0)));
+        self.spawn("election", search(std::sync::Arc::downgrade(&self.0)));
     }
 
     /// The leader on that node is gone, or does not lead any more. Looks for another one if this replica followed it.
@@ -90,7 +94,10 @@ impl Group {
             self.touch();
             // The replication waits longer and longer for a follower that cannot be reached.
             let (group, nodes) = (self.clone(), [node]);
-            tokio::spawn(async move { group.raft().trigger().reset_backoff(nodes).await });
+            self.spawn(
+                "reset-backoff",
+                async move { drop(group.raft().trigger().reset_backoff(nodes).await) },
+            );
         }
     }
 
@@ -171,10 +178,15 @@ impl Group {
         self.awaits_first_leader() && !self.0.search.is_preferred.load(Ordering::SeqCst) && !self.is_stopped()
     }
 
+    /// Whether this replica's vote in an election, for itself or another candidate, is waiting for the disk.
+    pub(crate) fn is_storing_vote(&self) -> bool {
+        self.0.log.unsynced_vote().is_some()
+    }
+
     /// Begins an election, once no leader relies on this replica any more.
     async fn campaign(&self) {
         // The election would wait for the disk, and then disturb the next leader.
-        if self.disk_state() == DiskState::Hanging {
+        if self.disk_state() == DiskState::Hanging || self.is_storing_vote() {
             return;
         }
         self.touch();
@@ -192,7 +204,7 @@ impl Group {
         }
         let elect = async {
             // A leader's messages may have renewed the hold for a long time.
-            if self.may_campaign() && !self.has_leader() {
+            if self.may_campaign() && !self.has_leader() && !self.is_storing_vote() {
                 let _ = self.raft().trigger().elect(false).await;
             }
         };
@@ -303,7 +315,9 @@ impl Group {
 
     /// When this replica may try to lead.
     fn next_attempt(&self, attempt: u32) -> Instant {
-        let voted = self.0.search.last_vote.lock().map(|(_, at)| at + TURN);
+        let stored_at = self.0.search.last_vote.lock().map(|(_, at)| at);
+        let voted_at = if self.is_storing_vote() { Some(clock::now()) } else { stored_at };
+        let voted = voted_at.map(|at| at + TURN);
         // A damaged replica is the last resort: it alone may have the newest entries, which it then passes on.
         let later =
             Duration::from_millis(if self.is_damaged() { self.0.options.election_timeout_max_ms } else { 0 });
@@ -362,11 +376,13 @@ async fn search(group: Weak<Inner>) {
         let Some(inner) = group.upgrade() else { return };
         let group = Group(inner);
         // Another candidate was faster, or the hold was renewed. Replicas that waited for its end would all campaign at once.
-        if group.has_leader() || group.last_vote() != vote || group.0.vote_hold.until() > clock::now() {
+        let has_voted = group.last_vote() != vote || group.is_storing_vote();
+        if group.has_leader() || has_voted || group.0.vote_hold.until() > clock::now() {
             continue;
         }
         attempt += 1;
-        if group.ask_for_votes().await {
+        // The question may have outlasted the syncs of another election.
+        if group.ask_for_votes().await && group.last_vote() == vote {
             group.campaign().await;
         }
     }

@@ -66,7 +66,7 @@ impl LeaderView {
         LeaderView { peers, state: Mutex::default() }
     }
 
-    /// The replica accepted a message of this leader.
+    /// The replica has received a message of this leader, and knows no later term.
     pub fn note_leader(&self, leader: NodeId) {
         let mut state = self.state.lock();
         state.last_heard = Some(clock::now());

@@ -203,7 +203,7 @@ impl Group {
     /// Unlike a heartbeat, the question wakes no follower and holds no vote back.
     fn ask_for_term(&self, node: NodeId, term: u64) {
         let group = self.clone();
-        tokio::spawn(async move {
+        self.spawn("ask-for-term", async move {
             let vote = group.ask_for_vote(node, term).await.and_then(|reply| reply.vote);
             if vote.is_some_and(|vote| vote.term > term) {
                 group.remind(node);

@@ -54,6 +54,8 @@ struct Log {
     /// What the budget knows of this log.
     counted: Usage,
     vote: Option<Vote>,
+    /// That vote, while openraft waits for its sync.
+    unsynced_vote: Option<Vote>,
     committed: Option<LogId>,
     /// The committed index on disk.
     saved_committed: u64,
@@ -62,7 +64,15 @@ struct Log {
 impl Log {
     fn new(purged: Option<LogId>, budget: Arc<LogBudget>) -> Log {
         let window = Window::new(purged);
-        Log { window, budget, counted: Usage::default(), vote: None, committed: None, saved_committed: 0 }
+        Log {
+            window,
+            budget,
+            counted: Usage::default(),
+            vote: None,
+            unsynced_vote: None,
+            committed: None,
+            saved_committed: 0,
+        }
     }
 
     /// To be called whenever the window has changed.
@@ -270,6 +280,11 @@ impl LogStore {
     /// Whether the replica has ever voted or followed a leader.
     pub fn has_vote(&self) -> bool {
         self.0.log.read().vote.is_some()
+    }
+
+    /// The vote that openraft is waiting to have on disk. Until then it handles no message, and reports the earlier vote.
+    pub fn unsynced_vote(&self) -> Option<Vote> {
+        self.0.log.read().unsynced_vote
     }
 
     /// The wall clock in the last entry with operations; 0 if unknown.
@@ -493,11 +508,22 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let previous = self.0.log.read().vote;
         self.0.log.write().set_vote(*vote);
         if planted::has(Mistake::VoteNotPersisted) {
             return Ok(());
         }
-        self.0.engine.write(vec![self.0.meta_op(GroupKind::Vote, &vote_to_pb(vote))]).await
+        let ops = vec![self.0.meta_op(GroupKind::Vote, &vote_to_pb(vote))];
+        // openraft saves a vote again when its candidate has won. Raft needs only the term and the candidate, which are
+        // durable already, and the leader's entries follow this write in the queue.
+        if previous.is_some_and(|previous| previous.leader_id == vote.leader_id) {
+            self.0.engine.submit(Write { ops, done: None });
+            return Ok(());
+        }
+        self.0.log.write().unsynced_vote = Some(*vote);
+        let written = self.0.engine.write(ops).await;
+        self.0.log.write().unsynced_vote = None;
+        written
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {

@@ -138,6 +138,16 @@ impl Options {
         Options::of(group)
     }
 
+    /// A disk may take a minute before it counts as hanging.
+    pub fn no_stalls() -> Options {
+        Options::of(GroupOptions { election_timeout_max_ms: 60_000, ..Options::default().group })
+    }
+
+    /// The loops that run at every roll call do not come round during a test.
+    pub fn no_roll_calls() -> Options {
+        Options::of(GroupOptions { heartbeat_interval_ms: 3_600_000, ..Options::default().group })
+    }
+
     /// Parks groups soon.
     pub fn parking() -> Options {
         Options::default().and_parking()

@@ -1,6 +1,7 @@
 //! Which replica takes over leadership, and which replicas may report ready.
 
 mod late_answers;
+mod slow_disks;
 
 use super::harness::{Cluster, Options};
 use dtkv_checker::wait::{PATIENCE, eventually};

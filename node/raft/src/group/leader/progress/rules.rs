@@ -114,8 +114,10 @@ fn remedy_with_quorum(seen: &Observation, memory: &mut Memory, stalled_for: Dura
     if !could_others_commit(seen, |_| true) {
         memory.no_better_leader_at = seen.now;
     }
-    // If all disks hung, the others may just have recovered a moment earlier.
-    let is_to_blame = seen.now.saturating_duration_since(memory.no_better_leader_at) > seen.stall_max / 2;
+    // If all disks hung, the others may just have recovered a moment earlier. If all are slow, the others seem well for
+    // the first half of `stall_max` in every sync, and until their next roll call.
+    let others_well_for = seen.now.saturating_duration_since(memory.no_better_leader_at);
+    let is_to_blame = others_well_for > seen.stall_max * 3 / 4;
     let disk_hangs = !seen.is_parked && seen.disk_hangs;
     if is_to_blame && disk_hangs && !planted::has(Mistake::HangingDiskIgnored) {
         return Remedy::Resign(Cause::DiskHangs);

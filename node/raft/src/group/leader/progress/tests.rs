@@ -123,20 +123,22 @@ fn a_leader_stays_while_no_other_could_commit() {
         (&[DiskBusy(101), Down(3)], &[]),
         // Here the others could.
         (&[EntryWaits, Lost(3)], RETRIES_AND_RESIGNS),
-        (&[EntryWaits, GoneBack(3, 40)], &[(26, Retry), (251, Resign(NoCommits))]),
+        (&[EntryWaits, GoneBack(3, 40)], &[(26, Retry), (276, Resign(NoCommits))]),
         (&[FIVE, EntryWaits, Down(5)], RETRIES_AND_RESIGNS),
     ]);
 }
 
 #[test]
-fn a_leader_gets_half_a_stall_to_recover_after_the_others() {
+fn a_leader_gets_most_of_a_stall_to_recover_after_the_others() {
     assert_remedies(&[
-        (&[DiskBusy(101), Before(200, &DiskHangsOn(3))], &[(250, Resign(DiskHangs))]),
-        (&[Before(250, &DiskBusy(101)), Before(200, &DiskHangsOn(3))], &[]),
-        (&[EntryWaits, Before(200, &DiskHangsOn(3))], &[(26, Retry), (250, Resign(NoCommits))]),
+        (&[DiskBusy(101), Before(200, &DiskHangsOn(3))], &[(275, Resign(DiskHangs))]),
+        (&[Before(275, &DiskBusy(101)), Before(200, &DiskHangsOn(3))], &[]),
+        (&[EntryWaits, Before(200, &DiskHangsOn(3))], &[(26, Retry), (275, Resign(NoCommits))]),
+        // A disk that is just as slow reports each sync after half a stall and a roll call.
+        (&[DiskBusy(101), Before(200, &DiskHangsOn(3)), Since(260, &DiskHangsOn(3))], &[]),
         // The same after the return of a quorum, and after a pause of the process.
-        (&[DiskBusy(101), Before(200, &Lost(2)), Before(200, &Lost(3))], &[(250, Resign(DiskHangs))]),
-        (&[DiskBusy(101), Resumed(0)], &[(51, Resign(DiskHangs))]),
+        (&[DiskBusy(101), Before(200, &Lost(2)), Before(200, &Lost(3))], &[(275, Resign(DiskHangs))]),
+        (&[DiskBusy(101), Resumed(0)], &[(76, Resign(DiskHangs))]),
     ]);
 }
 

@@ -1,6 +1,7 @@
 //! A leader whose only follower answers late.
 
 use super::super::harness::{Cluster, Options, pack};
+use super::slow_disks::HeldSyncs;
 use crate::group::read::ReadFrame;
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
@@ -88,6 +89,22 @@ async fn an_entry_whose_answer_is_late_is_sent_once() {
     let (written, ()) = tokio::join!(cluster.put(leader, 1, "key", "late"), release);
     written.unwrap();
     assert_eq!(way.lock().seen.iter().sum::<usize>(), 1);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_has_a_leader_while_its_first_entry_waits_for_the_disk() {
+    // Heartbeats are lost, because they are answered without a sync.
+    let (cluster, leader, _way) = start(pb::Lane::Control, None).await;
+    let follower = cluster.store(3 - leader).group(GroupId(1)).unwrap();
+    let syncs = HeldSyncs::of(&cluster, 3 - leader);
+    follower.lose_leader(NodeId(leader));
+    let release = async {
+        eventually("it follows", || async { follower.follows().is_some() }).await;
+        drop(syncs);
+    };
+    let (written, ()) = tokio::join!(cluster.put(leader, 1, "key", "slow"), release);
+    written.unwrap();
     cluster.stop().await;
 }
 

@@ -1,0 +1,63 @@
+//! Elections while syncs take longer than every pause and timeout of an election.
+
+use super::super::harness::{Cluster, Options};
+use super::followers;
+use crate::group::Group;
+use dtkv_checker::wait::eventually;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_engine::Engine;
+use std::time::Duration;
+
+/// Holds the syncs of a node until it is dropped, also in a failed test: no node can stop before that.
+pub(super) struct HeldSyncs(Engine);
+
+impl HeldSyncs {
+    pub(super) fn of(cluster: &Cluster, node: u64) -> HeldSyncs {
+        let engine = cluster.store(node).0.engine.clone();
+        engine.hold_syncs(true);
+        HeldSyncs(engine)
+    }
+}
+
+impl Drop for HeldSyncs {
+    fn drop(&mut self) {
+        self.0.hold_syncs(false);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_election_is_enough_however_long_its_two_votes_take() {
+    let mut cluster = Cluster::start(3, Options::no_stalls()).await;
+    cluster.disable_balancing().await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    let old = cluster.leader(1).await;
+    cluster.put(old, 1, "key", "before").await.unwrap();
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    let mut survivors = followers(old).map(|node| {
+        let group = cluster.store(node).group(GroupId(1)).unwrap();
+        (group, HeldSyncs::of(&cluster, node))
+    });
+    let term = survivors[0].0.term();
+    cluster.kill(old).await;
+
+    let is_any_storing = || async { survivors.iter().any(|(group, _)| group.is_storing_vote()) };
+    eventually("a replica campaigns", is_any_storing).await;
+    // The turn of the other replica passes.
+    cluster.tick_for(Duration::from_millis(600)).await;
+    survivors.sort_by_key(|(group, _): &(Group, _)| !group.is_storing_vote());
+    let [(candidate, candidate_syncs), (voter, voter_syncs)] = survivors;
+    assert!(!voter.is_storing_vote(), "both replicas campaign");
+
+    drop(candidate_syncs);
+    eventually("the voter has the request", || async { voter.is_storing_vote() }).await;
+    let candidate_syncs = HeldSyncs::of(&cluster, candidate.node_id().0);
+    // The timeout of the request passes, and the first pauses of the candidate.
+    cluster.tick_for(Duration::from_secs(2)).await;
+    drop(voter_syncs);
+    eventually("the candidate leads without another sync", || async { candidate.is_leader() }).await;
+
+    drop(candidate_syncs);
+    cluster.put(candidate.node_id().0, 1, "key", "after").await.unwrap();
+    assert_eq!(candidate.term(), term + 1);
+    cluster.stop().await;
+}
