@@ -7,7 +7,7 @@
 use crate::store::{Inner, Store};
 use dtkv_contract::packed::single_ops;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::disk_format::{FORMAT_EMPTY_VALUES, FORMAT_VERSION};
+use dtkv_node_base::disk_format::{FORMAT_ANNOTATIONS, FORMAT_EMPTY_VALUES, FORMAT_VERSION};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// A node that runs has reported its format by then.
 const REPORT_TIME_MAX: Duration = Duration::from_secs(3);
+/// How often a new node checks whether its peers have reported their formats.
+const REPORT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs until the node writes the newest format.
 pub(super) async fn run(store: Weak<Inner>) {
@@ -73,6 +75,23 @@ impl Store {
         self.reach_format(needed)
     }
 
+    /// Moves a new node on to the format of its cluster before it creates a group. A data directory begins in the oldest
+    /// format, in which the first writes would lose the labels of their owners.
+    pub(super) async fn leave_first_format(&self) -> Result<(), Failure> {
+        if self.0.engine.format() >= FORMAT_ANNOTATIONS {
+            return Ok(());
+        }
+        let mut known = self.format_known_to_all().await;
+        while known == 0 && !self.is_report_overdue() {
+            tokio::time::sleep(REPORT_POLL_INTERVAL).await;
+            known = self.format_known_to_all().await;
+        }
+        let store = self.clone();
+        let reached = dtkv_host::thread::spawn_blocking(move || store.reach_format(known)).await;
+        reached
+            .map_err(|error| Failure::internal(format!("cannot change to data format {known}: {error}")))?
+    }
+
     /// Checks that every node can apply these well-formed writes.
     ///
     /// # Errors
@@ -99,8 +118,11 @@ impl Store {
     /// Whether a node has not reported its format, and is not just starting. A client that kept retrying would delay its
     /// other writes to the group, renewals among them.
     fn misses_format(&self) -> bool {
+        self.is_report_overdue() && self.other_nodes().any(|node| self.0.transport.data_format(node) == 0)
+    }
+
+    fn is_report_overdue(&self) -> bool {
         self.0.format_needed_at.get_or_init(dtkv_node_base::clock::now).elapsed() > REPORT_TIME_MAX
-            && self.other_nodes().any(|node| self.0.transport.data_format(node) == 0)
     }
 
     pub(super) fn other_nodes(&self) -> impl Iterator<Item = NodeId> {

@@ -49,3 +49,11 @@ async fn an_empty_value_is_refused_for_good_while_a_node_of_unknown_release_is_l
     eventually("clients stop retrying", || async { reason() == v1::failure::Reason::Precondition }).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_group_of_a_new_cluster_begins_in_the_newest_format() {
+    let cluster = Cluster::start(2, Options::no_roll_calls()).await;
+    cluster.bootstrap(1, &[1, 2]).await;
+    assert_eq!([1, 2].map(|id| cluster.store(id).identity().disk_format_version), [FORMAT_VERSION; 2]);
+    cluster.stop().await;
+}
