@@ -1,10 +1,11 @@
-//! What nodes and clients take from their machine: sockets, threads and the wall clock. This crate is a part of DtKV, and
+//! What nodes and clients take from their machine: sockets, threads, the wall clock and standard error. This crate is a part of DtKV, and
 //! has no stable interface.
 //!
-//! A simulation replaces these on its thread. That is possible only in builds with debug assertions: elsewhere
+//! A simulation replaces the first three on its thread. That is possible only in builds with debug assertions: elsewhere
 //! [`is_simulated`] is the constant `false`, and the compiler drops what depends on it.
 
 pub mod network;
+pub mod stderr;
 pub mod thread;
 pub mod wire;
 
@@ -12,6 +13,7 @@ use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// A future that owns what it needs.
@@ -24,6 +26,11 @@ pub trait Simulation {
 
     /// Opens a connection to `host:port`.
     fn connect(&self, address: &str) -> Pending<io::Result<Box<dyn network::Duplex>>>;
+
+    /// The DNS cache of its process. Without one, [`Simulation::connect`] also gets names.
+    fn resolver(&self) -> Option<Arc<network::Resolver>> {
+        None
+    }
 
     /// Accepts connections until the result is dropped.
     fn listen(&self, address: SocketAddr) -> network::Incoming;

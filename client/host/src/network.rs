@@ -2,6 +2,8 @@
 
 mod resolver;
 
+pub use resolver::Resolver;
+
 use crate::{is_simulated, simulation};
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -151,8 +153,8 @@ pub async fn open_tcp(uri: Uri, timeout: Option<Duration>) -> Result<TcpStream, 
 /// # Errors
 /// When the name has no known address, and its lookup fails or takes longer.
 pub async fn resolve_ahead(address: &str, timeout: Duration) -> io::Result<()> {
-    let Some(name) = name_in(address) else { return Ok(()) };
-    let Ok(resolved) = tokio::time::timeout(timeout, resolver::SYSTEM.resolve(name)).await else {
+    let Some((name, resolver)) = name_in(address).zip(Resolver::current()) else { return Ok(()) };
+    let Ok(resolved) = tokio::time::timeout(timeout, resolver.resolve(name)).await else {
         let text =
             format!("the DNS lookup of {name} has had no answer within {timeout:?}; check the name servers");
         return Err(io::Error::new(io::ErrorKind::TimedOut, text));
@@ -162,22 +164,23 @@ pub async fn resolve_ahead(address: &str, timeout: Duration) -> io::Result<()> {
 
 /// Resolves the host of `host:port` again, in the background.
 pub fn refresh_lookup(address: &str) {
-    if let Some(name) = name_in(address) {
+    if let Some((name, resolver)) = name_in(address).zip(Resolver::current()) {
         // At the limit of lookups, the next connection reports the error.
-        drop(resolver::SYSTEM.refresh(name));
+        drop(resolver.refresh(name));
     }
 }
 
 /// Why the last lookup of the host of `host:port` has failed or was slow; None if DNS works or is not needed.
 pub fn lookup_problem(address: &str) -> Option<String> {
-    resolver::SYSTEM.problem(name_in(address)?)
+    let name = name_in(address)?;
+    Resolver::current()?.problem(name)
 }
 
-/// The host, unless it is an IP address. A simulation has no DNS.
+/// The host, unless it is an IP address.
 fn name_in(address: &str) -> Option<&str> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let is_ip = address.starts_with('[') || host.parse::<IpAddr>().is_ok();
-    (!is_ip && !is_simulated()).then_some(host)
+    (!is_ip).then_some(host)
 }
 
 /// Begins at a random address, so that a node that accepts connections and then hangs does not get all of them.
@@ -195,7 +198,14 @@ fn shuffle(addresses: &mut [SocketAddr]) {
 
 async fn dial(uri: Uri) -> io::Result<TokioIo<Box<dyn Duplex>>> {
     let address = uri.authority().ok_or(io::ErrorKind::InvalidInput)?.as_str();
-    let connecting = simulation().ok_or(io::ErrorKind::Unsupported)?.connect(address);
+    let address = match name_in(address).zip(Resolver::current()) {
+        Some((name, resolver)) => {
+            let host = resolver.resolve(name).await?[0].ip();
+            SocketAddr::new(host, uri.port_u16().unwrap_or_default()).to_string()
+        }
+        None => address.to_owned(),
+    };
+    let connecting = simulation().ok_or(io::ErrorKind::Unsupported)?.connect(&address);
     connecting.await.map(TokioIo::new)
 }
 

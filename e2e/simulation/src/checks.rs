@@ -2,6 +2,7 @@
 //! once a second. The answers that clients get are checked in `clients`.
 
 mod bounds;
+mod clones;
 mod messages;
 mod owed;
 mod progress;
@@ -24,6 +25,7 @@ pub(crate) struct Checks {
     pub replicas: Replicas,
     pub progress: progress::Progress,
     bounds: bounds::Bounds,
+    clones: clones::Clones,
     owed: owed::Owed,
 }
 
@@ -41,9 +43,10 @@ impl Checks {
         self.owed.look(cluster, &self.replicas);
         self.progress.check(cluster, &self.replicas, &self.owed);
         self.bounds.check(cluster, &self.replicas);
+        self.clones.check(cluster, &self.owed);
     }
 
-    /// What long and narrow links add to the limit of a wait that began at this time.
+    /// What slow links and disks add to the limit of a wait that began at this time.
     pub fn allowance(&self, since: Ms) -> Ms {
         self.owed.allowance(since)
     }

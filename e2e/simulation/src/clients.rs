@@ -20,7 +20,7 @@ mod splits;
 mod steady;
 mod watches;
 
-use crate::nemesis::Disturbed;
+use crate::nemesis::{Disturbed, WrongClocks};
 use crate::plan::{Addition, Load, Setup, WORK_END, pick_group, spread};
 use crate::time::{self, Ms};
 use crate::trace::{self, CLIENTS, ProcessId};
@@ -48,9 +48,10 @@ pub(crate) struct Records {
     /// Whether small disks are still to be filled or emptied.
     is_filling: Cell<bool>,
     pub disturbed: Cell<Disturbed>,
+    pub wrong_clocks: Cell<WrongClocks>,
     /// The size of the large requests that wait for their answers, times the links that each has to cross.
     pub requested_bytes: Cell<u64>,
-    /// What narrow links need to carry the bytes that are owed now.
+    /// What a write must wait for now: the bytes that are owed on narrow links, and slow syncs.
     pub backlog: Cell<Ms>,
     /// When the last split of the keyspace ended.
     pub last_split_at: Cell<Ms>,
@@ -77,6 +78,7 @@ impl Records {
             may_grow: Cell::default(),
             is_filling: Cell::default(),
             disturbed: Cell::default(),
+            wrong_clocks: Cell::default(),
             requested_bytes: Cell::default(),
             backlog: Cell::default(),
             last_split_at: Cell::default(),
@@ -141,7 +143,7 @@ impl Program {
         Place::new(&self.client, self.setup().keyspace.as_ref(), group)
     }
 
-    /// For one attempt of a probe. It waits for the backlog of narrow links, because a late answer counts.
+    /// For one attempt of a probe. It waits for the backlog of links and disks, because a late answer counts.
     fn probed(&self, group: u32) -> Place {
         self.place(group).waiting_longer(self.records.backlog.get())
     }

@@ -8,8 +8,9 @@ use crate::clients::{self, Program, Records};
 use crate::machine::disk::Disk;
 use crate::machine::network::{self, ProcessSet};
 use crate::machine::process::Process;
+use crate::plan::Setup;
 use crate::time::Ms;
-use crate::trace::{self, ADMIN, CLIENTS, ProcessId, reach};
+use crate::trace::{self, ADMIN, CLIENTS, CLONES, ProcessId, reach};
 use dtkv_client::Client;
 use dtkv_node_api::Service;
 use dtkv_node_base::config::ByteSize;
@@ -34,9 +35,33 @@ pub(crate) struct Machine {
     pub damaged: Option<u32>,
     /// Whether it has started from an older copy of its disk.
     pub has_gone_back: bool,
+    /// The fault at whose end its wall clock is corrected.
+    pub wrong_clock: Option<usize>,
+    /// For a clone: the fault that has created it, and its original.
+    pub clone_of: Option<(usize, ProcessId)>,
 }
 
 impl Machine {
+    fn new(setup: &Setup, like: ProcessId) -> Machine {
+        Machine {
+            process: None,
+            node: None,
+            disk: Arc::new(Disk::on(setup.volume(like), setup.sync_max)),
+            holds: Vec::new(),
+            pauses: Vec::new(),
+            memory: None,
+            damaged: None,
+            has_gone_back: false,
+            wrong_clock: None,
+            clone_of: None,
+        }
+    }
+
+    /// Whether its node runs, and knows that peers refuse it as a duplicate.
+    pub fn is_fenced(&self) -> bool {
+        self.inspect(|(_, _, transport, _)| transport.is_fenced()) == Some(true)
+    }
+
     /// Whether its process exists, and has not been asked to stop.
     pub fn is_up(&self) -> bool {
         self.process.is_some() && self.holds.is_empty()
@@ -80,16 +105,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub fn new(records: Rc<Records>, directory: PathBuf, tap: Tap) -> Cluster {
         network::with(|network| network.latency_max = records.setup.latency_max);
-        let machine = |id| Machine {
-            process: None,
-            node: None,
-            disk: Arc::new(Disk::on(records.setup.volume(id), records.setup.sync_max)),
-            holds: Vec::new(),
-            pauses: Vec::new(),
-            memory: None,
-            damaged: None,
-            has_gone_back: false,
-        };
+        let machine = |id| Machine::new(&records.setup, id);
         let machines = records.setup.nodes().chain(CLIENTS).map(|id| (id, machine(id))).collect();
         let admin_process = Process::start(ADMIN);
         let admin = admin_process.inspect(|| Program::new(records.clone(), Client::builder()));
@@ -104,6 +120,26 @@ impl Cluster {
     /// The machines of the nodes.
     pub fn nodes(&self) -> impl Iterator<Item = (ProcessId, &Machine)> {
         self.records.setup.nodes().map(|id| (id, &self.machines[&id]))
+    }
+
+    /// The clones, each with its original and its machine.
+    pub fn clones(&self) -> impl Iterator<Item = (ProcessId, ProcessId, &Machine)> {
+        self.machines.iter().filter_map(|(id, machine)| Some((*id, machine.clone_of?.1, machine)))
+    }
+
+    /// Copies the disk of a node to a further machine, which runs until this fault ends.
+    pub fn add_clone(&mut self, original: ProcessId, fault: usize) -> Option<ProcessId> {
+        let id = CLONES.into_iter().find(|id| !self.machines.contains_key(id))?;
+        let clone =
+            Machine { clone_of: Some((fault, original)), ..Machine::new(&self.records.setup, original) };
+        clone.disk.restore(self.machine(original).disk.copy());
+        self.machines.insert(id, clone);
+        Some(id)
+    }
+
+    pub fn remove_clone(&mut self, id: ProcessId) {
+        self.kill(id);
+        self.machines.remove(&id);
     }
 
     /// Starts a task in the process of the administrator.
@@ -129,8 +165,11 @@ impl Cluster {
                 if CLIENTS.contains(&id) {
                     process.spawn(clients::start(self.records.clone(), id));
                 } else {
-                    let (node, mut config) =
-                        (Rc::<node::Node>::default(), self.records.setup.config(id).clone());
+                    let node = Rc::<node::Node>::default();
+                    let mut config = match machine.clone_of {
+                        Some((_, original)) => self.records.setup.config_of_clone(original, id),
+                        None => self.records.setup.config(id).clone(),
+                    };
                     config.node.memory_bytes =
                         machine.memory.map(|(_, limit)| limit).or(config.node.memory_bytes);
                     config.node.data_dir = self.directory.join(trace::name(id));
@@ -173,6 +212,12 @@ impl Cluster {
     /// Ends those faults of a machine whose numbers are chosen.
     pub fn repair(&mut self, id: ProcessId, is_chosen: impl Fn(usize) -> bool) {
         let machine = self.machine(id);
+        if machine.clone_of.is_some_and(|(fault, _)| is_chosen(fault)) {
+            return self.remove_clone(id);
+        }
+        if machine.wrong_clock.take_if(|fault| is_chosen(*fault)).is_some() {
+            crate::machine::set_clock_error(id, 0);
+        }
         machine.pauses.retain(|fault| !is_chosen(*fault));
         machine.disk.faults.lock().retain(|(fault, _)| !is_chosen(*fault));
         let was_held = !machine.holds.is_empty();

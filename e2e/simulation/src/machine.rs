@@ -1,26 +1,28 @@
 //! The machines of the simulation: what the product gets in place of an operating system.
 
 pub mod disk;
+pub(crate) mod names;
 pub(crate) mod network;
 pub(crate) mod process;
 mod threads;
 pub(crate) mod traps;
 
 use crate::time::{self, Ms};
-use crate::trace::{self, ADMIN, ProcessId};
-use dtkv_host::network::{Duplex, Incoming};
+use crate::trace::{self, PROCESSES, ProcessId};
+use dtkv_host::network::{Duplex, Incoming, Resolver};
 use dtkv_host::{Pending, Simulation};
 use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The wall clock at the start: some time in 2027.
 pub(crate) const WALL_CLOCK_MS: Ms = 1_800_000_000_000;
 
 thread_local! {
-    static CLOCK_ERRORS: RefCell<[i64; ADMIN + 1]> = RefCell::default();
+    static CLOCK_ERRORS: RefCell<[i64; PROCESSES]> = RefCell::default();
 }
 
 /// Makes the product use the simulation on this thread.
@@ -33,9 +35,10 @@ pub(crate) fn set_clock_error(process: ProcessId, error: i64) {
     CLOCK_ERRORS.with_borrow_mut(|errors| errors[process] = error);
 }
 
-/// Whether the wall clocks of all nodes have always shown the true time.
-pub(crate) fn are_clocks_exact() -> bool {
-    CLOCK_ERRORS.with_borrow(|errors| errors[1..=trace::NODES_MAX].iter().all(|error| *error == 0))
+/// The largest error that the wall clock of a node has now.
+pub(crate) fn largest_clock_error() -> Ms {
+    let errors = CLOCK_ERRORS.with_borrow(|errors| errors.map(i64::unsigned_abs));
+    errors[1..=trace::NODES_MAX].iter().copied().fold(0, Ms::max)
 }
 
 struct Host;
@@ -48,6 +51,10 @@ impl Simulation for Host {
 
     fn connect(&self, address: &str) -> Pending<io::Result<Box<dyn Duplex>>> {
         Box::pin(network::connect(trace::running(), address.parse().expect("the address of a node")))
+    }
+
+    fn resolver(&self) -> Option<Arc<Resolver>> {
+        Some(names::resolver_of(trace::running()))
     }
 
     fn listen(&self, address: SocketAddr) -> Incoming {

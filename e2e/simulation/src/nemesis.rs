@@ -1,16 +1,20 @@
 //! Begins and ends the faults of a plan.
 
+mod clones;
 mod disasters;
 mod links;
 mod older_copy;
 mod strike;
+mod wrong_clocks;
+
+pub(crate) use wrong_clocks::WrongClocks;
 
 use crate::checks::{self, Replicas};
 use crate::clients::probes;
 use crate::cluster::Cluster;
 use crate::machine::network::{self, ProcessSet};
-use crate::machine::traps;
-use crate::plan::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, Fault, Kind, pick_group};
+use crate::machine::{self, traps};
+use crate::plan::{Addition, FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, Fault, Kind, pick_group};
 use crate::time::{self, Ms};
 use crate::trace::{self, ADMIN, NODES_MAX, ProcessId, conditions};
 use older_copy::OlderCopy;
@@ -53,6 +57,7 @@ pub(crate) struct Nemesis {
     active: Vec<(Ms, usize, Kind)>,
     older_copy: OlderCopy,
     disasters: disasters::Disasters,
+    clones: clones::Clones,
     last_struck: Option<ProcessId>,
     /// What has been done.
     pub done: Vec<String>,
@@ -67,6 +72,7 @@ impl Nemesis {
             active: Vec::new(),
             older_copy,
             disasters: Default::default(),
+            clones: Default::default(),
             last_struck: None,
             done: Vec::new(),
         }
@@ -85,7 +91,13 @@ impl Nemesis {
         let disturbs = |(.., kind): &(Ms, usize, Kind)| {
             !matches!(
                 kind,
-                Kind::Import | Kind::LargeRequest | Kind::Pause | Kind::PauseOfOthers | Kind::PauseInWork
+                Kind::Import
+                    | Kind::LargeRequest
+                    | Kind::Pause
+                    | Kind::PauseOfOthers
+                    | Kind::PauseInWork
+                    | Kind::WrongClock
+                    | Kind::Clones
             )
         };
         let has_fault = now <= FAULTS_END && self.active.iter().any(disturbs);
@@ -99,6 +111,9 @@ impl Nemesis {
             disturbed.at = now;
         }
         cluster.records.disturbed.set(disturbed);
+        let mut clocks = cluster.records.wrong_clocks.get();
+        clocks.record(now, machine::largest_clock_error(), now >= disturbed.calm_from());
+        cluster.records.wrong_clocks.set(clocks);
     }
 
     /// Pauses the nodes whose threads have run into a trap. The time of such a fault counts from now.
@@ -136,7 +151,12 @@ impl Nemesis {
         }
         let is_quiet = self.active.is_empty() && cluster.records.admin.borrow().busy == 0;
         let needs_quiet = self.older_copy.restore_if_due(cluster, replicas, is_quiet);
-        let begins = |(fault, _): &mut (Fault, _)| fault.begins + fault.awaits.map_or(0, |_| WAIT_MAX) <= now;
+        let has_clones = cluster.records.setup.has(Addition::Clones);
+        let may_clone = has_clones && self.clones.may_start(cluster);
+        let begins = |(fault, _): &mut (Fault, _)| {
+            fault.begins + fault.awaits.map_or(0, |_| WAIT_MAX) <= now
+                && (may_clone || fault.kind != Kind::Clones)
+        };
         for (fault, node) in self.due.extract_if(.., begins).filter(|_| !needs_quiet) {
             let mut strike = strike::Strike::new(cluster, replicas, &fault, node);
             let (group, struck) = (strike.group, strike.node);
@@ -151,6 +171,7 @@ impl Nemesis {
             }
             let done = match fault.kind {
                 Kind::OlderCopy => self.older_copy.take(strike.cluster, strike.node, fault.lasts),
+                Kind::Clones => self.clones.start(strike.cluster, strike.node, &fault),
                 _ => strike.begin(),
             };
             if let Some(done) = done {
@@ -159,6 +180,9 @@ impl Nemesis {
                 self.last_struck = Some(struck);
                 self.active.push((now + fault.lasts, fault.number, fault.kind));
             }
+        }
+        if has_clones {
+            self.clones.act(cluster);
         }
     }
 }

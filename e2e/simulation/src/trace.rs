@@ -26,6 +26,12 @@ pub const CLIENTS: [ProcessId; 2] = [8, 9];
 /// The process that administers and probes the cluster. It never fails, but its connections do.
 pub const ADMIN: ProcessId = 10;
 
+/// The machines on which copies of the disks of nodes may run.
+pub const CLONES: [ProcessId; 4] = [11, 12, 13, 14];
+
+/// The length of a table with a place for each process.
+pub(crate) const PROCESSES: usize = CLONES[CLONES.len() - 1] + 1;
+
 /// How much of the timeline is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Detail {
@@ -105,6 +111,7 @@ pub(crate) fn name(process: ProcessId) -> String {
         0 => String::new(),
         1..=NODES_MAX => format!("n{process}"),
         ADMIN => "admin".to_owned(),
+        _ if CLONES.contains(&process) => format!("copy{}", process - ADMIN),
         _ => format!("c{}", process - NODES_MAX),
     }
 }

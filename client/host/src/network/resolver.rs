@@ -4,6 +4,8 @@
 //! its caller: each name has at most one, on a detached thread, and its answer is kept however late it comes. Neither
 //! a runtime nor the process waits for that thread when it ends.
 
+use crate::thread::spawn_blocking;
+use crate::{is_simulated, simulation};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -24,12 +26,13 @@ const UNKNOWN_NAME: [&str; 4] =
     ["not known", "does not resolve", "No address associated", "no usable address"];
 
 /// The resolver of this process.
-pub(super) static SYSTEM: LazyLock<Resolver> =
-    LazyLock::new(|| Resolver::new(|name| (name, 0).to_socket_addrs().map(Vec::from_iter)));
+pub(super) static SYSTEM: LazyLock<Arc<Resolver>> =
+    LazyLock::new(|| Arc::new(Resolver::new(|name| (name, 0).to_socket_addrs().map(Vec::from_iter))));
 
 type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
-pub(super) struct Resolver {
+/// The DNS cache of a process.
+pub struct Resolver {
     lookup: Arc<Lookup>,
     names: Mutex<BTreeMap<String, watch::Sender<Entry>>>,
 }
@@ -80,12 +83,18 @@ impl Entry {
 }
 
 impl Resolver {
-    fn new(lookup: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Resolver {
+    /// An empty cache in front of a lookup that may block.
+    pub fn new(lookup: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Resolver {
         Resolver { lookup: Arc::new(lookup), names: Mutex::default() }
     }
 
+    /// That of the running process; None in a simulation without DNS.
+    pub(super) fn current() -> Option<Arc<Resolver>> {
+        simulation().map_or_else(|| Some(SYSTEM.clone()), |simulation| simulation.resolver())
+    }
+
     /// The addresses of a name, with port 0. Only a name without known addresses waits for the end of its lookup.
-    pub async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+    pub(super) async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         let mut entry = self.refresh(name)?;
         let wait = entry.borrow().time_until_stale();
         let finished = async { drop(entry.wait_for(|entry| entry.running_since.is_none()).await) };
@@ -102,12 +111,12 @@ impl Resolver {
     }
 
     /// Why lookups of this name fail or are slow.
-    pub fn problem(&self, name: &str) -> Option<String> {
+    pub(super) fn problem(&self, name: &str) -> Option<String> {
         self.names.lock().get(name)?.borrow().problem(name)
     }
 
     /// Starts a lookup, unless one is running or has just finished.
-    pub fn refresh(&self, name: &str) -> io::Result<watch::Receiver<Entry>> {
+    pub(super) fn refresh(&self, name: &str) -> io::Result<watch::Receiver<Entry>> {
         let mut names = self.names.lock();
         if names.len() >= NAMES_MAX && !names.contains_key(name) {
             evict_oldest(&mut names)?;
@@ -122,11 +131,13 @@ impl Resolver {
     fn start(&self, name: String, entry: &watch::Sender<Entry>) {
         entry.send_modify(|entry| entry.running_since = Some(Instant::now()));
         let (lookup, shared) = (self.lookup.clone(), entry.clone());
-        let thread = std::thread::Builder::new().name("dns".to_owned()).spawn(move || {
+        let work = move || {
             let result = lookup(&name);
             shared.send_modify(|entry| entry.finish(result));
-        });
-        if let Err(error) = thread {
+        };
+        if is_simulated() {
+            drop(spawn_blocking(work));
+        } else if let Err(error) = std::thread::Builder::new().name("dns".to_owned()).spawn(work) {
             entry.send_modify(|entry| entry.finish(Err(error)));
         }
     }

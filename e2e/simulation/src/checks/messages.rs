@@ -2,7 +2,7 @@
 
 use crate::machine::disk::Disk;
 use crate::time::{self, Ms};
-use crate::trace::{self, Detail, reach, require};
+use crate::trace::{self, Detail, conditions, reach, require};
 use dtkv_client::packed::{self, Op, scope::Scope};
 use dtkv_node_base::disk_format::{Family, log_key, record_body};
 use dtkv_node_base::failure::Failure;
@@ -161,6 +161,11 @@ struct Tapped(Arc<dyn Inbound>, Arc<Disk>);
 impl Inbound for Tapped {
     fn message(&self, from: NodeId, message: pb::Message, mut reply: ReplySender) {
         let (life, me) = ((message.group_id, message.generation), trace::running() as u64);
+        require!(
+            trace::running() <= trace::NODES_MAX,
+            "a clone gets no message",
+            "{from} has sent {message:?}"
+        );
         let (mut lease, mut is_transfer) = (None, false);
         // For entries the committed index, for a candidate the end of its log.
         let index = match &message.body {
@@ -210,6 +215,9 @@ impl Inbound for Tapped {
             {
                 note_vote(life, term, me, from.0);
                 trace::reach(reach::VOTE_GRANTED);
+                if disk.sync_delay() > 0 {
+                    trace::count(conditions::VOTE_ON_SLOW_DISK);
+                }
                 let held = SEEN.with_borrow(|seen| seen.leases.get(&(life, me)).copied());
                 let held = held.filter(|(of, until)| *of < term && *until > time::now() && !is_transfer);
                 require!(

@@ -1,4 +1,4 @@
-//! How much longer everything may take because links are long or narrow.
+//! How much longer everything may take because links are long or narrow, or syncs are slow.
 //!
 //! The bytes that are owed come from what replicas lack, not from what nodes send. Otherwise waste would excuse itself.
 
@@ -15,11 +15,15 @@ use std::collections::BTreeMap;
 
 /// An entry may cross a connection so many times.
 pub(super) const CROSSINGS_MAX: u64 = 2;
+/// A wait may take so many slow syncs longer. With syncs of 1 s, a write then has 30 s.
+const SYNCS_PER_WAIT: u64 = 10;
+/// A write waits for the sync that is running, and then for its own.
+const SYNCS_PER_WRITE: u64 = 2;
 
 #[derive(Default)]
 pub(super) struct Owed {
     links: Links,
-    /// The time for the bytes that were owed at each look.
+    /// The time for slow syncs and for the bytes that were owed, at each check.
     history: Vec<(Ms, Ms)>,
     /// By group and node: the largest state since that replica fell behind. A removal does not shrink a snapshot on its way.
     largest_states: BTreeMap<(u32, ProcessId), u64>,
@@ -29,9 +33,17 @@ impl Owed {
     pub fn look(&mut self, cluster: &Cluster, replicas: &Replicas) {
         let setup = &cluster.records.setup;
         self.links = setup.links;
+        let sync_delay = cluster.nodes().map(|(_, machine)| machine.disk.sync_delay()).fold(0, Ms::max);
+        let for_bytes = self.time_for_bytes(cluster, replicas);
+        self.history.push((time::tick(), CROSSINGS_MAX * for_bytes + SYNCS_PER_WAIT * sync_delay));
+        let backlog = if self.links.bytes_per_second.is_some() { for_bytes } else { 0 };
+        cluster.records.backlog.set(backlog + SYNCS_PER_WRITE * sync_delay);
+    }
+
+    fn time_for_bytes(&mut self, cluster: &Cluster, replicas: &Replicas) -> Ms {
         let fault_rate = lowest_rate_of_faults();
         if self.links.bytes_per_second.is_none() && fault_rate.is_none() {
-            return;
+            return 0;
         }
         let time_for = |bytes: u64, rate: Option<u64>| rate.map_or(0, |rate| bytes * 1_000 / rate);
         let mut time = time_for(cluster.records.requested_bytes.get(), self.links.bytes_per_second);
@@ -47,8 +59,7 @@ impl Owed {
             let rates = self.links.bytes_per_second.into_iter().chain(fault_rate.filter(|_| !is_clean));
             time += time_for(bytes, rates.min());
         }
-        self.history.push((time::tick(), CROSSINGS_MAX * time));
-        cluster.records.backlog.set(if self.links.bytes_per_second.is_some() { time } else { 0 });
+        time
     }
 
     /// What to add to the limit of a wait that began at this time.

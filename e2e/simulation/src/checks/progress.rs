@@ -23,6 +23,8 @@ const REPORTED_WITHIN: Ms = 10_000;
 const STALLED_FROM: Ms = 2_500;
 /// If nothing else has been wrong for [`REPORTED_WITHIN`], another node leads this much later: 5 s after the stall began.
 const REPLACED_WITHIN: Ms = 2_500;
+/// With slower syncs, a node reports its disk as late, and no leader with a fault resigns in its favour.
+const PROMPT_SYNC_MAX: Ms = 1_000;
 
 #[derive(Default)]
 pub(crate) struct Progress {
@@ -47,13 +49,24 @@ fn is_majority(nodes: ProcessSet, voters: ProcessSet) -> bool {
     2 * (nodes.0 & voters.0).count_ones() > voters.0.count_ones()
 }
 
+/// The slowest syncs with which nodes must serve: any, unless a node that runs has another fault.
+fn sync_delay_max(cluster: &Cluster) -> Ms {
+    let is_other = |fault| !matches!(fault, DiskFault::SlowSyncs(_));
+    let has_bad_links = network::with(|network| !network.rules.active.is_empty());
+    let has_bad_disks =
+        cluster.nodes().any(|(_, machine)| machine.is_running() && machine.disk.has(is_other));
+    if has_bad_links || has_bad_disks { PROMPT_SYNC_MAX } else { Ms::MAX }
+}
+
 /// The sets of flawless nodes with flawless links that are a quorum, and that the prober can reach.
 fn working_majorities(cluster: &Cluster, replicas: &Replicas, group: u32) -> Vec<ProcessSet> {
+    let delay_max = sync_delay_max(cluster);
+    let is_flaw = |fault| !matches!(fault, DiskFault::SlowSyncs(delay) if delay <= delay_max);
     let is_flawless = |(node, machine): &(ProcessId, &Machine)| {
         let replica = replicas.get(group, *node).filter(|_| replicas.seen.contains(*node));
         machine.is_up()
             && machine.is_running()
-            && !machine.disk.has(|_| true)
+            && !machine.disk.has(is_flaw)
             && replica.is_some_and(|it| {
                 !it.gone_back && it.unloaded_bytes == 0 && it.integrity() != Integrity::Damaged
             })

@@ -4,12 +4,10 @@ use super::{
     Program, accounts, filling, imports, keyspaces, leases, locks, noted, probes, quiet, recovery, registers,
     steady,
 };
-use crate::machine::network::address;
 use crate::plan::pick;
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, reach, require};
 use dtkv_client::admin::NewKeyspace;
-use dtkv_client::v1::NodeAddress;
 use dtkv_client::{Error, RemoveOptions};
 use futures::future::{join_all, try_join_all};
 use rand::RngExt;
@@ -66,14 +64,9 @@ pub(crate) enum Task {
     },
 }
 
-pub(super) fn node_address(node: ProcessId) -> NodeAddress {
-    let [peer_address, client_address] = [9331, 9332].map(|port| address(node, port).to_string());
-    NodeAddress { node_id: node as u64, client_address, peer_address }
-}
-
 impl Program {
     fn node(&self, node: ProcessId) -> dtkv_client::admin::NodeAdmin {
-        self.client.admin().node(node_address(node).client_address)
+        self.client.admin().node(self.setup().node_address(node).client_address)
     }
 
     /// Creates the cluster and its groups, and then probes them.
@@ -120,8 +113,11 @@ impl Program {
 
     async fn create_groups(&self) -> Result<(), Error> {
         let setup = self.setup();
-        let nodes: Vec<_> =
-            setup.nodes().chain(setup.holds_format.then_some(ABSENT)).map(node_address).collect();
+        let nodes: Vec<_> = setup
+            .nodes()
+            .chain(setup.holds_format.then_some(ABSENT))
+            .map(|node| setup.node_address(node))
+            .collect();
         try_join_all(
             setup.nodes().map(async |node| self.node(node).join_cluster(CLUSTER, nodes.clone()).await),
         )
@@ -227,13 +223,15 @@ impl Program {
         if let Some(node) =
             voters.iter().find(is_new).filter(|_| !self.records.admin.borrow().unsure.contains(&group))
         {
-            let added =
-                admin.add_learner(group, node_address(*node as ProcessId), Some(u64::MAX), false).await;
+            let added = admin
+                .add_learner(group, self.setup().node_address(*node as ProcessId), Some(u64::MAX), false)
+                .await;
             require!(added.is_err(), "a change needs the present configuration", "g{group} got n{node}");
         }
         for node in voters.iter().chain(&learners).filter(|node| !status.voters.contains(node)) {
-            index =
-                admin.add_learner(group, node_address(*node as ProcessId), Some(index), rng.random()).await?;
+            index = admin
+                .add_learner(group, self.setup().node_address(*node as ProcessId), Some(index), rng.random())
+                .await?;
         }
         let removed_at = admin.change_membership(group, index, voters.clone(), learners.clone()).await?;
         let is_removed =

@@ -13,7 +13,6 @@ mod writes;
 pub(super) use recovery::Recovered;
 
 use super::{Program, insist};
-use crate::machine;
 use crate::plan::{Addition, FAULTS_END, WORK_END, pick, split_time, spread};
 use crate::time::{self, Ms};
 use crate::trace;
@@ -134,7 +133,7 @@ pub(super) async fn read_all(program: &Program) {
     for diary in program.diaries() {
         reads::read_whole(program, &program.lasting_group(), &diary).await;
     }
-    if !program.setup().has_room() || !machine::are_clocks_exact() {
+    if !program.setup().has_room() {
         return;
     }
     limits::set(program, &limits, limits::SHORTEST).await;

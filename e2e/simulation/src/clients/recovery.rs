@@ -3,7 +3,7 @@
 
 pub(super) mod revival;
 
-use super::admin::{CLUSTER, node_address};
+use super::admin::CLUSTER;
 use super::history::Recovered;
 use super::{Program, insist};
 use crate::plan::{Addition, spread};
@@ -158,7 +158,8 @@ impl Recovery {
             trace::reach(reach::REVIVAL_LOST_WRITES);
         }
         trace::reach(reach::REVIVED);
-        let survivors: Vec<_> = survivors.iter().map(|node| node_address(*node as ProcessId)).collect();
+        let survivors: Vec<_> =
+            survivors.iter().map(|node| self.program.setup().node_address(*node as ProcessId)).collect();
         insist("the growth", async || Ok(self.admin.add_voters(self.group.id(), &survivors).await?)).await;
         self.write().await;
     }

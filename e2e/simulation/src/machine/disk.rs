@@ -41,6 +41,8 @@ impl Part {
 pub(crate) enum DiskFault {
     /// Each sync takes up to this much longer.
     Slow(Part, Ms),
+    /// Each sync of both databases takes this much longer. Unlike the other faults, it does not excuse the node from work.
+    SlowSyncs(Ms),
     SyncsStall(Part),
     WritesStall(Part),
     /// One of the next writes or syncs fails.
@@ -141,6 +143,12 @@ impl Disk {
         self.faults.lock().iter().any(|(_, active)| fault(*active))
     }
 
+    /// What [`DiskFault::SlowSyncs`] adds to each sync.
+    pub(crate) fn sync_delay(&self) -> Ms {
+        let delay = |fault| if let DiskFault::SlowSyncs(delay) = fault { delay } else { 0 };
+        self.faults.lock().iter().map(|(_, fault)| delay(*fault)).fold(0, Ms::max)
+    }
+
     pub(crate) fn size(&self) -> DiskSize {
         if let Some(files) = &self.content.lock().files {
             return DiskSize { free: files.free_bytes(), total: files.total_bytes };
@@ -208,7 +216,7 @@ impl Disk {
             _ => 0,
         };
         let time_max = time_max + self.faults.lock().iter().map(delay).sum::<Ms>();
-        sleep(ms(transfer + rand::random_range(time_max.div_ceil(4)..=time_max)));
+        sleep(ms(transfer + self.sync_delay() + rand::random_range(time_max.div_ceil(4)..=time_max)));
         self.pass(part, DiskFault::SyncsStall(part))?;
         self.database(part, |database| database.make_durable(sequence));
         Ok(())
@@ -252,6 +260,10 @@ impl Databases for Disk {
 
     fn owed_bytes(&self, log_bytes: u64) -> u64 {
         self.content.lock().files.as_ref().map_or(0, |files| files.owed_bytes(log_bytes))
+    }
+
+    fn compaction_bytes(&self, log_bytes: u64) -> u64 {
+        self.content.lock().files.as_ref().map_or(0, |files| files.compaction_bytes(log_bytes))
     }
 
     fn flush_state(&self) -> io::Result<()> {

@@ -5,7 +5,7 @@ mod rules;
 mod socket;
 
 pub(crate) use links::Links;
-pub(crate) use rules::{Effect, ProcessSet, Route, Rules};
+pub(crate) use rules::{Effect, LookupFault, ProcessSet, Route, Rules};
 
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, conditions};

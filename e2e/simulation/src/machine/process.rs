@@ -63,5 +63,6 @@ impl Process {
             drop(entered);
             drop(self.runtime);
         });
+        super::names::clear_cache(self.id);
     }
 }

@@ -6,11 +6,11 @@ use crate::clients::admin::Task;
 use crate::cluster::Cluster;
 use crate::machine;
 use crate::machine::disk::{DiskFault, Part};
-use crate::machine::network::{self, Effect, ProcessSet, Route};
+use crate::machine::network::{self, Effect, LookupFault, ProcessSet, Route};
 use crate::machine::traps::{self, Trap, Work};
 use crate::plan::{Fault, Kind, pick, pick_group, spread};
 use crate::time;
-use crate::trace::{self, CLIENTS, ProcessId, conditions};
+use crate::trace::{self, ADMIN, CLIENTS, ProcessId, conditions};
 use dtkv_node_base::config::ByteSize;
 use dtkv_node_base::disk_format::{self, Family, StateKey};
 use dtkv_node_base::ids::GroupId;
@@ -46,7 +46,8 @@ impl<'a> Strike<'a> {
         };
         let any = rng.random_range(1..=setup.configs.len());
         let (moment, leader) = (moment.filter(|_| rng.random_bool(0.7)), replicas.leader(group));
-        let node = moment.or(leader.filter(|_| rng.random_bool(0.5))).unwrap_or(any);
+        let leader = leader.filter(|_| rng.random_bool(0.5) || fault.kind == Kind::LeaderDeath);
+        let node = moment.or(leader).unwrap_or(any);
         Strike { cluster, node, group, replicas, fault, rng }
     }
 
@@ -87,13 +88,10 @@ impl<'a> Strike<'a> {
             }
             Kind::Kill => self.kill(own, "is killed"),
             Kind::KillOfOthers => self.kill(all.without(own), "are killed"),
-            Kind::PowerLoss | Kind::PowerLossOfAll => {
-                let nodes = if self.fault.kind == Kind::PowerLoss { own } else { all };
-                network::with(|network| {
-                    network.rules.without_power = network.rules.without_power.with(nodes)
-                });
-                self.kill(nodes, "without power")
-            }
+            Kind::PowerLoss => self.cut_power(own),
+            Kind::PowerLossOfAll => self.cut_power(all),
+            Kind::LeaderDeath if self.rng.random() => self.cut_power(own),
+            Kind::LeaderDeath => self.kill(own, "is killed"),
             Kind::Stop => {
                 self.cluster.stop(node);
                 self.cluster.machine(node).holds.push(self.fault.number);
@@ -116,6 +114,29 @@ impl<'a> Strike<'a> {
                 self.kill(ProcessSet::of(client), "is killed, and gets another wall clock")
             }
             Kind::ClockJump => return Some(self.set_clock(node)),
+            Kind::WrongClock => {
+                let is_single = self.cluster.records.wrong_clocks.get().are_forgotten(time::tick());
+                if !is_single || machine::largest_clock_error() > 0 {
+                    return None;
+                }
+                self.cluster.machine(node).wrong_clock = Some(self.fault.number);
+                self.set_clock(node)
+            }
+            Kind::SlowSyncs => {
+                let nodes = pick(&mut self.rng, &[all, all, all, all.without(own), own]);
+                let delay = pick(&mut self.rng, &[400, 700, 1_000, 1_000, 1_000, 1_500, 2_000]);
+                self.disks(nodes, DiskFault::SlowSyncs(delay))
+            }
+            Kind::SlowLookups => {
+                let delay = self.rng.random_range(5_000..12_000);
+                self.disturb_lookups(all, Effect::Lookups(LookupFault::LateAnswer, delay))
+            }
+            Kind::FailingLookups => {
+                let faults =
+                    [LookupFault::ServerFailure, LookupFault::ServerFailure, LookupFault::NoSuchName];
+                let effect = Effect::Lookups(pick(&mut self.rng, &faults), pick(&mut self.rng, &[0, 10_000]));
+                self.disturb_lookups(all, effect)
+            }
             Kind::SlowDisk => {
                 let delay = spread(&mut self.rng, 30, 4_000);
                 self.disks(own, DiskFault::Slow(part, delay))
@@ -133,7 +154,7 @@ impl<'a> Strike<'a> {
                 return Some(format!("the next three replicas that apply entries take {delay} ms for it"));
             }
             Kind::DamagedRecord => return self.damage(),
-            Kind::OlderCopy => return None,
+            Kind::OlderCopy | Kind::Clones => return None,
             Kind::Import => return self.administer(Task::Import { group, lasts }),
             Kind::LargeRequest => {
                 let largest = self.cluster.records.setup.batch_bytes_max();
@@ -184,6 +205,22 @@ impl<'a> Strike<'a> {
             self.cluster.machine(id).holds.push(self.fault.number);
         }
         format!("{processes} {how}")
+    }
+
+    fn cut_power(&mut self, nodes: ProcessSet) -> String {
+        network::with(|network| network.rules.without_power = network.rules.without_power.with(nodes));
+        self.kill(nodes, "without power")
+    }
+
+    /// Only new connections need a lookup, so it also restarts some nodes. The others must dial them by their known addresses.
+    fn disturb_lookups(&mut self, nodes: ProcessSet, effect: Effect) -> String {
+        let own = ProcessSet::of(self.node);
+        let everybody = nodes.with(CLIENTS.into_iter().chain([ADMIN]).collect());
+        let struck = pick(&mut self.rng, &[everybody, everybody, nodes, own]);
+        let restarted = pick(&mut self.rng, &[nodes, nodes.without(own), own]);
+        restarted.iter().for_each(|node| self.cluster.kill(node));
+        network::with(|network| network.reset_dialled(struck, nodes));
+        format!("{}; {restarted} restarted", self.add_rules(&[Route::Dialled(struck, nodes)], effect))
     }
 
     fn pause(&mut self, processes: ProcessSet) -> String {

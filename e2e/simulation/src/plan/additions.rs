@@ -11,6 +11,7 @@ use dtkv_node_base::config::{ByteSize, Config};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
+use std::ops::Range;
 
 /// Separates the numbers of the additions from those of the seed.
 const STREAM: u64 = 0xadd1_7105 << 32;
@@ -51,6 +52,12 @@ pub enum Addition {
     Splits,
     /// A keyspace with a history, whose limits change, and whose past is read, rolled back and forgotten
     History,
+    /// Syncs of up to 2 s on all or some nodes, during which a leader dies
+    SlowSyncs,
+    /// Nodes with names, whose lookups take 5 to 12 s or fail, also across restarts
+    SlowLookups,
+    /// Copies of disks that run beside their originals, at other addresses
+    Clones,
 }
 
 impl Addition {
@@ -88,7 +95,8 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
             Addition::Greedy => fit_greedy(setup),
             Addition::Splits => let_grow(setup),
             Addition::History => keep_history(setup, rng),
-            Addition::NoDial => {}
+            Addition::SlowLookups => advertise_names(setup),
+            Addition::NoDial | Addition::SlowSyncs | Addition::Clones => {}
         }
     }
 }
@@ -171,6 +179,14 @@ fn keep_history(setup: &mut Setup, rng: &mut SmallRng) {
     }
 }
 
+fn advertise_names(setup: &mut Setup) {
+    for node in setup.nodes() {
+        let (address, listen) = (setup.node_address(node), &mut setup.configs[node - 1].listen);
+        listen.advertised_peer = Some(address.peer_address);
+        listen.advertised_client = Some(address.client_address);
+    }
+}
+
 /// When the split that creates this shard is asked for, at the earliest.
 pub(crate) fn split_time(shard: u32) -> Ms {
     Ms::from(shard) * SPLIT_INTERVAL
@@ -196,6 +212,41 @@ fn faults_in_splits(setup: &Setup, faults: &[Fault]) -> Vec<Fault> {
     added
 }
 
+/// The faults that an addition repeats: their kinds in turn, how long each lasts, and the longest gap after it. Long faults
+/// have long gaps, which leave calm times for the other additions.
+fn series_of(addition: Addition, setup: &Setup) -> Option<(&'static [Kind], Range<Ms>, Ms)> {
+    Some(match addition {
+        Addition::LargeRequests => (&[Kind::LargeRequest], 1_000..10_000, 60_000),
+        Addition::PausesInWork => (&[Kind::PauseInWork], 1_000..16_000, 60_000),
+        Addition::NoDial => (&[Kind::NoDial], 25_000..40_000, 60_000),
+        Addition::History if !setup.has_disasters => (&[Kind::WrongClock], 1_000..60_000, 180_000),
+        Addition::SlowSyncs => (&[Kind::SlowSyncs], 45_000..60_000, 150_000),
+        Addition::SlowLookups => (&[Kind::SlowLookups, Kind::FailingLookups], 35_000..50_000, 120_000),
+        Addition::Clones => (&[Kind::Clones], 20_000..70_000, 90_000),
+        _ => return None,
+    })
+}
+
+fn faults_of(addition: Addition, setup: &Setup) -> Vec<Fault> {
+    let Some((kinds, lasts, gap_max)) = series_of(addition, setup) else { return Vec::new() };
+    let (mut rng, mut faults) = (addition.rng(setup.seed), Vec::new());
+    let mut begins = FAULTS_BEGIN + rng.random_range(10_000..40_000);
+    for &kind in kinds.iter().cycle() {
+        if begins >= FAULTS_FREEZE {
+            break;
+        }
+        let lasts = rng.random_range(lasts.clone());
+        let fault = |kind, begins, lasts, seed| Fault { number: 0, kind, begins, lasts, awaits: None, seed };
+        faults.push(fault(kind, begins, lasts, rng.random()));
+        if kind == Kind::SlowSyncs {
+            let delay = rng.random_range(0..10_000);
+            faults.push(fault(Kind::LeaderDeath, begins + delay, lasts - delay, rng.random()));
+        }
+        begins += lasts + rng.random_range(10_000..gap_max);
+    }
+    faults
+}
+
 /// Adds the faults of the additions. Most seeds also lose many others, because the new rules need calm times.
 pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
     if setup.additions.is_empty() {
@@ -210,20 +261,11 @@ pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
     faults.extend(in_splits);
     // The only voter of a group cannot recover from an older copy.
     faults.retain(|fault| fault.kind != Kind::OlderCopy || setup.lone_group().is_none());
-    let added = [
-        (Addition::LargeRequests, Kind::LargeRequest, 1_000..10_000),
-        (Addition::PausesInWork, Kind::PauseInWork, 1_000..16_000),
-        (Addition::NoDial, Kind::NoDial, 25_000..40_000),
-    ];
-    for (addition, kind, lasts) in added.into_iter().filter(|(addition, ..)| setup.has(*addition)) {
-        let mut rng = addition.rng(setup.seed);
-        let mut begins = FAULTS_BEGIN + rng.random_range(10_000..40_000);
-        while begins < FAULTS_FREEZE {
-            let lasts = rng.random_range(lasts.clone());
-            faults.push(Fault { number: 0, kind, begins, lasts, awaits: None, seed: rng.random() });
-            begins += lasts + rng.random_range(10_000..60_000);
-        }
+    // The history promises its times only while a single clock is wrong.
+    for fault in faults.iter_mut().filter(|it| it.kind == Kind::ClockJump && setup.has(Addition::History)) {
+        fault.kind = Kind::WrongClock;
     }
+    faults.extend(setup.additions.iter().flat_map(|addition| faults_of(*addition, setup)));
     faults.sort_by_key(|fault| fault.begins);
     for (number, fault) in (1..).zip(faults) {
         fault.number = number;
@@ -278,9 +320,14 @@ mod tests {
                 setup.config(1).limits.inflight_bytes_max == QUEUE_BYTES_MIN && !has_few_watches,
                 !setup.volumes.is_empty(),
                 has_few_watches,
+                setup.unborn.get() > 0,
+                setup.keyspace.is_some() && setup.unborn.get() == 0,
+                has(Kind::SlowSyncs) && has(Kind::LeaderDeath),
+                has(Kind::SlowLookups) && setup.config(1).listen.advertised_peer.is_some(),
+                has(Kind::Clones),
             ]
         };
-        assert_eq!(added(&[]), [false; 9]);
+        assert_eq!(added(&[]), [false; 14]);
         for (position, addition) in Addition::value_variants().iter().enumerate() {
             assert_eq!(added(&[*addition]), std::array::from_fn(|at| at == position), "{addition:?}");
         }

@@ -46,6 +46,13 @@ pub(crate) enum Kind {
     LargeRequest,
     PauseInWork,
     NoDial,
+    /// A jump of one wall clock that is corrected in the end.
+    WrongClock,
+    SlowSyncs,
+    LeaderDeath,
+    SlowLookups,
+    FailingLookups,
+    Clones,
 }
 
 /// Each kind with the percentage of seeds that have it, and its weight there.

@@ -3,12 +3,13 @@
 
 use super::{Addition, pick};
 use crate::machine::disk::Volume;
+use crate::machine::names;
 use crate::machine::network::{Links, address};
 use crate::time::Ms;
 use crate::trace::ProcessId;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::limits::BATCH_BYTES_MAX;
-use dtkv_client::v1::Keyspace;
+use dtkv_client::v1::{Keyspace, NodeAddress};
 use dtkv_node_base::config::{ByteSize, Config};
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -86,9 +87,7 @@ impl Setup {
         let config = |node: ProcessId| {
             let mut config = common.clone();
             config.node.id = Some(node as u64);
-            config.listen.peer = address(node, config.listen.peer.port());
-            config.listen.client = address(node, config.listen.client.port());
-            config.listen.http = address(node, config.listen.http.port());
+            listen_on(&mut config, node);
             config.node.leader_priority += if has_priorities { rng.random_range(0..2) } else { 0 };
             let memory =
                 if has_small_node && node == 1 { pick(rng, &[1_500, 2_500, 4_000]) } else { 1 << 22 };
@@ -143,6 +142,22 @@ impl Setup {
 
     pub(crate) fn config(&self, node: ProcessId) -> &Config {
         &self.configs[node - 1]
+    }
+
+    /// Also of a node that never starts.
+    pub(crate) fn node_address(&self, node: ProcessId) -> NodeAddress {
+        let [peer_address, client_address] = [9331, 9332].map(|port| match self.has(Addition::SlowLookups) {
+            true => format!("{}:{port}", names::of(node)),
+            false => address(node, port).to_string(),
+        });
+        NodeAddress { node_id: node as u64, client_address, peer_address }
+    }
+
+    /// The settings of a node, at the addresses of another machine.
+    pub(crate) fn config_of_clone(&self, original: ProcessId, clone: ProcessId) -> Config {
+        let mut config = self.config(original).clone();
+        listen_on(&mut config, clone);
+        config
     }
 
     /// Whether all nodes have memory for everything that stays until the end.
@@ -237,6 +252,14 @@ impl Setup {
     pub(crate) fn groups(&self) -> impl Iterator<Item = u32> + Clone {
         self.used().filter(|id| self.is_born(*id)).chain(self.keyspace.is_some().then_some(CATALOG_GROUP))
     }
+}
+
+fn listen_on(config: &mut Config, machine: ProcessId) {
+    let listen = &mut config.listen;
+    for socket in [&mut listen.peer, &mut listen.client, &mut listen.http] {
+        *socket = address(machine, socket.port());
+    }
+    (listen.advertised_peer, listen.advertised_client) = (None, None);
 }
 
 pub(super) fn lasting_keyspace(shards: u32) -> Keyspace {

@@ -5,10 +5,10 @@ use dtkv_node_base::planted::Mistake::{self, *};
 
 /// Seeds with a light load that together reach every condition of every addition.
 pub const REGRESSION_SEEDS: &[(u64, &[Addition])] = &[
-    (25, &[Splits, History]),
+    (25, &[Splits, History, SlowLookups]),
     (2, &[PausesInWork, NoDial, SmallDisks, History]),
-    (1, &[LongLinks, NarrowLinks, LargeRequests, Drift]),
-    (7, &[Bursts, Greedy]),
+    (1, &[LongLinks, NarrowLinks, LargeRequests, Drift, SlowSyncs]),
+    (7, &[Bursts, Greedy, Clones]),
 ];
 
 /// Any change to nodes or clients gives the seeds another course, which may lack a rare condition by chance. Each of these

@@ -33,6 +33,12 @@ pub(crate) const RESUMED_WITHIN_WRITE: &str = "watch resumed within a write";
 pub(crate) const HISTORY_RESTORED: &str = "restored history checked";
 pub(crate) const HISTORY_REVIVED: &str = "revived history checked";
 pub(crate) const LOST_MOMENT_REFUSED: &str = "lost moment refused";
+pub(crate) const READ_BESIDE_WRONG_CLOCK: &str = "past read by time beside a wrong clock";
+pub(crate) const VOTE_ON_SLOW_DISK: &str = "vote stored on a slow disk";
+pub(crate) const FIRST_LOOKUP_SLOW: &str = "first lookup of a name answered late";
+pub(crate) const LOOKUP_FAILED: &str = "lookup failed";
+pub(crate) const CLONE_REFUSED: &str = "clone refused";
+pub(crate) const ORIGINAL_RESTARTED: &str = "original restarted beside its clone";
 
 /// The steps of a split, each with a part of the line that a node logs for it.
 pub(crate) const SPLIT_STEPS: [(&str, &str); 3] = [
@@ -69,6 +75,10 @@ pub fn of(addition: Addition) -> &'static [&'static str] {
             HISTORY_RESTORED,
             HISTORY_REVIVED,
             LOST_MOMENT_REFUSED,
+            READ_BESIDE_WRONG_CLOCK,
         ],
+        Addition::SlowSyncs => &[VOTE_ON_SLOW_DISK],
+        Addition::SlowLookups => &[FIRST_LOOKUP_SLOW, LOOKUP_FAILED],
+        Addition::Clones => &[CLONE_REFUSED, ORIGINAL_RESTARTED],
     }
 }

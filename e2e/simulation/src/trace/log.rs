@@ -64,7 +64,7 @@ impl Subscriber for Log {
             .chain(&SPLIT_STEPS)
             .filter(|(_, text)| line.contains(text))
             .for_each(|(path, _)| super::reach(path));
-        if line.contains(RESIGNATION) {
+        if line.contains(RESIGNATION) && super::running() <= super::NODES_MAX {
             super::with(|trace| trace.resignations.push((super::running(), line.clone())));
         }
         if WRONG_SNAPSHOT.iter().all(|text| line.contains(text)) && names_damaged_group(&line) {

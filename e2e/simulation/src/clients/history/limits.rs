@@ -1,7 +1,6 @@
 //! Changes the limits of the history, with the code of `dtkv keyspace set`, and knows what they may have dropped.
 
 use super::{Program, Shared, insist};
-use crate::machine;
 use crate::plan::{Setup, pick};
 use crate::time::{self, Ms};
 use crate::trace;
@@ -49,10 +48,7 @@ impl Limits {
     /// Whether the horizon may have passed a write that began at this time.
     pub fn may_have_dropped(&self, began: Ms) -> bool {
         let is_too_old = |limits: &HistoryLimits| began + limits.age_ms < time::now() + 2 * SLACK;
-        self.may_have_been_off(began)
-            || self.may_have_been_small(began)
-            || self.since(began).any(is_too_old)
-            || !machine::are_clocks_exact()
+        self.may_have_been_off(began) || self.may_have_been_small(began) || self.since(began).any(is_too_old)
     }
 }
 

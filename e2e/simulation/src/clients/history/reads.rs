@@ -1,10 +1,13 @@
 //! Reads the past of a diary. Every answer must agree with the acknowledged writes, and every refusal must have a cause.
 
+mod by_time;
+
 use super::diary::{Diary, Forget, State, covers, differences};
 use super::limits::SLACK;
 use super::writes::AUTHOR;
 use super::{DIRECTORY, Program, Shared};
-use crate::machine::{self, WALL_CLOCK_MS};
+use crate::machine::WALL_CLOCK_MS;
+use crate::nemesis::WrongClocks;
 use crate::plan::{pick, spread};
 use crate::time::{self, Ms};
 use crate::trace::{self, conditions, require};
@@ -85,8 +88,13 @@ impl<'a> Reader<'a> {
         Reader { program, group, diary, root, began: time::now(), last_index, forgets }
     }
 
+    fn clocks(&self) -> WrongClocks {
+        self.program.records.wrong_clocks.get()
+    }
+
     pub async fn read_any(&self) -> Option<()> {
-        match rand::random_range(0..9) {
+        match rand::random_range(0..if self.clocks().were_exact() { 9 } else { 12 }) {
+            9.. => self.list_near(&self.root, std::slice::from_ref(self.diary)).await,
             0..2 => self.get().await,
             2..4 => self.list().await,
             4 => self.diff().await,
@@ -112,7 +120,7 @@ impl<'a> Reader<'a> {
     fn time_after(&self, position: usize) -> Option<(Ms, u64)> {
         let diary = self.diary.borrow();
         let at = diary.writes[position].ended + SLACK + 1;
-        let is_usable = at + 2 * SLACK < self.began && machine::are_clocks_exact() && !diary.has_lapses;
+        let is_usable = at + 2 * SLACK < self.began && self.clocks().were_exact() && !diary.has_lapses;
         diary.index_at(at).filter(|_| is_usable).map(|index| (at, index))
     }
 
@@ -149,6 +157,9 @@ impl<'a> Reader<'a> {
 
     /// Lists all partitions at one time.
     pub async fn list_across(&self, diaries: &[Shared<Diary>]) -> Option<()> {
+        if !self.clocks().were_exact() {
+            return self.list_near(DIRECTORY, diaries).await;
+        }
         let (at, _) = self.time_after(self.any_write())?;
         let reader = |diary| Reader::new(self.program, self.group.clone(), diary);
         let readers = Vec::from_iter(diaries.iter().map(reader));
@@ -248,7 +259,8 @@ impl<'a> Reader<'a> {
         may_lack: bool,
         answer: Result<T, Error>,
     ) -> Option<Option<T>> {
-        if moments.iter().any(|moment| matches!(moment, Moment::Time(_))) && !machine::are_clocks_exact() {
+        // A clock has been set during this read.
+        if moments.iter().any(|moment| matches!(moment, Moment::Time(_))) && !self.clocks().were_exact() {
             return None;
         }
         match answer {
@@ -350,8 +362,11 @@ impl<'a> Reader<'a> {
             return trace::violation(CHANGES, format!("{reason:?} has the index of {change:?}"));
         };
         let at = change.time_ms.saturating_sub(WALL_CLOCK_MS);
-        let is_in_time = write.began <= at + SLACK && at <= write.ended.saturating_add(SLACK);
-        require!(is_in_time || !machine::are_clocks_exact(), CHANGES, "{} has the time {at}", write.reason);
+        let clocks = self.clocks();
+        let slack = if clocks.were_exact() { SLACK } else { SLACK + clocks.tolerance() };
+        let is_in_time = write.began <= at + slack && at <= write.ended.saturating_add(slack);
+        let is_estimate = !clocks.are_corrected_at(self.began) || clocks.may_affect(write.began, write.ended);
+        require!(is_in_time || is_estimate, CHANGES, "{} has the time {at}", write.reason);
         if acknowledged.is_some() {
             self.check_key(key, index - 1, &change.before.clone().unwrap_or_default());
             self.check_key(key, index, &change.after.clone().unwrap_or_default());

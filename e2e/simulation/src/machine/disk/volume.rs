@@ -89,7 +89,8 @@ impl Files {
         for family in families(part) {
             let most = if family == Family::Log { NEW_LOG_TABLES_MAX } else { NEW_TABLES_MAX };
             if self.new_tables[family as usize] >= most {
-                self.compact(family, live)?;
+                // The engine pauses a compaction that does not fit.
+                drop(self.compact(family, live));
             }
         }
         Ok(())
@@ -104,11 +105,16 @@ impl Files {
 
     /// What the next flushes and compactions need at most, as the engine estimates it for RocksDB.
     pub fn owed_bytes(&self, log_bytes: u64) -> u64 {
-        let sizes = |family| (self.memtables[family as usize], self.tables[family as usize]);
-        let (memtable, tables) = sizes(Family::Log);
-        let log = memtable + (memtable + tables).min(log_bytes.saturating_add(self.buffer_bytes));
-        let state = |(memtable, tables): (u64, u64)| 2 * memtable + tables.min(self.piece_bytes());
-        log + state(sizes(Family::State1)) + state(sizes(Family::State))
+        let memtable = |family| self.memtables[family as usize];
+        let state = memtable(Family::State1) + memtable(Family::State);
+        memtable(Family::Log) + 2 * state + self.compaction_bytes(log_bytes)
+    }
+
+    /// The part of that which is for compactions.
+    pub fn compaction_bytes(&self, log_bytes: u64) -> u64 {
+        let log = self.memtables[Family::Log as usize] + self.tables[Family::Log as usize];
+        let state = |family| self.tables[family as usize].min(self.piece_bytes());
+        log.min(log_bytes.saturating_add(self.buffer_bytes)) + state(Family::State1) + state(Family::State)
     }
 
     fn compact(&mut self, family: Family, live: Sizes) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! The network without any fault: how long and how narrow its links are.
 
 use crate::time::Ms;
-use crate::trace::{ADMIN, ProcessId};
+use crate::trace::{ADMIN, PROCESSES, ProcessId};
 use std::fmt;
 
 /// A packet on Ethernet.
@@ -16,7 +16,7 @@ pub(crate) struct Links {
     pub round_trip: Ms,
     /// What a packet between two regions takes more than any other.
     pub delay: Ms,
-    /// The region of each process.
+    /// The region of each process. Clones are in a further one.
     pub regions: [usize; ADMIN + 1],
     /// What a machine can send on all its connections together, and what it can receive.
     pub bytes_per_second: Option<u64>,
@@ -57,8 +57,8 @@ impl fmt::Display for Links {
 /// What each machine may still send and receive in this tick. A turn may overdraw it, which later ticks pay for.
 #[derive(Default)]
 pub(super) struct Budgets {
-    sending: [i64; ADMIN + 1],
-    receiving: [i64; ADMIN + 1],
+    sending: [i64; PROCESSES],
+    receiving: [i64; PROCESSES],
 }
 
 impl Budgets {

@@ -2,6 +2,7 @@
 
 use crate::time::Ms;
 use crate::trace::{self, ADMIN, ProcessId};
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// Some processes.
@@ -76,6 +77,16 @@ pub(crate) enum Effect {
     LargeLost,
     DelayedMs(Ms),
     BytesPerSecond(u64),
+    /// The lookups of those who dial take this long, and then end so.
+    Lookups(LookupFault, Ms),
+}
+
+/// How a lookup ends while DNS has a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LookupFault {
+    LateAnswer,
+    ServerFailure,
+    NoSuchName,
 }
 
 /// All effects on a packet.
@@ -98,6 +109,8 @@ pub(crate) struct Rules {
     pub repaired: ProcessSet,
     /// Nor between these two.
     pub repaired_way: Option<[ProcessId; 2]>,
+    /// The processes that DNS has given the address of a node, each with that node.
+    pub resolved: BTreeSet<[ProcessId; 2]>,
 }
 
 impl Rules {
@@ -134,9 +147,26 @@ impl Rules {
                 Effect::LargeLost => conditions.loses_large = true,
                 Effect::DelayedMs(delay) => conditions.delay += delay,
                 Effect::BytesPerSecond(rate) => conditions.bytes_per_second = Some(rate),
+                Effect::Lookups(..) => {}
             }
         }
         conditions
+    }
+
+    /// What happens when a process looks up the name of a node.
+    pub fn lookup_fault(&self, [process, node]: [ProcessId; 2]) -> Option<(LookupFault, Ms)> {
+        let fault = self.active.iter().find_map(|(_, route, effect)| match (*route, *effect) {
+            (Route::Dialled(from, to), Effect::Lookups(fault, delay)) => {
+                (from.contains(process) && to.contains(node)).then_some((fault, delay))
+            }
+            _ => None,
+        });
+        fault.filter(|_| !self.is_repaired(process, node))
+    }
+
+    /// Once a process has had an answer, however late, no fault of DNS excuses it.
+    fn can_resolve(&self, pair: [ProcessId; 2]) -> bool {
+        self.resolved.contains(&pair) || self.lookup_fault(pair).is_none()
     }
 
     /// Whether nothing is wrong between two processes, except for dead connections, which they can replace.
@@ -148,6 +178,8 @@ impl Rules {
         let ways = [([a, b], 0), ([a, b], 1), ([b, a], 0), ([b, a], 1)];
         ways.into_iter()
             .all(|(processes, side)| self.conditions(None, processes, side) == Conditions::default())
+            && self.can_resolve([a, b])
+            && self.can_resolve([b, a])
             && (self.is_repaired(a, b) || !self.active.iter().any(is_slowed))
     }
 
@@ -158,6 +190,7 @@ impl Rules {
             let is_clean = |side| self.conditions(None, [from, to], side) == Conditions::default();
             is_clean(0)
                 && is_clean(1)
+                && self.can_resolve([from, to])
                 && (self.is_cut(to, from) || self.conditions(None, [to, from], 0).is_refused)
         };
         (only_dials(a, b) || only_dials(b, a)) && !self.active.iter().any(is_struck)
@@ -172,6 +205,16 @@ impl Rules {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_fault_of_dns_excuses_a_link_only_until_the_first_answer() {
+        let route = Route::Dialled(ProcessSet::of(1), ProcessSet::of(2));
+        let active = vec![(1, route, Effect::Lookups(LookupFault::LateAnswer, 5_000))];
+        let mut rules = Rules { active, ..Rules::default() };
+        assert!(!rules.is_clean(2, 1) && rules.is_clean(1, 3));
+        rules.resolved.insert([1, 2]);
+        assert!(rules.is_clean(2, 1));
+    }
 
     #[test]
     fn one_clean_way_needs_the_other_to_fail_altogether() {
