@@ -102,6 +102,54 @@ groups:
             operator's chart restores it. Clusters keep serving in the meantime.
   - name: dtkv-nodes
     rules:
+      - alert: DtkvClusterDown
+        # A node that is down serves no metrics, so its targets are recognized by those of the last week.
+        expr: >-
+          max by (namespace, cluster, job) (up and on (job, instance) last_over_time(dtkv_node_groups[7d])) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No node in {{ $labels.job }} responds
+          description: The whole cluster is down, or Prometheus cannot reach it. Check the processes or pods of its nodes.
+      - alert: DtkvPeerLost
+        expr: max by (namespace, cluster, job, peer) (dtkv_transport_unanswered_seconds) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.peer }} in {{ $labels.job }} does not answer its peers
+          description: Its groups tolerate one failure less. `dtkv status` shows whether the node or a link is down.
+      - alert: DtkvNodeDuplicated
+        expr: max by (namespace, cluster, job) (dtkv_transport_duplicate_nodes) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Two processes in {{ $labels.job }} have the identity of one node
+          description: One runs on a copy of a data directory, and is refused. `dtkv status` has both addresses.
+      - alert: DtkvClockOffset
+        # Each node compares itself with its peers. The suspect is the one that differs from most of them.
+        expr: >-
+          count without (peer) (abs(dtkv_transport_clock_offset_seconds) > 1)
+          > count without (peer) (dtkv_transport_clock_offset_seconds) / 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The wall clock of {{ $labels.instance }} differs from most of its peers by more than a second
+          description: Histories and certificates depend on it. Check the time synchronization (NTP) of its machine.
+      - alert: DtkvConnectionsNearLimit
+        expr: dtkv_service_connections / dtkv_service_connections_max >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has 80 % of its client connections open"
+          description: >-
+            At the limit, new clients must go through other nodes. Let clients share connections, or raise
+            limits.connections_max.
+      - alert: DtkvNodePanicked
+        expr: increase(dtkv_process_panics_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A replica or a request has panicked on {{ $labels.instance }}
+          description: Please report this bug with the log of the node.
       - alert: DtkvGroupWithoutLeader
         # A leader without a quorum still reports itself as leader, and its followers may agree.
         expr: >-
@@ -180,6 +228,13 @@ groups:
         annotations:
           summary: The disk of {{ $labels.pod }} is stalled
           description: Other nodes lead its groups, which tolerate one failure less. See the kernel log of its machine.
+      - alert: DtkvStorageError
+        expr: dtkv_engine_background_error == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot flush or compact its data"
+          description: Its disk is full or fails, and removed keys free no space. `dtkv status` has the error.
       - alert: DtkvDiskWentBack
         expr: dtkv_node_groups_gone_back > 0
         for: 2m

@@ -143,3 +143,56 @@ tests:
           - {labels: '{keyspace="near"}', value: 1}
           - {labels: '{keyspace="full"}', value: 2}
           - {labels: '{keyspace="large"}', value: 1}
+
+  - name: a cluster is down when none of its nodes responds, and other targets do not count
+    interval: 30s
+    input_series:
+      - {series: 'up{job="down", instance="a"}', values: 1x3 0x30}
+      - {series: 'up{job="down", instance="b"}', values: 1x3 0x30}
+      - {series: 'up{job="down", instance="no-node"}', values: 1x34}
+      - {series: 'dtkv_node_groups{job="down", instance="a"}', values: 9x3 stale}
+      - {series: 'dtkv_node_groups{job="down", instance="b"}', values: 9x3 stale}
+      - {series: 'up{job="degraded", instance="c"}', values: 1x3 0x30}
+      - {series: 'up{job="degraded", instance="d"}', values: 1x34}
+      - {series: 'dtkv_node_groups{job="degraded", instance="c"}', values: 9x3 stale}
+      - {series: 'dtkv_node_groups{job="degraded", instance="d"}', values: 9x34}
+      - {series: 'up{job="other", instance="e"}', values: 0x34}
+    promql_expr_test:
+      - expr: sum by (job) (ALERTS{alertname="DtkvClusterDown", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{job="down"}', value: 1}]
+
+  - name: a lost peer raises one alert, and a restart none
+    interval: 30s
+    input_series:
+      - {series: 'dtkv_transport_unanswered_seconds{instance="a", peer="3"}', values: 0+30x20}
+      - {series: 'dtkv_transport_unanswered_seconds{instance="b", peer="3"}', values: 0+30x20}
+      - {series: 'dtkv_transport_unanswered_seconds{instance="a", peer="2"}', values: 0x12 30 60 90 0x5}
+    promql_expr_test:
+      - expr: sum by (peer) (ALERTS{alertname="DtkvPeerLost", alertstate="firing"})
+        eval_time: 7m30s
+        exp_samples: [{labels: '{peer="3"}', value: 1}]
+
+  - name: only the clock that differs from most others raises an alert
+    interval: 30s
+    input_series:
+      - {series: 'dtkv_transport_clock_offset_seconds{instance="a", peer="2"}', values: 0x20}
+      - {series: 'dtkv_transport_clock_offset_seconds{instance="a", peer="3"}', values: 60x20}
+      - {series: 'dtkv_transport_clock_offset_seconds{instance="c", peer="1"}', values: -60x20}
+      - {series: 'dtkv_transport_clock_offset_seconds{instance="c", peer="2"}', values: -60x20}
+    promql_expr_test:
+      - expr: sum by (instance) (ALERTS{alertname="DtkvClockOffset", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{instance="c"}', value: 1}]
+
+  - name: connections raise an alert before they reach the limit
+    interval: 30s
+    input_series:
+      - {series: 'dtkv_service_connections{instance="a"}', values: 80x20}
+      - {series: 'dtkv_service_connections_max{instance="a"}', values: 100x20}
+      - {series: 'dtkv_service_connections{instance="b"}', values: 79x20}
+      - {series: 'dtkv_service_connections_max{instance="b"}', values: 100x20}
+    promql_expr_test:
+      - expr: sum by (instance) (ALERTS{alertname="DtkvConnectionsNearLimit", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]

@@ -134,6 +134,18 @@ pub enum FindingKind {
     DataLost,
     /// The size of a keyspace's history ends it before half of its age.
     HistoryCutShort,
+    /// The syncs of a node usually take [`SLOW_SYNC_MS`](super::SLOW_SYNC_MS) or more.
+    SyncsSlow,
+    /// An error has stopped the flushes or compactions of a node's RocksDB.
+    StorageError,
+    /// A node resolves the names of its peers slowly, or not at all.
+    DnsProblem,
+    /// A wall clock differs from most others by more than [`CLOCK_OFFSET_MS_MAX`](super::CLOCK_OFFSET_MS_MAX).
+    ClockOffset,
+    /// Two processes have the identity of one node.
+    DuplicateNode,
+    /// A node has [`CONNECTIONS_WARNING_PERCENT`](super::CONNECTIONS_WARNING_PERCENT) of its client connections open.
+    ConnectionsNearLimit,
 }
 
 impl FindingKind {
@@ -169,11 +181,17 @@ pub(super) struct Fault {
     pub keyspace: Option<String>,
     /// The part of its wording that the kind does not determine.
     pub detail: String,
+    /// The kind of fault that explains this one, and whose advice therefore applies.
+    pub cause: Option<FindingKind>,
 }
 
 impl Fault {
     pub fn new(kind: FindingKind, nodes: impl Into<Vec<u64>>, detail: impl Into<String>) -> Fault {
-        Fault { kind, nodes: nodes.into(), group: None, keyspace: None, detail: detail.into() }
+        Fault { kind, nodes: nodes.into(), group: None, keyspace: None, detail: detail.into(), cause: None }
+    }
+
+    pub fn caused_by(self, cause: Option<FindingKind>) -> Fault {
+        Fault { cause, ..self }
     }
 }
 

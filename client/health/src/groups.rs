@@ -71,6 +71,10 @@ impl Group<'_> {
         self.info.replicas.iter().find(|status| status.node_id == node)
     }
 
+    fn has_slow_syncs(&self, node: u64) -> bool {
+        self.reports.health(node).is_some_and(nodes::has_slow_syncs)
+    }
+
     /// Whether the node runs, but nothing is known about its replicas.
     fn is_unseen(&self, node: u64) -> bool {
         match self.reports.nodes.get(&node) {
@@ -135,8 +139,7 @@ impl Group<'_> {
 
     /// Why the group cannot commit although a majority runs.
     fn standstill(&self, leader: Option<u64>) -> Option<Fault> {
-        let has_stalled =
-            |node| self.reports.nodes.get(&node).and_then(NodeReport::health).is_some_and(nodes::is_stalled);
+        let has_stalled = |node| self.reports.health(node).is_some_and(nodes::is_stalled);
         if let Some(leader) = leader {
             let helps =
                 |node| self.votes(node) && !has_stalled(node) && !self.broken.contains_key(&(leader, node));
@@ -155,8 +158,17 @@ impl Group<'_> {
         });
         let mut blamed: BTreeSet<u64> = broken.keys().map(|(from, _)| *from).collect();
         blamed.extend(&stalled);
-        let mut causes: Vec<String> = links::faults(&broken).iter().map(wording::broken_links).collect();
+        let slow: Vec<u64> = voters.iter().copied().filter(|node| self.has_slow_syncs(*node)).collect();
+        blamed.extend(&slow);
+        let link_faults = links::faults(self.reports, &broken);
+        let mut causes: Vec<String> = link_faults.iter().map(wording::broken_links).collect();
         causes.extend(wording::stalled_disks(&stalled));
+        causes.extend(wording::slow_disks(&slow));
+        let cause = match link_faults.first() {
+            Some(link) => link.cause,
+            None if !stalled.is_empty() => Some(DiskStalled),
+            None => (!slow.is_empty()).then_some(SyncsSlow),
+        };
         let mut sound = self.running().filter(|status| status.integrity() != Integrity::Damaged).peekable();
         if sound.peek().is_some() && sound.all(|status| status.unloaded_bytes > 0) {
             causes.push("no sound replica fits into the memory of its node".to_owned());
@@ -166,7 +178,7 @@ impl Group<'_> {
             causes.push(format!("the writes that n{leader} has proposed make no progress"));
         }
         let kind = if leader.is_some() { NoProgress } else { NoLeader };
-        Some(Fault::new(kind, Vec::from_iter(blamed), causes.join(", and ")))
+        Some(Fault::new(kind, Vec::from_iter(blamed), causes.join(", and ")).caused_by(cause))
     }
 
     /// Each difference is taken within one report, because reports are made at different times.
@@ -203,7 +215,9 @@ impl Group<'_> {
             (Some(own), _) if can_commit && !own.ready => (ReplicaNotReady, last_contact(own)),
             _ => return None,
         };
-        Some(Fault::new(kind, [node], detail))
+        let waits_for_disk = matches!(kind, ReplicaStarved | ReplicaBehind | ReplicaNotReady);
+        let cause = (waits_for_disk && self.has_slow_syncs(node)).then_some(SyncsSlow);
+        Some(Fault::new(kind, [node], detail).caused_by(cause))
     }
 }
 

@@ -4,6 +4,7 @@
 //! Rust programs use `dtkv-client`, which re-exports all of this in `admin` and `admin::health`. The crate is separate so
 //! that the node does not depend on the client library.
 
+mod clocks;
 mod finding;
 mod groups;
 mod keyspaces;
@@ -39,6 +40,12 @@ pub const LAG_ENTRIES_MAX: u64 = 1_000;
 /// A peer, a disk or a commit that takes longer than this, in ms, is a fault. Nodes ping each other several times a
 /// second, also for parked groups.
 pub const WAIT_MS_MAX: u64 = 5_000;
+/// A disk whose syncs usually take this long, in ms, is slow. Elections then take several seconds.
+pub const SLOW_SYNC_MS: u64 = 500;
+/// Wall clocks that differ by more than this, in ms, are a fault.
+pub const CLOCK_OFFSET_MS_MAX: u64 = 1_000;
+/// A node that has this much of its client connections open is close to its limit.
+pub const CONNECTIONS_WARNING_PERCENT: u64 = 80;
 /// A keyspace that uses this much of its quota is nearly full.
 pub const QUOTA_WARNING_PERCENT: u64 = 80;
 
@@ -119,7 +126,10 @@ pub fn assess(reports: &Reports) -> Health {
     let broken = links::broken(reports);
     let mut faults: Vec<_> =
         reports.nodes.iter().flat_map(|(id, report)| nodes::faults(*id, report, reports.now)).collect();
-    faults.extend(links::faults(&broken));
+    faults.extend(links::faults(reports, &broken));
+    faults.extend(links::lookup_faults(reports, &broken));
+    faults.extend(clocks::faults(reports));
+    faults.extend(nodes::duplicates(reports));
     faults.extend(nodes::with_other_rules(reports));
     let known = KnownGroups::new(reports);
     // A cluster without groups must not get the advice to create them while they are being restored, or are missing.
@@ -220,10 +230,20 @@ impl Reports {
         self.nodes.get(&node)?.identity()
     }
 
+    fn health(&self, node: u64) -> Option<&NodeHealth> {
+        self.nodes.get(&node)?.health()
+    }
+
     /// Whether a node answers the calls of another one, so that it runs even if its own report is missing.
     fn is_heard(&self, node: u64) -> bool {
-        let mut links = self.nodes.values().filter_map(NodeReport::health).flat_map(|health| &health.links);
+        let mut links = self.links().map(|(_, link)| link);
         links.any(|link| link.node_id == node && link.connected && link.unanswered_ms < WAIT_MS_MAX / 2)
+    }
+
+    /// Every reported link, with the node that opens it.
+    fn links(&self) -> impl Iterator<Item = (u64, &PeerLink)> {
+        let callers = self.nodes.iter().filter_map(|(id, report)| Some((*id, report.health()?)));
+        callers.flat_map(|(from, health)| health.links.iter().map(move |link| (from, link)))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::FindingKind::*;
 use super::finding::Fault;
-use super::{NodeReport, Reports, WAIT_MS_MAX};
+use super::{CONNECTIONS_WARNING_PERCENT, NodeReport, Reports, SLOW_SYNC_MS, WAIT_MS_MAX};
 use dtkv_contract::v1::{AccessState, IdentityResponse, NodeHealth, TlsState};
 use dtkv_text::text::{age, count, size};
 use std::collections::BTreeSet;
@@ -58,6 +58,9 @@ pub(super) fn of_health(node: u64, health: &NodeHealth) -> Vec<Fault> {
         stated(UnusableFile, &health.rules_warning),
         health.stopping.then(|| Fault::new(Stopping, [node], "")),
         is_stalled(health).then(|| Fault::new(DiskStalled, [node], age(health.disk_wait_ms))),
+        has_slow_syncs(health).then(|| Fault::new(SyncsSlow, [node], age(health.sync_ms))),
+        stated(StorageError, &health.storage_problem),
+        connections_near_limit(health).map(|open| Fault::new(ConnectionsNearLimit, [node], open)),
         (gone_back > 0).then(|| Fault::new(ReplicaWentBack, [node], gone_back.to_string())),
         stated(Overloaded, &health.overload),
     ];
@@ -67,6 +70,38 @@ pub(super) fn of_health(node: u64, health: &NodeHealth) -> Vec<Fault> {
 /// Groups are held up long before a high `node.disk_stall_ms` has passed.
 pub(super) fn is_stalled(health: &NodeHealth) -> bool {
     health.disk_stalled || health.disk_wait_ms > WAIT_MS_MAX
+}
+
+/// A stalled disk is the worse fault, and is reported instead.
+pub(super) fn has_slow_syncs(health: &NodeHealth) -> bool {
+    health.sync_ms >= SLOW_SYNC_MS && !is_stalled(health)
+}
+
+/// If the node is close to its limit: how many connections are open, like `90 of 100`.
+fn connections_near_limit(health: &NodeHealth) -> Option<String> {
+    let (open, limit) = (health.connections, health.connections_max);
+    // Earlier releases report no limit.
+    let is_near = limit > 0 && open.saturating_mul(100) / limit >= CONNECTIONS_WARNING_PERCENT;
+    // The few connections beyond the limit are those of administrators.
+    is_near.then(|| format!("{} of {limit}", open.min(limit)))
+}
+
+/// One fault for each refused process, however many peers report it.
+pub(super) fn duplicates(reports: &Reports) -> Vec<Fault> {
+    let reported =
+        reports.nodes.values().filter_map(NodeReport::health).flat_map(|health| &health.duplicates);
+    let distinct: BTreeSet<_> =
+        reported.map(|it| (it.node_id, &it.accepted_address, &it.refused_address)).collect();
+    let fault = |(node, accepted, refused)| {
+        let detail = match accepted == refused {
+            true => {
+                format!("both processes advertise {accepted}, and its peers refuse the one that is elsewhere")
+            }
+            false => format!("its peers accept the one at {accepted} and refuse the one at {refused}"),
+        };
+        Fault::new(DuplicateNode, [node], detail)
+    };
+    distinct.into_iter().map(fault).collect()
 }
 
 fn expiry(TlsState { not_after, expiring_ca, .. }: &TlsState, now: SystemTime) -> Option<String> {

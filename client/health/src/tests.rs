@@ -3,6 +3,8 @@ use super::*;
 use dtkv_contract::v1::{Integrity, Keyspace, PeerProgress, Role, TlsState};
 use std::time::{Duration, UNIX_EPOCH};
 
+mod host;
+
 /// Three nodes with 100 groups, all led by n1.
 struct Cluster {
     nodes: BTreeMap<u64, NodeReport>,

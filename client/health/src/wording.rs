@@ -39,6 +39,11 @@ impl Words {
 pub(super) fn words(fault: &Fault, groups: &str) -> Words {
     let (node, detail) = (format!("n{}", fault.nodes.first().unwrap_or(&0)), &fault.detail);
     let cause = if detail.is_empty() { String::new() } else { format!(": {detail}") };
+    // Advice that lists all possible causes is replaced by that of the known one.
+    let specific = |general: &'static str| match fault.cause {
+        Some(kind) => words(&Fault::new(kind, [0], ""), "").advice,
+        None => general,
+    };
     let of_node = |predicate: String, advice: &'static str| {
         warning(format!("{node} {predicate}"), advice)
             .subject(format!("{predicate}; {}", advice.replace('`', "")))
@@ -87,17 +92,17 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         .group("no sound replica answers; if none is left, choose a state with dtkv group repair"),
         NoLeader if detail.is_empty() => error(
             format!("{groups} cannot serve until a leader is elected"),
-            "an election takes a few seconds. If this lasts, check the network between the nodes",
+            "an election takes a few seconds. If this lasts, read the logs of the voters",
         )
         .group("no leader"),
         NoLeader => error(
             format!("{groups} cannot elect a leader, because {detail}"),
-            "repair that, and the election follows by itself",
+            specific("repair that, and the election follows by itself"),
         )
         .group(format!("no leader{cause}")),
         NoProgress => error(
             format!("{groups} cannot commit, because {detail}"),
-            "check the disks of the voters and the network between them, also with large packets",
+            specific("check the disks of the voters and the network between them, also with large packets"),
         )
         .group(format!("cannot commit{cause}")),
         Disputed => error(
@@ -135,12 +140,40 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         .group(format!("{node} does not answer")),
         CannotConnect => of_node(
             link_predicate(fault) + &if detail.is_empty() { String::new() } else { format!(" ({detail})") },
-            "check the peer addresses, DNS, firewalls and certificates",
+            specific("check the peer addresses, DNS, firewalls and certificates"),
         ),
         CallsUnanswered => of_node(link_predicate(fault), "check the network between them, also with large packets"),
         DiskStalled => of_node(
             format!("has a stalled disk: one write or sync has taken {detail} so far"),
             "check the disk and the kernel's log",
+        ),
+        SyncsSlow => of_node(
+            format!("has a slow disk: a sync takes {detail}"),
+            "writes and elections wait for syncs. Use faster disks, or move other load off them",
+        ),
+        StorageError => Words {
+            severity: Severity::Error,
+            ..of_node(
+                format!("cannot flush or compact its data{cause}"),
+                "free disk space if it is short; otherwise check the disk, and restart the node",
+            )
+        },
+        DnsProblem => of_node(
+            format!("has trouble resolving the names of {}{cause}", list(&fault.nodes[1..])),
+            "check the name servers in /etc/resolv.conf, and the DNS records of the peer addresses",
+        ),
+        ClockOffset => of_node(
+            format!("has a wall clock that is {detail}"),
+            "check the time synchronization (NTP) of these machines. Histories and certificates depend on it",
+        ),
+        DuplicateNode => of_node(
+            format!("runs twice{cause}"),
+            "stop the process that runs on a copy of the data directory. A copy of a cluster must not be able to \
+             reach the original",
+        ),
+        ConnectionsNearLimit => of_node(
+            format!("has {detail} client connections open"),
+            "let clients share connections, or raise limits.connections_max and the limit of open files",
         ),
         DiskFull => full("a nearly full disk", "enlarge the disk, remove keys, or move groups to other nodes"),
         MemoryFull => full("nearly full memory", "raise the limit, remove keys, or move groups to other nodes"),
@@ -199,17 +232,17 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         }
         ReplicaStarved => warning(
             format!("{node} gets no entries of {groups} from {detail}"),
-            "check its disk, and the connections that the leader opens to it",
+            specific("check its disk, and the connections that the leader opens to it"),
         )
         .group(format!("{node} gets no entries from {detail}")),
         ReplicaNotReady => warning(
             format!("{node} is not ready in {groups}"),
-            "a node becomes ready by itself after a start. If this lasts, check its disk and network",
+            specific("a node becomes ready by itself after a start. If this lasts, check its disk and network"),
         )
         .group(format!("{node} is not ready and {detail}")),
         ReplicaBehind => warning(
             format!("{node} is behind in {groups}"),
-            "a node catches up by itself after a start or a move. If this lasts, check its disk and network",
+            specific("a node catches up by itself after a start or a move. If this lasts, check its disk and network"),
         )
         .group(format!("{node} {detail}")),
         ReplicaLeftOver => warning(
@@ -293,6 +326,10 @@ pub(super) fn stalled_disks(nodes: &[u64]) -> Option<String> {
         [node] => Some(format!("n{node} has a stalled disk")),
         _ => Some(format!("{} have stalled disks", list(nodes))),
     }
+}
+
+pub(super) fn slow_disks(nodes: &[u64]) -> Option<String> {
+    (!nodes.is_empty()).then(|| format!("the syncs of {} are slow", list(nodes)))
 }
 
 /// `n1, n2 and n3`.

@@ -1,6 +1,7 @@
 //! What the node reports about itself and its cluster.
 
 pub mod group_gauges;
+mod health_gauges;
 pub(crate) mod load;
 pub(crate) mod overview;
 mod own_state;

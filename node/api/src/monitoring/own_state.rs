@@ -22,7 +22,7 @@ impl Service {
         }
     }
 
-    fn own_health(&self) -> v1::NodeHealth {
+    pub(super) fn own_health(&self) -> v1::NodeHealth {
         let (store, access) = (&self.0.store, &self.0.access);
         // If the smallest request is refused, all requests are.
         let room = self
@@ -39,6 +39,12 @@ impl Service {
             rules_warning: access.warning().unwrap_or_default(),
             links: self.0.transport.links(),
             keyspaces: self.activities().into_iter().filter(|activity| !is_idle(activity)).collect(),
+            sync_ms: self.0.engine.recent_sync_time().as_millis() as u64,
+            storage_problem: self.0.engine.background_error().unwrap_or_default(),
+            connections: self.0.metrics.accept.open.get().cast_unsigned(),
+            connections_max: self.0.options.connections_max.into(),
+            duplicates: self.0.transport.duplicates(),
+            fenced: self.0.transport.is_fenced(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The monitoring port (`listen.http`): metrics, probes and the status page.
 
 use crate::monitoring::group_gauges::GroupGauges;
+use crate::monitoring::health_gauges::HealthGauges;
 use crate::monitoring::page::Page;
 use crate::monitoring::statuses;
 use crate::service::Service;
@@ -27,6 +28,7 @@ pub struct MonitoringPort {
     service: Service,
     registry: Registry,
     groups: GroupGauges,
+    health: HealthGauges,
     notices: Vec<String>,
     started: Instant,
     was_ready: AtomicBool,
@@ -42,7 +44,9 @@ impl MonitoringPort {
         groups: GroupGauges,
         notices: Vec<String>,
     ) -> MonitoringPort {
-        MonitoringPort { service, registry, groups, notices, started: clock::now(), was_ready: false.into() }
+        let health = HealthGauges::register(&registry);
+        let started = clock::now();
+        MonitoringPort { service, registry, groups, health, notices, started, was_ready: false.into() }
     }
 
     /// All routes of the port.
@@ -112,6 +116,7 @@ async fn metrics(State(port): Shared) -> impl IntoResponse {
     let catalog = service.store.catalog();
     let text = port.groups.scrape(&identity, &groups, &catalog, || {
         port.groups.set_activities(&catalog, &port.service.activities());
+        port.health.set(&port.service.own_health());
         telemetry::render(&port.registry)
     });
     (typed("text/plain; version=0.0.4; charset=utf-8"), text)
