@@ -1,6 +1,8 @@
 //! Errors of a reconcile or one of its steps.
 
+use futures::FutureExt;
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 /// An error, prefixed with the action that failed.
@@ -50,6 +52,9 @@ pub enum Failure {
     /// Something else has to happen first. Nothing was changed.
     #[error("waiting: {0}")]
     Waiting(String),
+    /// The reconcile panicked, perhaps in the middle of a step.
+    #[error("the operator panicked: {0}; this is a bug: report it with the operator's log")]
+    Panicked(String),
 }
 
 impl From<dtkv_credentials::Problem> for Failure {
@@ -70,7 +75,7 @@ impl Failure {
     }
 
     /// All values of [`Failure::reason`].
-    pub const REASONS: [&str; 9] = [
+    pub const REASONS: [&str; 10] = [
         "conflict",
         "api_refused",
         "api_unreachable",
@@ -80,6 +85,7 @@ impl Failure {
         "foreign",
         "outdated",
         "waiting",
+        "panic",
     ];
 
     /// The label value for metrics.
@@ -96,6 +102,7 @@ impl Failure {
             Failure::Foreign(_) => "foreign",
             Failure::Outdated(_) => "outdated",
             Failure::Waiting(_) => "waiting",
+            Failure::Panicked(_) => "panic",
         }
     }
 
@@ -136,6 +143,22 @@ impl Failure {
     pub fn is_harmless(&self) -> bool {
         matches!(self.reason(), "conflict" | "outdated" | "waiting")
     }
+}
+
+/// Runs a reconcile so that a panic fails only its object, which is retried like after any other failure.
+///
+/// # Errors
+/// The failure of the reconcile, or [`Failure::Panicked`].
+pub fn contain<T>(
+    reconcile: impl Future<Output = Result<T, Failure>>,
+) -> impl Future<Output = Result<T, Failure>> {
+    AssertUnwindSafe(reconcile).catch_unwind().map(|outcome| {
+        outcome.unwrap_or_else(|panic| {
+            let formatted = panic.downcast_ref::<String>().map(String::as_str);
+            let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
+            Err(Failure::Panicked(message.unwrap_or("no message").to_owned()))
+        })
+    })
 }
 
 /// The message of the API server alone; the library would add the whole response.

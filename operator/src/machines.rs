@@ -23,7 +23,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch::Sender;
-use tokio_util::sync::CancellationToken;
 use volumes::Volumes;
 
 /// Timeout of one request to the API server.
@@ -67,14 +66,16 @@ pub enum Machine {
 }
 
 impl Machines {
-    /// Watches machines until `stop`.
-    pub fn watch(client: Client, stop: CancellationToken) -> Machines {
+    /// Watches machines until `stop`, on a task that nobody supervises.
+    #[cfg(test)]
+    pub fn watch(client: Client, stop: tokio_util::sync::CancellationToken) -> Machines {
         let machines = Machines::unwatched(client);
         tokio::spawn(stop.run_until_cancelled_owned(machines.clone().keep()));
         machines
     }
 
-    fn unwatched(client: Client) -> Machines {
+    /// Knows no machines until [`Machines::keep`] runs.
+    pub(crate) fn unwatched(client: Client) -> Machines {
         let (known, volumes, losses) = Default::default();
         Machines(Arc::new(Inner { client, known, volumes, losses }))
     }

@@ -4,10 +4,12 @@ pub mod schedules;
 
 use crate::failure::Failure;
 use dtkv_operator_decide::invariant;
+use parking_lot::Mutex;
 use prometheus::{
     Encoder, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
     TextEncoder,
 };
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// All metrics of the process. Cheap to clone.
@@ -31,6 +33,7 @@ pub struct Metrics {
     last_success: IntGaugeVec,
     renewal_failing: IntGaugeVec,
     api_writes: IntCounterVec,
+    dropped_lines: Arc<Mutex<IntCounter>>,
     store_calls: IntCounterVec,
     steps: IntCounterVec,
     refused_steps: IntCounterVec,
@@ -88,6 +91,11 @@ impl Default for Metrics {
                 "1 while a certificate of a node, of a client or of the operator cannot be issued or renewed.",
                 &CLUSTER,
             ),
+            dropped_lines: Arc::new(Mutex::new(counter(
+                r,
+                "dtkv_operator_log_lines_dropped_total",
+                "Log lines that were lost, because standard error was too slow or failed.",
+            ))),
             api_writes: counters(
                 r,
                 "dtkv_operator_api_writes_total",
@@ -238,6 +246,10 @@ impl Metrics {
 
     /// All metrics in Prometheus' text format.
     pub fn render(&self) -> Vec<u8> {
+        // Locked, so that two scrapes at once do not both add the increase.
+        let dropped_lines = self.dropped_lines.lock();
+        dropped_lines.inc_by(dtkv_host::stderr::dropped_lines() - dropped_lines.get());
+        drop(dropped_lines);
         let mut text = Vec::new();
         if let Err(error) = TextEncoder::new().encode(&self.registry.gather(), &mut text) {
             tracing::error!(%error, "cannot encode metrics");

@@ -4,4 +4,5 @@ pub mod cli;
 mod domain;
 pub mod http;
 pub mod lease;
+mod loops;
 pub mod run;

@@ -5,13 +5,14 @@ use super::{run, schedule};
 use crate::api::{Kind, Named, Namespaced};
 use crate::context::Context;
 use crate::controller::{Constant, api, is_served, watched};
-use crate::failure::Failure;
+use crate::failure::{Failure, contain};
 use dtkv_crds::{DtKvBackup, DtKvBackupSchedule};
 use futures::StreamExt;
 use kube::runtime::controller::{Action, Error};
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::{Config, Controller};
 use kube::{Resource, ResourceExt};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -28,10 +29,13 @@ pub async fn run(context: Arc<Context>, namespace: Option<String>, stop: Cancell
     let forget = |gone: ObjectRef<_>| {
         context.metrics.schedules.forget(&gone.namespace.unwrap_or_default(), &gone.name)
     };
-    tokio::join!(
-        backups,
-        control::<DtKvBackupSchedule, _>(&context, namespace, &stop, schedule::reconcile, forget)
-    );
+    let schedules = control::<DtKvBackupSchedule, _>(&context, namespace, &stop, schedule::reconcile, forget);
+    // Unless the operator stops, the end of one must show as the end of this function.
+    let (mut backups, mut schedules) = (pin!(backups), pin!(schedules));
+    tokio::select! {
+        () = &mut backups => if stop.is_cancelled() { schedules.await },
+        () = &mut schedules => if stop.is_cancelled() { backups.await },
+    }
 }
 
 /// Reconciles one object at a time, as read from the API server and not from the watch. So two backups of a cluster
@@ -57,7 +61,7 @@ async fn control<
         let api = Namespaced::new(context.client.clone(), &namespace, context.metrics.clone());
         let outcome =
             match api.get::<K>(&seen.name_any()).await?.filter(|it| it.meta().deletion_timestamp.is_none()) {
-                Some(live) => reconcile(api, context.clone(), live).await,
+                Some(live) => contain(Box::pin(reconcile(api, context.clone(), live))).await,
                 // The next turn reports that it is gone.
                 None => Ok(Action::requeue(RETRY)),
             };

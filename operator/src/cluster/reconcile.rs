@@ -51,14 +51,13 @@ pub async fn reconcile(object: Arc<Watched>, context: Arc<Context>) -> Result<Ac
     let begun = Instant::now();
     let name = object.name_any();
     let namespace = object.namespace().unwrap_or_default();
-    let outcome = Reconcile {
+    let reconcile = Reconcile {
         api: Namespaced::new(context.client.clone(), &namespace, context.metrics.clone()),
         context: &context,
         namespace: &namespace,
         name: &name,
-    }
-    .run()
-    .await;
+    };
+    let outcome = crate::failure::contain(reconcile.run()).await;
     context.metrics.reconciles.inc();
     context.metrics.reconcile_seconds.observe(begun.elapsed().as_secs_f64());
     match &outcome {

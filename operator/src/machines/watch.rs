@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 impl Machines {
     /// Keeps the state up to date. Never returns.
-    pub(super) async fn keep(self) {
+    pub(crate) async fn keep(self) {
         let asks = async {
             loop {
                 self.ask(Instant::now()).await;

@@ -3,6 +3,7 @@
 use super::cli::{Namespaces, Options};
 use super::http::{self, Readiness};
 use super::lease::{self, Election};
+use super::loops::Loops;
 use crate::cluster::build::users::UserIds;
 use crate::cluster::events::Events;
 use crate::cluster::keyspaces::strays;
@@ -17,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// For a connection to the API server.
@@ -25,10 +25,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time to finish running reconciles at shutdown.
 const GRACE: Duration = Duration::from_secs(25);
 
-/// Runs the operator until a signal stops it or it loses the Lease.
+/// Runs the operator until a signal stops it, it loses the Lease, or one of its loops dies.
 ///
 /// # Errors
-/// If the operator cannot start or has lost the Lease. The process must exit then.
+/// If the operator cannot start, has lost the Lease, or a loop has died. The process must exit then.
 pub fn run(options: Options) -> Result<()> {
     // The runtime starts here and not in `main`, because all async functions would be compiled again there.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
@@ -55,19 +55,24 @@ async fn stand_by(options: Options) -> Result<()> {
     let listener = TcpListener::bind(options.http)
         .await
         .with_context(|| format!("cannot listen on --http {}", options.http))?;
-    let http =
-        tokio::spawn(http::serve(listener, metrics.clone(), readiness.clone(), CancellationToken::new()));
+    let mut loops = Loops::default();
+    let http = http::serve(listener, metrics.clone(), readiness.clone(), CancellationToken::new());
+    loops.spawn("the HTTP server", async {
+        if let Err(error) = http.await {
+            tracing::error!(%error, "the HTTP server failed");
+        }
+    });
     let identity = format!("{}_{}", options.identity, uuid::Uuid::new_v4());
     let lease = lease::Options::new(&options.lease_namespace, &options.lease_name, &identity);
     let mut election = Election::new(client.clone(), lease);
     tokio::select! {
         () = election.acquire() => {}
         () = stop.cancelled() => return Ok(()),
-        ended = http => bail!("the HTTP server stopped unexpectedly: {ended:?}"),
+        died = loops.first_end() => return Err(died),
     }
     tracing::info!(identity, lease = options.lease_name, "leading");
     metrics.renewed();
-    lead(options, client, metrics, readiness, &mut election, stop).await
+    lead(options, client, metrics, readiness, &mut election, loops, stop).await
 }
 
 async fn lead(
@@ -76,6 +81,7 @@ async fn lead(
     metrics: Metrics,
     readiness: Readiness,
     election: &mut Election,
+    mut loops: Loops,
     stop: CancellationToken,
 ) -> Result<()> {
     let step_down = CancellationToken::new();
@@ -84,7 +90,7 @@ async fn lead(
     let context = Arc::new(Context {
         stores: Stores::new(metrics.clone()),
         events: Events::new(client.clone(), &options.identity, metrics.clone()),
-        machines: Machines::watch(client.clone(), stop.clone()),
+        machines: Machines::unwatched(client.clone()),
         backoff: Backoff::default(),
         failpoints: options.failpoints,
         node_image: options.node_image,
@@ -98,6 +104,7 @@ async fn lead(
         metrics: metrics.clone(),
         readiness,
     });
+    loops.spawn("the watch of machines", context.machines.clone().keep());
     let mut work = tokio::spawn(work(context, namespaces, concurrency, user_ids, stop.clone()));
     let outcome = tokio::select! {
         // Checked first, because a signal also ends the controllers.
@@ -105,7 +112,16 @@ async fn lead(
         () = stop.cancelled() => Ok(()),
         lost = election.keep(|| metrics.renewed()) => Err(anyhow::anyhow!("lost leadership: {lost}")),
         () = step_down.cancelled() => Err(anyhow::anyhow!("another operator has taken over a cluster")),
-        ended = &mut work => Err(anyhow::anyhow!("the controllers stopped unexpectedly: {ended:?}")),
+        died = loops.first_end() => Err(died),
+        ended = &mut work => match ended {
+            Ok(Err(died)) => Err(died),
+            // A signal came between the two checks, and the controllers have already finished.
+            Ok(Ok(())) => {
+                election.release().await;
+                return Ok(());
+            }
+            Err(panic) => Err(anyhow::anyhow!("the controllers stopped unexpectedly: {panic}")),
+        },
     };
     metrics.leading.set(0);
     if outcome.is_ok() {
@@ -120,7 +136,7 @@ async fn lead(
 
 /// Finishes running reconciles while it keeps the Lease.
 async fn finish(
-    work: &mut tokio::task::JoinHandle<()>,
+    work: &mut tokio::task::JoinHandle<Result<()>>,
     election: &mut Election,
     metrics: &Metrics,
 ) -> Result<()> {
@@ -136,13 +152,14 @@ async fn finish(
     Ok(())
 }
 
+/// Runs the controllers until `stop`, and lets them finish their reconciles. Fails if one of them dies.
 async fn work(
     context: Arc<Context>,
     namespaces: Namespaces,
     concurrency: u16,
     user_ids: UserIds,
     stop: CancellationToken,
-) {
+) -> Result<()> {
     let prepare = async {
         controller::kinds_are_served(&context).await;
         let pod_users = user_ids.resolve(&context.client).await;
@@ -150,35 +167,48 @@ async fn work(
     };
     tokio::select! {
         () = prepare => {}
-        () = stop.cancelled() => return,
+        () = stop.cancelled() => return Ok(()),
     }
     let scopes = match namespaces {
         Namespaces::All => vec![None],
         Namespaces::Named(named) => named.into_iter().map(Some).collect(),
     };
-    let mut controllers = JoinSet::new();
+    let mut controllers = Loops::default();
     for scope in scopes.iter().cloned() {
-        controllers.spawn(crate::backup::controllers::run(context.clone(), scope.clone(), stop.clone()));
-        controllers.spawn(controller::run(context.clone(), scope, concurrency, stop.clone()));
+        controllers.spawn(
+            "the controller of backups",
+            crate::backup::controllers::run(context.clone(), scope.clone(), stop.clone()),
+        );
+        controllers.spawn(
+            "the controller of clusters",
+            controller::run(context.clone(), scope, concurrency, stop.clone()),
+        );
     }
-    let all = async { while controllers.join_next().await.is_some() {} };
     tokio::select! {
-        () = all => {}
-        () = strays::keep_reporting(&context, &scopes) => {}
-        () = controller::keep_looking_for_kinds(&context) => {}
+        // Checked first, because a signal also ends the controllers.
+        biased;
+        () = stop.cancelled() => {}
+        died = controllers.first_end() => return Err(died),
+        () = strays::keep_reporting(&context, &scopes) => bail!("the search for stray keyspaces ended unexpectedly"),
+        () = controller::keep_looking_for_kinds(&context) => bail!("the check for CRDs ended unexpectedly"),
     }
+    controllers.join_all().await;
+    Ok(())
 }
 
-/// Cancelled by the first SIGTERM or SIGINT. A second signal ends the process immediately.
+/// Cancelled by the first SIGTERM or SIGINT. A second signal ends the process immediately. SIGHUP is ignored.
 fn stop_on_signals() -> Result<CancellationToken> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot handle SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot handle SIGINT")?;
+    // The handler outlives the stream. The operator has no files to reload.
+    drop(signal(SignalKind::hangup()).context("cannot handle SIGHUP")?);
     let stop = CancellationToken::new();
     let signalled = stop.clone();
     tokio::spawn(async move {
         for is_second in [false, true] {
             tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
             if is_second {
+                dtkv_host::stderr::flush();
                 std::process::exit(130);
             }
             signalled.cancel();

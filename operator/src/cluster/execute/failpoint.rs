@@ -54,6 +54,7 @@ impl Failpoints {
     pub fn pass(&self, when: &str, step: &str) {
         if self.is_due(&format!("{when}-{step}")) {
             tracing::error!(when, step, "aborting here because of {VARIABLE}");
+            dtkv_host::stderr::flush();
             std::process::abort();
         }
     }

@@ -223,6 +223,21 @@ async fn a_cluster_that_cannot_be_looked_at_is_unknown_and_counted_as_late() {
     assert_ne!(condition_of(&server, condition::AVAILABLE).1, "NotObserved");
 }
 
+#[tokio::test]
+async fn a_reconcile_that_panics_fails_like_any_other_and_is_counted() {
+    let broken = tower::service_fn(|_: http::Request<kube::client::Body>| async {
+        Ok::<http::Response<kube::client::Body>, std::io::Error>(panic_now())
+    });
+    fn panic_now<T>() -> T {
+        panic!("a test wants it")
+    }
+    let context = context(Client::new(broken, "shop"));
+    let failure = once(&context).await.expect_err("the reconcile has panicked");
+    assert!(matches!(&failure, Failure::Panicked(message) if message == "a test wants it"), "{failure}");
+    let metrics = String::from_utf8(context.metrics.render()).expect("text");
+    assert!(metrics.contains("dtkv_operator_reconcile_failures_total{reason=\"panic\"} 1"), "{metrics}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_cluster_that_was_deleted_is_forgotten() {
     let (server, context) = made().await;
