@@ -33,6 +33,7 @@ fn start_again(settings: Vec<(&str, &str)>) -> io::Result<()> {
     let line = fs::read("/proc/self/cmdline")?;
     let mut words = line.strip_suffix(b"\0").unwrap_or(&line).split(|byte| *byte == 0).map(OsStr::from_bytes);
     let mut command = Command::new(program()?);
+    dtkv_host::stderr::flush();
     Err(command.arg0(words.next().unwrap_or_default()).args(words).envs(settings).exec())
 }
 

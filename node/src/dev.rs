@@ -3,7 +3,8 @@
 
 mod certificates;
 
-use crate::cli::{runtime, shutdown_signal};
+use crate::cli::{block_on, reload_signals, shutdown_signal};
+use crate::wiring::Reloads;
 use crate::{Node, NodeError};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
@@ -105,19 +106,20 @@ struct Shape {
 pub fn run(args: DevArgs) -> Result<()> {
     telemetry::init_log(args.log.directives(), false)?;
     crate::allocator::tune(None);
-    args.log.notice().iter().for_each(|notice| eprintln!("dtkv-node: {notice}"));
+    args.log.notice().iter().for_each(|notice| dtkv_host::stderr::line(format_args!("dtkv-node: {notice}")));
     args.keyspaces.iter().try_for_each(|name| keyspace::check_name(name)).map_err(anyhow::Error::msg)?;
     let shape = shape(&args)?;
     let keyspaces = args.wanted_keyspaces(&shape);
     let configs: Vec<Config> = (1..=shape.nodes).map(|id| config(&args, id)).collect::<Result<_>>()?;
     let credentials = args.tls.then(|| certificates::make(&args.data, shape.nodes)).transpose()?;
-    runtime(0)?.block_on(async {
+    block_on(0, async {
         let mut shutdown = std::pin::pin!(shutdown_signal()?);
+        let reloads = reload_signals()?;
         say!("Starting {}; data in {}", describe(&keyspaces, &shape), args.data.display());
         if cfg!(debug_assertions) {
             say!("This build is not optimized; for speed, use e2e/up --optimized or cargo build --release");
         }
-        let mut cluster = Cluster::start(&configs).await?;
+        let mut cluster = Cluster::start(&configs, &reloads).await?;
         let formed = tokio::select! {
             formed = form(&configs, shape.groups, &keyspaces, credentials.as_deref()) => formed,
             ended = cluster.ended() => ended,
@@ -130,7 +132,8 @@ pub fn run(args: DevArgs) -> Result<()> {
         announce(&configs, keyspaces.first(), credentials.as_deref());
         let ended = tokio::select! { ended = cluster.ended() => ended, () = &mut shutdown => Ok(()) };
         say!("\nStopping");
-        cluster.stop().await.and(ended)
+        let stopped = cluster.stop().await;
+        ended.and(stopped)
     })
 }
 
@@ -216,11 +219,12 @@ struct Cluster {
 }
 
 impl Cluster {
-    async fn start(configs: &[Config]) -> Result<Cluster> {
+    async fn start(configs: &[Config], reloads: &Reloads) -> Result<Cluster> {
         let mut cluster = Cluster { stop: CancellationToken::new(), nodes: JoinSet::new() };
         for config in configs {
             match Node::open(configs.len(), config.clone()).await {
                 Ok(node) => {
+                    let node = node.reloading_at(reloads.clone());
                     drop(cluster.nodes.spawn(node.run(Box::pin(cluster.stop.clone().cancelled_owned()))))
                 }
                 Err(error) => {

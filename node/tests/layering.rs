@@ -20,7 +20,7 @@ const CRATES: [(&str, Layers<'static>); 5] = [
                 "tally",
                 "work",
             ],
-            &["disk_format"],
+            &["disk_format", "supervisor"],
             &["lib"],
         ]),
     ),

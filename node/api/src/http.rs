@@ -73,7 +73,9 @@ impl Service {
             let gone = hang_up::notice(&head, Some(&account.origin));
             tokio::select! {
                 biased;
-                reply = self.dispatch(head, &mut body) => reply,
+                reply = self.0.store.supervisor().contain(self.dispatch(head, &mut body)) => {
+                    reply.unwrap_or_else(|failure| Err(failure.into()))
+                }
                 problem = gone => Err(problem),
             }
         };

@@ -33,9 +33,13 @@ use dtkv_contract::keyspace::check_name;
 use dtkv_contract::metadata::{KEYSPACE, PARTITION};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::supervisor::Task;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use percent_encoding::percent_decode;
 use prost::Message;
 use std::convert::Infallible;
+use tokio::task::JoinSet;
 use tonic::metadata::MetadataMap;
 
 /// The keyspace that a call names.
@@ -67,25 +71,40 @@ impl Address {
 }
 
 impl Service {
-    /// Keeps the copy of the catalog and the usage of keyspaces up to date, trims remembered answers and journals, paces
-    /// keyspaces, and carries out splits.
-    pub async fn follow_keyspaces(&self) -> Infallible {
-        let catalog =
-            futures::future::join3(self.follow_catalog(), self.compare_copies(), self.announce_catalog());
-        let trims = futures::future::join3(
-            self.trim_excess_answers(),
-            self.drop_idle_sessions(),
-            self.follow_journals(),
+    /// Starts the loops of the service, which run until the result is dropped. They keep the copy of the catalog and the
+    /// usage of keyspaces up to date, trim remembered answers and journals, pace keyspaces, carry out splits, and sample
+    /// the load.
+    pub fn spawn_loops(&self) -> JoinSet<()> {
+        let mut loops = JoinSet::new();
+        loops.spawn(self.supervised("catalog-copy", |service, task| service.follow_catalog(task).boxed()));
+        loops.spawn(
+            self.supervised("catalog-comparison", |service, task| service.compare_copies(task).boxed()),
         );
-        futures::future::join5(
-            catalog,
-            trims,
-            self.follow_usage(),
-            self.relieve_slowed_keyspaces(),
-            self.follow_splits(),
-        )
-        .await
-        .2
+        loops.spawn(
+            self.supervised("catalog-announcement", |service, task| service.announce_catalog(task).boxed()),
+        );
+        loops
+            .spawn(self.supervised("answer-trim", |service, task| service.trim_excess_answers(task).boxed()));
+        loops.spawn(
+            self.supervised("idle-sessions", |service, task| service.drop_idle_sessions(task).boxed()),
+        );
+        loops.spawn(self.supervised("journals", |service, task| service.follow_journals(task).boxed()));
+        loops.spawn(self.supervised("keyspace-usage", |service, task| service.follow_usage(task).boxed()));
+        loops.spawn(self.supervised("keyspace-throttling", |service, task| {
+            service.relieve_slowed_keyspaces(task).boxed()
+        }));
+        loops.spawn(self.supervised("splits", |service, task| service.follow_splits(task).boxed()));
+        loops.spawn(self.supervised("load-history", |service, task| service.keep_history(task).boxed()));
+        loops
+    }
+
+    fn supervised(
+        &self,
+        name: &'static str,
+        run: fn(&Service, Task) -> BoxFuture<'_, Infallible>,
+    ) -> impl Future<Output = ()> + use<> {
+        let service = self.clone();
+        self.0.store.supervisor().run(name, move |task| async move { run(&service, task).await })
     }
 
     /// Answers a client's call for a keyspace or, without one, for the group in its request.

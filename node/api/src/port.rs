@@ -10,6 +10,7 @@ mod peers;
 use crate::grpc::reflection;
 use crate::port::gate::Gate;
 use crate::service::Service;
+use dtkv_contract::details::CONNECTION_LIMIT;
 use dtkv_contract::v1::admin_server::AdminServer;
 use dtkv_host::network::Listener;
 use dtkv_node_base::failure::Failure;
@@ -72,7 +73,8 @@ impl Service {
             let has_room = |connection: &Connection| access.pass("", connection.connect_info(), None).is_ok();
             if let Some(connection) = connection.ok().filter(has_room) {
                 let open = open.clone();
-                tokio::spawn(self.clone().serve_connection(connection, routes.clone()).map(|()| drop(open)));
+                let served = self.clone().serve_connection(connection, routes.clone());
+                tokio::spawn(self.0.store.supervisor().contain(served).map(|_| drop(open)));
             }
         }
         drop((incoming, open));
@@ -136,7 +138,7 @@ impl Service {
         if self.0.metrics.accept.open.get() <= limit.into() {
             return Ok(());
         }
-        let message = format!("this node has {limit} client connections, which is its limit");
+        let message = format!("this node has {limit} {CONNECTION_LIMIT}");
         Err(Failure::overloaded(message, LATE_RETRY_AFTER_MS))
     }
 

@@ -1,11 +1,13 @@
 //! The control groups in which this process is.
 
+use std::io;
+use std::io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
 use std::path::{Path, PathBuf};
 
 /// The directories that may have limits of this controller. The file system begins at `root`.
-pub(crate) fn directories(root: &Path, controller: &str) -> Vec<PathBuf> {
+pub(crate) fn directories(root: &Path, controller: &str) -> io::Result<Vec<PathBuf>> {
     let mut directories = Vec::new();
-    for line in std::fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default().lines() {
+    for line in read(&root.join("proc/self/cgroup"))?.unwrap_or_default().lines() {
         // Number of the hierarchy, its controllers, and the group. Version 2 has no controllers here.
         let mut fields = line.splitn(3, ':').skip(1);
         let Some((controllers, group)) = fields.next().zip(fields.next()) else { continue };
@@ -16,5 +18,15 @@ pub(crate) fn directories(root: &Path, controller: &str) -> Vec<PathBuf> {
                 .extend(Path::new(group.trim_start_matches('/')).ancestors().map(|group| mount.join(group)));
         }
     }
-    directories
+    Ok(directories)
+}
+
+/// The text of a file; None if this system does not have or show it. Other errors pass, and must not be taken for the
+/// absence of a limit.
+pub(crate) fn read(file: &Path) -> io::Result<Option<String>> {
+    match std::fs::read_to_string(file) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory | PermissionDenied) => Ok(None),
+        Err(error) => Err(error),
+    }
 }

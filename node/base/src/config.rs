@@ -99,7 +99,8 @@ settings! {
         /// Memory for this node. Buffers, caches and histories shrink to fit into it, and when little is left
         /// (an eighth, at least 64MiB), writes that grow the data are refused as OVERLOADED; reads and removes
         /// continue.
-        /// Not set: the limit of its container, or else the memory of the machine. 0: no limit.
+        /// Not set: the limit of its container (also memory.high), or else the memory of the machine; the node
+        /// follows changes of these. 0: no limit.
         memory_bytes: Option<ByteSize> = None,
         /// A write or sync that takes longer than this (ms) marks the disk as stalled. Until it recovers, the
         /// node transfers its leaderships and reports not ready; the process keeps running. 0: never.

@@ -12,6 +12,7 @@ pub mod peer_codec;
 pub mod planted;
 pub mod processor;
 pub mod reload;
+pub mod supervisor;
 pub mod tally;
 pub mod telemetry;
 pub mod work;

@@ -10,13 +10,16 @@
 //! | less than half of it | also refuses locks, registrations and overwrites, loads no replica, and unloads those that grow |
 //! | less than three eighths of it | is *critical*: it takes only a few MiB of entries each second |
 //!
+//! The limit can change while the node runs. Only the first row follows a lowered limit or `memory.high`. The others follow
+//! the *ceiling*, the highest hard limit since the start, so that no change of a limit unloads data.
+//!
 //! The allocator keeps the pages of removed keys as long as other keys share them, and uses them for new ones. So that
 //! memory counts as left, up to a point: new values of another size may not fit into it.
 
 mod limit;
 mod pages;
 
-pub use limit::{is_small, is_tiny, memory_limit};
+pub use limit::{MemoryLimits, is_small, is_tiny, memory_limit};
 pub use pages::{reclaim_buffers, release_pages};
 
 use crate::clock;
@@ -77,7 +80,10 @@ impl MemoryState {
 /// Watches the memory of one of the nodes in this process.
 #[derive(Debug)]
 pub struct MemoryWatch {
-    limit: u64,
+    /// The present soft limit, below which the data may grow.
+    limit: AtomicU64,
+    /// The highest hard limit since the start.
+    ceiling: AtomicU64,
     /// Number of nodes in the process; None if only the data counts.
     nodes: Option<u64>,
     used: AtomicU64,
@@ -89,6 +95,7 @@ pub struct MemoryWatch {
     unload_at: AtomicU64,
     room: AtomicU64,
     room_to_load: AtomicU64,
+    has_reserve: AtomicBool,
     /// The sum of all [`EntryRoom`]s.
     entries: AtomicU64,
     next_entries_at: Mutex<Instant>,
@@ -99,6 +106,9 @@ pub struct MemoryWatch {
     short: Notify,
     /// A permit for each KiB.
     checkpoints: Semaphore,
+    /// The bytes for which `checkpoints` has permits. Like all buffers, it keeps the size that it got at the start.
+    checkpoints_bytes: u64,
+    limit_bytes: IntGauge,
     used_bytes: IntGauge,
     low: IntGauge,
 }
@@ -178,31 +188,35 @@ impl Drop for EntryRoom {
 }
 
 impl MemoryWatch {
-    /// Measures the memory for the first time. `limit` is that of this node, or 0 for none; `nodes` share the process
-    /// equally.
+    /// Measures the memory for the first time. `limits` are those of this node; `nodes` share the process equally.
     ///
     /// # Errors
     /// When the registry already has these metrics.
-    pub fn new(limit: u64, nodes: usize, registry: &Registry) -> prometheus::Result<MemoryWatch> {
+    pub fn new(limits: MemoryLimits, nodes: usize, registry: &Registry) -> prometheus::Result<MemoryWatch> {
         let nodes = Some(nodes.max(1) as u64).filter(|_| !dtkv_host::is_simulated());
-        MemoryWatch::register(limit, nodes, registry)
+        MemoryWatch::register(limits, nodes, registry)
     }
 
     /// For tests, which share their process: a node in which only the data takes memory.
     pub fn of_data_alone(limit: u64) -> MemoryWatch {
-        MemoryWatch::register(limit, None, &Registry::new()).expect("the registry is empty")
+        MemoryWatch::register(MemoryLimits::fixed(limit), None, &Registry::new())
+            .expect("the registry is empty")
     }
 
-    fn register(limit: u64, nodes: Option<u64>, registry: &Registry) -> prometheus::Result<MemoryWatch> {
+    fn register(
+        limits: MemoryLimits,
+        nodes: Option<u64>,
+        registry: &Registry,
+    ) -> prometheus::Result<MemoryWatch> {
         let gauge = |name, help| {
             let gauge = IntGauge::new(name, help)?;
             registry.register(Box::new(gauge.clone()))?;
             prometheus::Result::Ok(gauge)
         };
-        gauge("dtkv_memory_limit_bytes", "Memory that this node may take; 0 without a limit.")?
-            .set(as_gauge(limit));
+        let checkpoints_bytes = limits.soft / CHECKPOINTS_PART;
         let watch = MemoryWatch {
-            limit,
+            limit: AtomicU64::new(0),
+            ceiling: AtomicU64::new(0),
             nodes,
             used: AtomicU64::new(0),
             data: AtomicU64::new(0),
@@ -210,6 +224,7 @@ impl MemoryWatch {
             unload_at: AtomicU64::new(u64::MAX),
             room: AtomicU64::new(u64::MAX),
             room_to_load: AtomicU64::new(u64::MAX),
+            has_reserve: AtomicBool::new(true),
             entries: AtomicU64::new(0),
             next_entries_at: Mutex::new(clock::now()),
             peak: Mutex::default(),
@@ -217,7 +232,12 @@ impl MemoryWatch {
             has_unloaded: AtomicBool::new(false),
             changed: Notify::new(),
             short: Notify::new(),
-            checkpoints: Semaphore::new(kib(limit / CHECKPOINTS_PART) as usize),
+            checkpoints: Semaphore::new(kib(checkpoints_bytes) as usize),
+            checkpoints_bytes,
+            limit_bytes: gauge(
+                "dtkv_memory_limit_bytes",
+                "Memory that this node may take; 0 without a limit.",
+            )?,
             used_bytes: gauge(
                 "dtkv_memory_used_bytes",
                 "Memory of this node that the operating system cannot take back.",
@@ -227,15 +247,41 @@ impl MemoryWatch {
                 "1 while writes that grow the data are refused for lack of memory.",
             )?,
         };
-        watch.look();
+        watch.store_limits(limits);
         Ok(watch)
     }
 
-    fn reserve(&self) -> u64 {
-        match self.limit {
-            0 => u64::MAX,
-            limit => (limit / RESERVE_PART).max(RESERVE_BYTES_MIN).min(limit / 8 * 3),
+    /// Follows limits that were read again. A node that has had a limit never goes back to none.
+    pub fn set_limits(&self, limits: MemoryLimits) {
+        let before = self.limit();
+        if limits.soft == 0 || limits.soft == before && limits.hard <= self.ceiling() {
+            return;
         }
+        tracing::info!(before, limit = limits.soft, hard_limit = limits.hard, "the memory limit has changed");
+        self.store_limits(limits);
+        self.changed.notify_one();
+    }
+
+    fn store_limits(&self, limits: MemoryLimits) {
+        let measuring = self.peak.lock();
+        self.ceiling.fetch_max(limits.hard.max(limits.soft), Relaxed);
+        self.limit.store(limits.soft, Relaxed);
+        self.limit_bytes.set(as_gauge(limits.soft));
+        drop(measuring);
+        self.look();
+    }
+
+    fn limit(&self) -> u64 {
+        self.limit.load(Relaxed)
+    }
+
+    fn ceiling(&self) -> u64 {
+        self.ceiling.load(Relaxed)
+    }
+
+    /// The reserve below the ceiling.
+    fn reserve(&self) -> u64 {
+        reserve_of(self.ceiling())
     }
 
     /// Measures the memory again.
@@ -251,25 +297,20 @@ impl MemoryWatch {
     fn note(&self, peak: &mut Peak, used: u64, data: u64) {
         let used_before = self.used.swap(used, Relaxed);
         self.used_bytes.set(as_gauge(used));
-        if self.limit == 0 {
+        let limit = self.limit();
+        if limit == 0 {
             return;
         }
-        let (limit, reserve, was_low) = (self.limit, self.reserve(), self.is_low());
+        let (reserve, was_low) = (reserve_of(limit), self.is_low());
         let free = limit.saturating_sub(used);
         let left = limit.saturating_sub(used - peak.reusable(used, data));
         // Growth into the memory of removed data stops early enough to leave some of the reserve for locks.
         let room = left.saturating_sub(reserve).min(free.saturating_sub(reserve / 8 * 5));
         let is_low = room <= if was_low { reserve / RELIEF_PART } else { 0 };
         self.room.store(if is_low { 0 } else { room }, Relaxed);
-        let has_reserve = free > reserve / 2;
-        self.room_to_load.store(if has_reserve { left - reserve / 2 } else { 0 }, Relaxed);
+        self.room_to_load.store(if free > reserve / 2 { left - reserve / 2 } else { 0 }, Relaxed);
         self.look_at.store(data + reserve / STEP_PART, Relaxed);
-        if has_reserve {
-            self.unload_at.store(u64::MAX, Relaxed);
-        } else {
-            let grace = if self.is_critical() { reserve / STEP_PART } else { reserve / GRACE_PART };
-            self.unload_at.fetch_min(data + grace, Relaxed);
-        }
+        self.check_ceiling(data);
         if is_low != was_low {
             self.is_low.store(is_low, Relaxed);
             self.low.set(is_low.into());
@@ -290,6 +331,19 @@ impl MemoryWatch {
         }
         if self.wants_pages_back() {
             self.short.notify_one();
+        }
+    }
+
+    /// Decides at which size of the data a growing replica is unloaded.
+    fn check_ceiling(&self, data: u64) {
+        let reserve = self.reserve();
+        let has_reserve = self.free() > reserve / 2;
+        self.has_reserve.store(has_reserve, Relaxed);
+        if has_reserve {
+            self.unload_at.store(u64::MAX, Relaxed);
+        } else {
+            let grace = if self.is_critical() { reserve / STEP_PART } else { reserve / GRACE_PART };
+            self.unload_at.fetch_min(data + grace, Relaxed);
         }
     }
 
@@ -332,15 +386,15 @@ impl MemoryWatch {
         self.room_to_load.load(Relaxed)
     }
 
-    /// Whether half of the reserve is left.
+    /// Whether half of the reserve below the ceiling is left.
     #[inline]
     pub fn has_reserve(&self) -> bool {
-        self.room_to_load() > 0
+        self.has_reserve.load(Relaxed)
     }
 
     /// Whether more clients may connect than are `open`. Their connections must leave some of the reserve for locks.
     pub fn has_room_for_connections(&self, open: u64) -> bool {
-        open < self.limit / CONNECTION_BYTES || self.free() > self.reserve() / 8 * 5
+        open < self.ceiling() / CONNECTION_BYTES || self.free() > self.reserve() / 8 * 5
     }
 
     /// Whether the data keeps growing although half of the reserve is gone.
@@ -351,16 +405,17 @@ impl MemoryWatch {
 
     /// Whether it is worth the time to make the allocator return free pages.
     pub fn wants_pages_back(&self) -> bool {
-        self.limit > 0 && self.used.load(Relaxed) > self.limit - self.reserve() / 2 * 3
+        let limit = self.limit();
+        limit > 0 && self.used.load(Relaxed) > limit - reserve_of(limit) / 2 * 3
     }
 
     /// How many bytes of changes a replica may have before it must wait for a checkpoint, which needs a multiple of them.
     #[inline]
     pub fn unsaved_bytes_max(&self) -> u64 {
-        if self.limit == 0 {
+        if self.checkpoints_bytes == 0 {
             return u64::MAX;
         }
-        (self.free() / UNSAVED_PART).min(self.limit / CHECKPOINTS_PART).max(UNSAVED_BYTES_MIN)
+        (self.free() / UNSAVED_PART).min(self.checkpoints_bytes).max(UNSAVED_BYTES_MIN)
     }
 
     /// Takes memory for entries that another leader has sent. Some always get through, because the removal that frees the
@@ -392,27 +447,37 @@ impl MemoryWatch {
     }
 
     fn free(&self) -> u64 {
-        if self.limit == 0 { u64::MAX } else { self.limit.saturating_sub(self.used.load(Relaxed)) }
+        match self.ceiling() {
+            0 => u64::MAX,
+            ceiling => ceiling.saturating_sub(self.used.load(Relaxed)),
+        }
     }
 
     /// Waits until the checkpoints of other replicas leave room for one of this many bytes.
     pub async fn room_for_checkpoint(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
         // The less is free, the more each byte counts.
-        let all = self.limit / CHECKPOINTS_PART;
+        let all = self.checkpoints_bytes;
         let counted = bytes.saturating_mul(all.div_ceil(self.unsaved_bytes_max()));
         self.checkpoints.acquire_many(kib(counted.min(all))).await.ok()
     }
 
     /// The last measurement.
     pub fn state(&self) -> MemoryState {
-        MemoryState { used_bytes: self.used.load(Relaxed), limit_bytes: self.limit, is_low: self.is_low() }
+        MemoryState { used_bytes: self.used.load(Relaxed), limit_bytes: self.limit(), is_low: self.is_low() }
     }
 }
 
 impl Default for MemoryWatch {
     /// A node that has the process to itself, and no limit.
     fn default() -> MemoryWatch {
-        MemoryWatch::new(0, 1, &Registry::new()).expect("the registry is empty")
+        MemoryWatch::new(MemoryLimits::default(), 1, &Registry::new()).expect("the registry is empty")
+    }
+}
+
+fn reserve_of(limit: u64) -> u64 {
+    match limit {
+        0 => u64::MAX,
+        limit => (limit / RESERVE_PART).max(RESERVE_BYTES_MIN).min(limit / 8 * 3),
     }
 }
 
@@ -468,6 +533,34 @@ mod tests {
             assert_eq!(watch.room(), 1 << 20, "{low_at} of {limit}");
             measure(&watch, low_at, 0);
             assert!(watch.is_low(), "{low_at} of {limit}");
+        }
+    }
+
+    #[test]
+    fn a_raised_limit_lets_a_full_node_grow_and_load() {
+        let watch = node(256);
+        measure(&watch, 240, 240);
+        measure(&watch, 250, 250);
+        assert!(watch.is_low() && watch.is_overrun() && watch.room_to_load() == 0);
+        watch.set_limits(MemoryLimits::fixed(2 << 30));
+        assert!(!watch.is_low() && !watch.is_overrun() && watch.has_reserve());
+        assert_eq!((watch.room() >> 20, watch.room_to_load() >> 20), (1_542, 1_670));
+        assert_eq!((watch.state().limit_bytes, watch.limit_bytes.get()), (2 << 30, 2 << 30));
+    }
+
+    #[test]
+    fn a_lowered_limit_and_memory_high_stop_growth_but_unload_nothing() {
+        let lowered = node(2_048);
+        lowered.set_limits(MemoryLimits::fixed(256 << 20));
+        let throttled = MemoryLimits { hard: 2 << 30, soft: 256 << 20 };
+        for watch in [lowered, MemoryWatch::register(throttled, None, &Registry::new()).unwrap()] {
+            measure(&watch, 300, 300);
+            measure(&watch, 400, 400);
+            assert!(watch.is_low() && watch.room_to_load() == 0);
+            assert!(watch.has_reserve() && !watch.is_overrun() && !watch.is_critical());
+            measure(&watch, 1_950, 1_950);
+            measure(&watch, 2_000, 2_000);
+            assert!(watch.is_overrun(), "the ceiling still protects the process");
         }
     }
 
@@ -543,7 +636,9 @@ mod tests {
     #[test]
     fn nodes_share_the_memory_of_their_process() {
         let _ballast = std::hint::black_box(vec![1_u8; 8 << 20]);
-        let used = |nodes| MemoryWatch::new(0, nodes, &Registry::new()).unwrap().state().used_bytes;
+        let used = |nodes| {
+            MemoryWatch::new(MemoryLimits::default(), nodes, &Registry::new()).unwrap().state().used_bytes
+        };
         // Other tests in this process allocate and free memory meanwhile.
         let before = used(1);
         let one_of_two = used(2);

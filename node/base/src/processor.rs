@@ -29,7 +29,8 @@ fn quota(root: &Path) -> f64 {
         let mut numbers = text.split_whitespace().map(|number| number.parse::<u32>().ok().map(f64::from));
         Some(numbers.next()?? / numbers.next()??)
     };
-    crate::cgroup::directories(root, "cpu").into_iter().filter_map(of_group).fold(f64::INFINITY, f64::min)
+    let groups = crate::cgroup::directories(root, "cpu").unwrap_or_default();
+    groups.into_iter().filter_map(of_group).fold(f64::INFINITY, f64::min)
 }
 
 #[cfg(test)]

@@ -2,9 +2,11 @@
 
 use crate::clock;
 use crate::counter::Subtract;
+use dtkv_host::stderr;
+use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use prometheus::{Encoder, IntGauge, Registry, TextEncoder};
+use prometheus::{Encoder, IntCounter, IntGauge, Registry, TextEncoder};
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -23,17 +25,27 @@ const OPENRAFT_LEVELS: &str =
 /// When `filter` is not a log filter.
 pub fn init_log(filter: &str, json: bool) -> Result<(), tracing_subscriber::filter::ParseError> {
     let filter: EnvFilter = format!("{OPENRAFT_LEVELS},{filter}").parse()?;
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| stderr::Writer);
     let builder = builder.with_ansi(std::io::stderr().is_terminal());
+    stderr::report_gaps_with(|lines| {
+        tracing::error!(lines, "dropped log lines that standard error did not accept")
+    });
     // Keeps the subscriber of a test or of an embedding program.
     let _ = if json { builder.json().finish().try_init() } else { builder.finish().try_init() };
     Ok(())
 }
 
-/// A registry with the metrics of the process: memory, open files, threads and uptime.
+/// A registry with the metrics of the process: memory, open files, threads, uptime, panics and lost log lines.
 pub fn registry() -> Registry {
     let registry = Registry::new();
     register(&registry, Box::new(ProcessCollector::new()));
+    let dropped = "Log lines that were lost, because standard error was too slow or failed.";
+    register(
+        &registry,
+        Box::new(PulledCounter::new("dtkv_log_lines_dropped_total", dropped, stderr::dropped_lines)),
+    );
+    let panics = "Panics in the process, whatever they stopped. Each one is a bug.";
+    register(&registry, Box::new(PulledCounter::new("dtkv_process_panics_total", panics, stderr::panics)));
     registry
 }
 
@@ -58,6 +70,33 @@ pub fn render(registry: &Registry) -> Vec<u8> {
         tracing::error!(%error, "cannot encode the metrics");
     }
     text
+}
+
+/// A counter whose value is kept elsewhere.
+struct PulledCounter {
+    counter: IntCounter,
+    scraping: Mutex<()>,
+    read: fn() -> u64,
+}
+
+impl PulledCounter {
+    fn new(name: &str, help: &str, read: fn() -> u64) -> PulledCounter {
+        let counter = IntCounter::new(name, help).expect("a metric's name and help are constants");
+        PulledCounter { counter, scraping: Mutex::default(), read }
+    }
+}
+
+impl Collector for PulledCounter {
+    fn desc(&self) -> Vec<&Desc> {
+        self.counter.desc()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        // Two scrapes at once must not both add the increase.
+        let _scraping = self.scraping.lock();
+        self.counter.inc_by((self.read)() - self.counter.get());
+        self.counter.collect()
+    }
 }
 
 /// Metrics of this process, as the operating system reports them.

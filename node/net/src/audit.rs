@@ -6,6 +6,7 @@ mod sink;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use dtkv_node_base::clock;
 use dtkv_node_base::config::AuditConfig;
+use dtkv_node_base::supervisor::{self, Supervisor};
 use dtkv_node_base::telemetry::registered;
 use parking_lot::Mutex;
 use prometheus::{IntCounter, Registry};
@@ -94,16 +95,13 @@ struct HeldLines {
 
 impl Audit {
     /// Starts the thread that writes. It ends when the audit is dropped.
-    pub fn start(config: &AuditConfig, node: u64, registry: &Registry) -> Audit {
+    pub fn start(config: &AuditConfig, node: u64, registry: &Registry, supervisor: &Supervisor) -> Audit {
         let (audit, tasks) = Audit::new(registry);
         if dtkv_host::is_simulated() {
             return audit;
         }
         let (held, sink) = (audit.held.clone(), Sink::new(config, node, audit.held.lost.clone()));
-        let thread = std::thread::Builder::new().name("audit".into());
-        thread
-            .spawn(move || held.run(&tasks, sink))
-            .expect("the operating system starts a thread at the start of the node");
+        supervisor.spawn_thread("audit", move |supervised| held.run(&tasks, sink, &supervised));
         audit
     }
 
@@ -182,7 +180,7 @@ impl Line {
 }
 
 impl HeldLines {
-    fn run(&self, tasks: &Receiver<Task>, mut sink: Sink) {
+    fn run(&self, tasks: &Receiver<Task>, mut sink: Sink, supervised: &supervisor::Task) {
         for second in 1_u64.. {
             let (end, mut flush) = (clock::now() + SECOND, None);
             while flush.is_none() && clock::now() < end {
@@ -197,6 +195,9 @@ impl HeldLines {
             due.iter().for_each(|line| sink.write(clock::wall_ms(), line));
             sink.end_second();
             self.problem.lock().clone_from(&sink.problem);
+            if sink.problem.is_none() {
+                supervised.succeeded();
+            }
         }
     }
 

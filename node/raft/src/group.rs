@@ -53,6 +53,7 @@ use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_base::peer_v1::ShardNote;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::supervisor::Supervisor;
 use dtkv_node_engine::Engine;
 use dtkv_node_machine::tree::{ClientId, Digest, ListPage, ListQuery, OwnedQuery, Tree};
 use dtkv_node_machine::watch::WatchOptions;
@@ -95,8 +96,13 @@ pub struct GroupOptions {
     pub compare_interval: Option<Duration>,
     /// The memory of the node.
     pub memory: Arc<MemoryWatch>,
+    /// The supervisor of the node.
+    pub supervisor: Supervisor,
     /// History and metrics of watches.
     pub watch: WatchOptions,
+    /// Once it is set, this replica panics at every start.
+    #[cfg(test)]
+    pub panics_at_start: Arc<OnceLock<(NodeId, GroupId)>>,
 }
 
 impl Default for GroupOptions {
@@ -110,6 +116,7 @@ impl Default for GroupOptions {
             small_checkpoint_interval: Duration::from_secs(10),
             log_bytes_max: 64 << 20,
             memory: Arc::default(),
+            supervisor: Supervisor::default(),
             log_budget: Arc::default(),
             fair_share: Arc::default(),
             compaction_turn: Arc::default(),
@@ -117,6 +124,8 @@ impl Default for GroupOptions {
             park_after: Some(Duration::from_secs(10)),
             compare_interval: Some(Duration::from_secs(300)),
             watch: WatchOptions::default(),
+            #[cfg(test)]
+            panics_at_start: Arc::default(),
         }
     }
 }

@@ -36,15 +36,16 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_base::supervisor::{Scope, Supervisor, Task, catch_panic};
 use dtkv_node_engine::Engine;
 use dtkv_node_net::transport::Transport;
-use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt};
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 /// When to retry a write that was refused for lack of disk space or memory.
@@ -194,9 +195,9 @@ impl Store {
 
     async fn start(self) -> Result<Store, StoreError> {
         self.begin_run().await?;
-        self.0.tasks.lock().spawn(disks::run(Arc::downgrade(&self.0)));
-        self.0.tasks.lock().spawn(room::report(Arc::downgrade(&self.0)));
-        self.0.tasks.lock().spawn(room::memory::release(Arc::downgrade(&self.0)));
+        self.spawn_loop("disk-stamps", disks::run);
+        self.spawn_loop("capacity-reports", room::report);
+        self.spawn_loop("page-release", room::memory::release);
         let greeting = tokio::spawn(self.clone().greet_peers());
         self.0.external.load(&self.0.engine)?;
         self.recall_destroyed_index()?;
@@ -218,21 +219,39 @@ impl Store {
         self.stop_if_removed().await;
         self.drop_destroyed().await;
         self.0.transport.set_inbound(Arc::new(inbound::StoreInbound::new(&self)));
-        let mut tasks = self.0.tasks.lock();
         // Until now this node has refused heartbeats, so its replicas ask for their leaders again.
         self.groups().into_iter().for_each(|group| drop(tokio::spawn(group.ask_for_leader())));
-        tasks.spawn(ticker::run(Arc::downgrade(&self.0)));
-        tasks.spawn(roll_call::run(Arc::downgrade(&self.0)));
-        tasks.spawn(balance::run(Arc::downgrade(&self.0)));
-        tasks.spawn(format::run(Arc::downgrade(&self.0)));
-        tasks.spawn(room::memory::recover(Arc::downgrade(&self.0)));
-        tasks.spawn(sweep::run(Arc::downgrade(&self.0)));
-        tasks.spawn(destroyed::run(Arc::downgrade(&self.0)));
-        tasks.spawn(known_groups::run(Arc::downgrade(&self.0)));
-        tasks.spawn(integrity::run(Arc::downgrade(&self.0)));
-        tasks.spawn(integrity::read_back(Arc::downgrade(&self.0)));
-        drop(tasks);
+        self.spawn_loop("ticker", ticker::run);
+        self.spawn_loop("roll-call", roll_call::run);
+        self.spawn_loop("leader-balance", balance::run);
+        self.spawn_loop("replica-reload", room::memory::recover);
+        self.spawn_loop("destroyed-groups", destroyed::run);
+        self.spawn_loop("group-records", known_groups::run);
+        self.spawn_loop("integrity", integrity::run);
+        self.spawn_loop("read-back", integrity::read_back);
+        self.spawn_job("data-format", format::run(Arc::downgrade(&self.0)));
+        self.spawn_job("sweep", sweep::run(Arc::downgrade(&self.0)));
         Ok(self)
+    }
+
+    /// Starts a loop that runs as long as the store.
+    fn spawn_loop<F>(&self, name: &'static str, run: fn(Weak<Inner>, Task) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let store = Arc::downgrade(&self.0);
+        let work = self.supervisor().run(name, move |task| run(store, task).boxed());
+        self.0.tasks.lock().spawn(work);
+    }
+
+    /// Starts a task that ends when its work is done.
+    fn spawn_job(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+        self.0.tasks.lock().spawn(self.supervisor().guard(name, work.boxed()));
+    }
+
+    /// The supervisor of this node.
+    pub fn supervisor(&self) -> &Supervisor {
+        &self.0.options.group.supervisor
     }
 
     /// The replica of a group.
@@ -415,8 +434,22 @@ impl Store {
         self.0.transport.options().entrance.peers.stricter_peer().is_some()
     }
 
+    /// A replica that panics at its start fails like one that cannot be read.
     async fn start_group(&self, descriptor: &pb::Descriptor) -> io::Result<Group> {
+        let opened = catch_panic(Box::pin(self.open_group(descriptor))).await;
+        let opened =
+            opened.unwrap_or_else(|panic| Err(io::Error::other(format!("its start panicked: {panic}"))));
+        opened.inspect_err(|_| self.supervisor().count(Scope::Replica))
+    }
+
+    async fn open_group(&self, descriptor: &pb::Descriptor) -> io::Result<Group> {
         let id = GroupId(descriptor.group_id);
+        #[cfg(test)]
+        assert_ne!(
+            self.0.options.group.panics_at_start.get(),
+            Some(&(self.node_id(), id)),
+            "a test wants it"
+        );
         self.drop_unreadable_state(descriptor).await?;
         self.plant_seed(descriptor).await?;
         let group = Group::start(GroupParts {

@@ -1,10 +1,14 @@
 //! Divides the memory of the node. Buffers, caches and histories shrink with it, so that there is room for the
 //! data.
 
+use super::Reloads;
 use dtkv_node_base::config::{ByteSize, Config};
-use dtkv_node_base::memory::{is_small, is_tiny, memory_limit};
+use dtkv_node_base::memory::{MemoryLimits, is_small, is_tiny};
 use dtkv_node_engine::EngineOptions;
 use dtkv_node_net::transport::TransportOptions;
+use dtkv_node_raft::store::Store;
+use std::time::Duration;
+use tokio::task::JoinSet;
 
 /// Minimum memory for the log entries that replicas cache.
 const LOG_BYTES_MIN: u64 = 8 << 20;
@@ -14,8 +18,32 @@ const LOG_BYTES_MAX: u64 = 128 << 20;
 const CHECKPOINT_BYTES_MAX: u64 = 32 << 20;
 /// A node sends an extra snapshot for this much memory, but at least one, so that small ones can pass a large one.
 const BYTES_PER_SNAPSHOT: u64 = 128 << 20;
+/// How often the limits of the container are read again.
+const LIMITS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The memory limits of one node.
+/// The limits of each of `nodes` in this process: the setting, or else its share of those of the container.
+pub(super) fn limits(config: &Config, nodes: usize) -> MemoryLimits {
+    let found = || MemoryLimits::read().unwrap_or_default().share(nodes);
+    config.node.memory_bytes.map_or_else(found, |size| MemoryLimits::fixed(size.0 as u64))
+}
+
+/// Starts the loop that follows the limits of the container, unless the setting replaces them.
+pub(super) fn spawn_loop(
+    config: &Config,
+    nodes: usize,
+    store: &Store,
+    reloads: &Reloads,
+    loops: &mut JoinSet<()>,
+) {
+    if config.node.memory_bytes.is_some() || dtkv_host::is_simulated() {
+        return;
+    }
+    let memory = store.memory().clone();
+    let reload = move || MemoryLimits::read().map(|limits| memory.set_limits(limits.share(nodes))).is_ok();
+    loops.spawn(reloads.every(store.supervisor(), "memory-limit", LIMITS_INTERVAL, reload));
+}
+
+/// The sizes of the buffers of one node. They follow the limit at its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MemoryPlan {
     /// All memory of the node; 0: no limit.
@@ -27,10 +55,8 @@ pub(super) struct MemoryPlan {
 }
 
 impl MemoryPlan {
-    /// The plan for each of `nodes` in this process. Lowers the limits of the configuration to what fits into it.
-    pub(super) fn take(config: &mut Config, nodes: usize) -> MemoryPlan {
-        let found = || memory_limit().unwrap_or(0) / nodes as u64;
-        let limit = config.node.memory_bytes.map_or_else(found, |size| size.0 as u64);
+    /// The plan for a node with this limit. Lowers the limits of the configuration to what fits into it.
+    pub(super) fn take(config: &mut Config, limit: u64) -> MemoryPlan {
         let plan = MemoryPlan::within(config, limit);
         let Config { engine, limits, watch, .. } = config;
         tracing::info!(

@@ -1,8 +1,10 @@
 //! Reloads the certificate and the rules of a node, and warns about insecure settings.
 
+use super::Reloads;
 use dtkv_node_api::access::AccessControl;
 use dtkv_node_base::clock;
 use dtkv_node_base::config::{Config, TlsMode};
+use dtkv_node_base::supervisor::{Supervisor, Task};
 use dtkv_node_net::accept::Entrance;
 use dtkv_node_raft::store::Store;
 use dtkv_node_raft::store::identity::NodeIdentity;
@@ -10,6 +12,7 @@ use prometheus::Registry;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 
 /// Lets loopback keep the right that it had under an earlier release, unless a setting decides. Returns a warning then.
 pub(super) fn settle_loopback(config: &mut Config, identity: &NodeIdentity) -> Option<String> {
@@ -25,30 +28,52 @@ pub(super) fn settle_loopback(config: &mut Config, identity: &NodeIdentity) -> O
 }
 
 /// Reads certificate and rules for the first time.
-pub(super) fn open(config: &Config, identity: &NodeIdentity, registry: &Registry) -> Arc<AccessControl> {
-    let access = AccessControl::new(config, Arc::new(Entrance::new(config, registry)), registry);
+pub(super) fn open(
+    config: &Config,
+    identity: &NodeIdentity,
+    registry: &Registry,
+    supervisor: &Supervisor,
+) -> Arc<AccessControl> {
+    let entrance = Entrance::supervised(config, registry, supervisor);
+    let access = AccessControl::new(config, Arc::new(entrance), registry);
     access.entrance.peers.recall(&identity.access);
     access.entrance.tls.reload(&identity.cluster_id);
     access.reload();
     Arc::new(access)
 }
 
-/// Reloads them periodically.
-pub(super) async fn keep_reading(config: &Config, access: Arc<AccessControl>, store: Store) -> Infallible {
-    let (entrance, peers) = (access.entrance.clone(), follow_peers(access.clone(), store.clone()));
-    let certificate = every(config.tls.reload_interval_ms, move || {
-        entrance.tls.reload(&store.cluster_id());
+/// Starts the loops that reload them, and the one that follows the rules of the peers.
+pub(super) fn spawn_loops(
+    config: &Config,
+    access: &Arc<AccessControl>,
+    store: &Store,
+    reloads: &Reloads,
+    loops: &mut JoinSet<()>,
+) {
+    let supervisor = store.supervisor();
+    let (entrance, own_store) = (access.entrance.clone(), store.clone());
+    let certificate = move || {
+        entrance.tls.reload(&own_store.cluster_id());
         entrance.check_connections(clock::wall_seconds());
-    });
-    tokio::select! {
-        never = certificate => never,
-        never = peers => never,
-        never = every(config.access.reload_interval_ms, move || access.reload()) => never,
-    }
+        entrance.tls.problem().is_none()
+    };
+    let interval = Duration::from_millis(config.tls.reload_interval_ms);
+    loops.spawn(reloads.every(supervisor, "certificate-reload", interval, certificate));
+
+    let own_access = access.clone();
+    let rules = move || {
+        own_access.reload();
+        own_access.problem().is_none()
+    };
+    let interval = Duration::from_millis(config.access.reload_interval_ms);
+    loops.spawn(reloads.every(supervisor, "access-reload", interval, rules));
+
+    let (access, store) = (access.clone(), store.clone());
+    loops.spawn(supervisor.run("peer-access", move |task| follow_peers(access, store, task)));
 }
 
 /// Acts on what the other nodes report, and stores it for the next start.
-async fn follow_peers(access: Arc<AccessControl>, store: Store) -> Infallible {
+async fn follow_peers(access: Arc<AccessControl>, store: Store, task: Task) -> Infallible {
     let mut changes = access.entrance.peers.changes();
     loop {
         access.follow_peers();
@@ -57,18 +82,11 @@ async fn follow_peers(access: Arc<AccessControl>, store: Store) -> Infallible {
                 "access.file is not set, but {peer} enforces rules; this node serves no keys until it has them too"
             );
         }
-        if let Err(failure) = store.save_known_access().await {
-            tracing::warn!(%failure, "cannot store what the other nodes report about access");
+        match store.save_known_access().await {
+            Ok(_) => task.succeeded(),
+            Err(failure) => tracing::warn!(%failure, "cannot store what the other nodes report about access"),
         }
         changes.changed().await.expect("this function keeps the sender alive");
-    }
-}
-
-async fn every(interval_ms: u64, work: impl FnOnce() + Clone + Send + 'static) -> Infallible {
-    loop {
-        tokio::time::sleep(Duration::from_millis(interval_ms)).await;
-        // A panic has been logged, and the next files may not cause it.
-        let _ = dtkv_host::thread::spawn_blocking(work.clone()).await;
     }
 }
 

@@ -6,6 +6,9 @@ use dtkv_client::admin::Catalog;
 use dtkv_client::history::HistoryOptions;
 use dtkv_client::v1::Keyspace;
 use rustix::process::{Pid, Signal, kill_process};
+use std::io::Write;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -26,12 +29,12 @@ struct Dev {
 
 impl Dev {
     async fn start(data: &Path, port: u16) -> Dev {
-        Dev::start_with(Command::new(PROGRAM), data, port).await
+        Dev::start_with(Command::new(PROGRAM), data, port, &[]).await
     }
 
-    async fn start_with(mut command: Command, data: &Path, port: u16) -> Dev {
+    async fn start_with(mut command: Command, data: &Path, port: u16, options: &[&str]) -> Dev {
         command.args(["dev", "--nodes", "1", "--groups", "0", "--port", &port.to_string(), "--data"]);
-        command.arg(data).stdout(Stdio::piped()).kill_on_drop(true);
+        command.arg(data).args(options).stdout(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().expect("started");
         let mut stdout = BufReader::new(process.stdout.take().expect("a pipe")).lines();
         let mut output = String::new();
@@ -46,9 +49,13 @@ impl Dev {
         Dev { process, output, client }
     }
 
-    async fn stop(mut self) {
+    fn signal(&self, signal: Signal) {
         let id = self.process.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("it runs");
-        kill_process(id, Signal::TERM).expect("a signal");
+        kill_process(id, signal).expect("a signal");
+    }
+
+    async fn stop(mut self) {
+        self.signal(Signal::TERM);
         let status = timeout(PATIENCE, self.process.wait()).await.expect("in time").expect("a status");
         assert!(status.success(), "{status}");
     }
@@ -98,7 +105,7 @@ async fn a_node_that_tunes_its_allocator_keeps_its_name_and_the_variables_of_the
     let mut command = Command::new(link);
     command.env_clear().env("MIMALLOC_PURGE_DELAY", "7");
 
-    let dev = Dev::start_with(command, &home.path().join("our data"), first_port()).await;
+    let dev = Dev::start_with(command, &home.path().join("our data"), first_port(), &[]).await;
     let id = dev.process.id().expect("it runs");
     let read = |file| std::fs::read_to_string(format!("/proc/{id}/{file}")).expect("readable");
     assert_eq!(read("comm"), "our-store\n");
@@ -106,4 +113,30 @@ async fn a_node_that_tunes_its_allocator_keeps_its_name_and_the_variables_of_the
     let variables = Vec::from_iter(environment.split_terminator('\0'));
     assert!(variables.len() > 1 && variables.contains(&"MIMALLOC_PURGE_DELAY=7"), "{variables:?}");
     dev.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_outlives_a_hanging_log_reader_its_end_and_sighup() {
+    let data = tempfile::tempdir().expect("a directory");
+    let (reader, mut log) = UnixStream::pair().expect("a socket");
+    log.set_nonblocking(true).expect("set");
+    while log.write(&[b'\n'; 4096]).is_ok() {}
+    log.set_nonblocking(false).expect("set");
+    let mut command = Command::new(PROGRAM);
+    command.stderr(OwnedFd::from(log));
+
+    let dev = Dev::start_with(command, data.path(), first_port(), &["--log", "info"]).await;
+    dev.client.keyspace("config").put("reader", "hangs").await.expect("written");
+    drop(reader);
+    dev.signal(Signal::HUP);
+    dev.client.keyspace("config").put("reader", "is gone").await.expect("written");
+    dev.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_line_before_an_exit_gets_out() {
+    let output =
+        Command::new(PROGRAM).args(["check-config", "/no/such/file"]).output().await.expect("it ran");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("/no/such/file"), "{said}");
 }

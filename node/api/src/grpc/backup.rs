@@ -39,7 +39,8 @@ impl Service {
         let (request, (sender, parts)) = (request.into_inner(), mpsc::channel(2));
         let end = tokio::spawn(async move {
             let mut call = service.0.metrics.call("BackupGroup");
-            let result = service.audited_backup(pass, request, sender).await;
+            let backup = service.audited_backup(pass, request, sender);
+            let result = service.0.store.supervisor().contain(backup).await.flatten();
             call.ended(&result);
             result.map(Part::End).map_err(|failure| service.status(caller, failure))
         });

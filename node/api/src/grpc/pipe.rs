@@ -107,7 +107,8 @@ impl Service {
         let (service, (report, error)) = (self.clone(), oneshot::channel());
         let replies = Arc::new(Replies { queue: send, account: frames.account.clone() });
         tokio::spawn(async move {
-            if let Err(failure) = service.read_frames(caller, pass, frames, &replies).await {
+            let reading = service.read_frames(caller, pass, frames, &replies);
+            if let Err(failure) = service.0.store.supervisor().contain(reading).await.flatten() {
                 // The client may be gone.
                 let _ = report.send(service.status(caller, failure));
             }

@@ -17,6 +17,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::storage_v1::CatalogCopy;
+use dtkv_node_base::supervisor::Task;
 use dtkv_node_machine::tree::{ListQuery, Tree};
 use prost::Message;
 use std::convert::Infallible;
@@ -171,7 +172,7 @@ impl Service {
     }
 
     /// Any replica will do, so a node can get its first copy while the catalog has no quorum.
-    pub(super) async fn follow_catalog(&self) -> Infallible {
+    pub(super) async fn follow_catalog(&self, task: Task) -> Infallible {
         loop {
             sleep(FOLLOW_INTERVAL).await;
             if self.has_heard_of_catalog()
@@ -186,11 +187,12 @@ impl Service {
                     _ => self.0.store.save_catalog(copy).await,
                 };
             }
+            task.succeeded();
         }
     }
 
     /// While the catalog has no leader, the replicas that are left may know less than the copy of some other node.
-    pub(super) async fn compare_copies(&self) -> Infallible {
+    pub(super) async fn compare_copies(&self, task: Task) -> Infallible {
         loop {
             sleep(FOLLOW_INTERVAL).await;
             let was_missed = self.0.catalog.was_missed.swap(false, Relaxed);
@@ -199,6 +201,7 @@ impl Service {
             if was_missed || is_stuck {
                 futures::future::join_all(self.peers().map(|peer| self.take_newer_copy(peer))).await;
             }
+            task.succeeded();
         }
     }
 
@@ -228,12 +231,13 @@ impl Service {
     }
 
     /// For the nodes that have no shard. Every replica does it, because the catalog may have no leader.
-    pub(super) async fn announce_catalog(&self) -> Infallible {
+    pub(super) async fn announce_catalog(&self, task: Task) -> Infallible {
         loop {
             sleep(ANNOUNCE_INTERVAL).await;
             if self.0.store.group(CATALOG).is_ok_and(|group| group.is_of_keyspaces()) {
                 futures::future::join_all(self.peers().map(|peer| self.ask_node::<()>(peer, FOLLOW))).await;
             }
+            task.succeeded();
         }
     }
 

@@ -19,6 +19,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::supervisor::Task;
 use dtkv_node_machine::tree::Demand;
 use dtkv_node_raft::group::Group;
 use parking_lot::Mutex;
@@ -211,7 +212,7 @@ impl Service {
         Ok(self.sizes(ids, |group| group.is_leader() && group.is_ready()).encode_to_vec())
     }
 
-    pub(super) async fn follow_usage(&self) -> Infallible {
+    pub(super) async fn follow_usage(&self, task: Task) -> Infallible {
         loop {
             tokio::time::sleep(FETCH_INTERVAL).await;
             let question = &self.wanted_sizes();
@@ -223,6 +224,7 @@ impl Service {
             if !question.keys.is_empty() {
                 futures::future::join_all(self.peers().map(ask)).await;
             }
+            task.succeeded();
         }
     }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::supervisor::Task;
 use futures::future::join_all;
 use prost::Message;
 use std::collections::BTreeSet;
@@ -22,7 +23,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Service {
-    pub(crate) async fn relieve_slowed_keyspaces(&self) -> Infallible {
+    pub(crate) async fn relieve_slowed_keyspaces(&self, task: Task) -> Infallible {
         loop {
             let all = self.next_slowed().await;
             let relieved = self.cut_for(&all).await.unwrap_or_default();
@@ -30,6 +31,7 @@ impl Service {
                 let is_relieved = relieved.contains(&slowed.keyspace);
                 slowed.settle(is_relieved);
             }
+            task.succeeded();
             tokio::time::sleep(INTERVAL).await;
         }
     }

@@ -20,6 +20,7 @@ use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1::Attempt;
 use dtkv_node_base::peer_v1::split_call::Call;
 use dtkv_node_base::peer_v1::split_step::Step;
+use dtkv_node_base::supervisor::Task;
 use dtkv_node_raft::group::Group;
 use futures::future::{join, join3};
 use std::collections::BTreeSet;
@@ -74,7 +75,7 @@ struct Leader {
 }
 
 impl Service {
-    pub(super) async fn follow_splits(&self) -> Infallible {
+    pub(super) async fn follow_splits(&self, task: Task) -> Infallible {
         let (mut tasks, mut busy, mut round) = (JoinSet::new(), BTreeSet::new(), 0);
         loop {
             tokio::time::sleep(INTERVAL).await;
@@ -87,9 +88,12 @@ impl Service {
                 if (group.pending_attempt().is_some() || self.duty_of(&group).is_some())
                     && busy.insert(group.id())
                 {
-                    tasks.spawn(self.clone().attend_to(group));
+                    let id = group.id();
+                    let step = self.0.store.supervisor().contain(self.clone().attend_to(group));
+                    tasks.spawn(async move { step.await.unwrap_or(id) });
                 }
             }
+            task.succeeded();
         }
     }
 

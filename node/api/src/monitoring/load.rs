@@ -6,6 +6,7 @@ use crate::service::Service;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::supervisor::Task;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -127,7 +128,7 @@ impl LoadHistory {
 
 impl Service {
     /// Takes a sample at the end of every interval of the wall clock, so that all nodes do it at about the same time.
-    pub async fn keep_history(&self) -> Infallible {
+    pub(crate) async fn keep_history(&self, task: Task) -> Infallible {
         loop {
             let (start, now_ms) = (clock::now(), clock::wall_ms());
             tokio::time::sleep(Duration::from_millis(nearest_end(now_ms) + INTERVAL_MS - now_ms)).await;
@@ -144,6 +145,7 @@ impl Service {
             };
             self.0.processor.note(sample.length_ms, &sample.groups);
             self.0.history.push(end, sample);
+            task.succeeded();
         }
     }
 

@@ -51,12 +51,7 @@ impl Service {
 
     async fn answer_peer(self, message: pb::Message, reply: ReplySender) {
         let group = GroupId(message.group_id);
-        let answer = match message.body {
-            Some(Body::ReplicaQuery(_)) => self.replica_state(group).map(Body::ReplicaState),
-            Some(Body::Forwarded(call)) if call.onward.is_empty() => self.answer_call(group, call).await,
-            Some(Body::Forwarded(call)) => Box::pin(self.relay(group, call)).await,
-            _ => Ok(Body::Refused("this node does not know the request".to_owned())),
-        };
+        let answer = self.0.store.supervisor().contain(self.answer_body(group, message.body)).await.flatten();
         // The peer adds the address of the leader that its client can reach.
         let body = answer.unwrap_or_else(|failure| {
             Body::ForwardedFailure(errors::to_v1(failure, |_| None).encode_to_vec().into())
@@ -69,6 +64,15 @@ impl Service {
         let _ = tokio::time::timeout(self.0.transport.options().call_timeout, sent).await;
         drop(hold);
         calls::make_way(bytes).await;
+    }
+
+    async fn answer_body(&self, group: GroupId, body: Option<Body>) -> Result<Body, Failure> {
+        match body {
+            Some(Body::ReplicaQuery(_)) => self.replica_state(group).map(Body::ReplicaState),
+            Some(Body::Forwarded(call)) if call.onward.is_empty() => self.answer_call(group, call).await,
+            Some(Body::Forwarded(call)) => Box::pin(self.relay(group, call)).await,
+            _ => Ok(Body::Refused("this node does not know the request".to_owned())),
+        }
     }
 
     async fn answer_call(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {

@@ -120,11 +120,13 @@ impl Service {
         let pass = Arc::new(Mutex::new(pass));
         let (service, read_as, read_into) = (self.clone(), pass.clone(), outbox.clone());
         tokio::spawn(gone.clone().run_until_cancelled_owned(async move {
-            let ended = tokio::select! {
-                read = service.read_watch_requests(&read_as, requests, &read_into) => read,
-                followed = service.follow_rules(&read_as, &read_into) => followed,
+            let reading = async {
+                tokio::select! {
+                    read = service.read_watch_requests(&read_as, requests, &read_into) => read,
+                    followed = service.follow_rules(&read_as, &read_into) => followed,
+                }
             };
-            if let Err(failure) = ended {
+            if let Err(failure) = service.0.store.supervisor().contain(reading).await.flatten() {
                 // The client may be gone.
                 let _ = report.send(service.status(caller, failure));
             }

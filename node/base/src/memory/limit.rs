@@ -1,6 +1,7 @@
 //! How much memory this process may take.
 
-use std::fs::read_to_string;
+use crate::cgroup;
+use std::io;
 use std::path::Path;
 
 /// Whether a node with this limit has so little memory that saving some is worth time.
@@ -13,30 +14,65 @@ pub fn is_tiny(limit: u64) -> bool {
     (1..256 << 20).contains(&limit)
 }
 
-/// The limit of the container, or else the memory of the machine. None if neither can be read.
+/// The limits of a process or a node, in bytes; 0: none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MemoryLimits {
+    /// The system kills the process above this: the limit of the container, or else the memory of the machine.
+    pub hard: u64,
+    /// The lower of that and `memory.high`, above which the system throttles the process.
+    pub soft: u64,
+}
+
+impl MemoryLimits {
+    /// One limit for both.
+    pub fn fixed(bytes: u64) -> MemoryLimits {
+        MemoryLimits { hard: bytes, soft: bytes }
+    }
+
+    /// The present limits of this process.
+    ///
+    /// # Errors
+    /// When a file exists but cannot be read now.
+    pub fn read() -> io::Result<MemoryLimits> {
+        MemoryLimits::read_under(Path::new("/"))
+    }
+
+    /// The equal share of each of these nodes.
+    pub fn share(self, nodes: usize) -> MemoryLimits {
+        MemoryLimits { hard: self.hard / nodes as u64, soft: self.soft / nodes as u64 }
+    }
+
+    /// The lowest limits of the control groups in which this process is. The file system begins at `root`.
+    fn read_under(root: &Path) -> io::Result<MemoryLimits> {
+        let mut hard = Vec::from_iter(machine_memory(root)?);
+        let mut high = Vec::new();
+        for group in cgroup::directories(root, "memory")? {
+            hard.extend(number(&group.join("memory.max"))?);
+            hard.extend(number(&group.join("memory.limit_in_bytes"))?);
+            high.extend(number(&group.join("memory.high"))?);
+        }
+        let hard = hard.into_iter().min();
+        let soft = high.into_iter().chain(hard).min();
+        Ok(MemoryLimits { hard: hard.unwrap_or(0), soft: soft.unwrap_or(0) })
+    }
+}
+
+/// The soft limit of this process. None if it has none, or if it cannot be read.
 pub fn memory_limit() -> Option<u64> {
-    let root = Path::new("/");
-    container_limit(root).into_iter().chain(machine_memory(root)).min()
+    MemoryLimits::read().ok().map(|limits| limits.soft).filter(|limit| *limit > 0)
 }
 
-/// The lowest limit of the control groups in which this process is. The file system begins at `root`.
-fn container_limit(root: &Path) -> Option<u64> {
-    let groups = crate::cgroup::directories(root, "memory").into_iter();
-    groups
-        .flat_map(|group| ["memory.max", "memory.limit_in_bytes"].map(|file| number(&group.join(file))))
-        .flatten()
-        .min()
+/// The number in a file; None if it is missing or says `max`.
+fn number(file: &Path) -> io::Result<Option<u64>> {
+    let text = cgroup::read(file)?.filter(|text| text.trim() != "max");
+    text.map(|text| text.trim().parse().map_err(io::Error::other)).transpose()
 }
 
-/// The number in a file; None if it says `max`.
-fn number(file: &Path) -> Option<u64> {
-    read_to_string(file).ok()?.trim().parse().ok()
-}
-
-fn machine_memory(root: &Path) -> Option<u64> {
-    let text = read_to_string(root.join("proc/meminfo")).ok()?;
-    let kib = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    Some(kib.trim().trim_end_matches("kB").trim().parse::<u64>().ok()? * 1024)
+fn machine_memory(root: &Path) -> io::Result<Option<u64>> {
+    let text = cgroup::read(&root.join("proc/meminfo"))?.unwrap_or_default();
+    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
+    let kib = total.and_then(|total| total.trim().trim_end_matches("kB").trim().parse::<u64>().ok());
+    Ok(kib.map(|kib| kib * 1024))
 }
 
 #[cfg(test)]
@@ -44,13 +80,17 @@ mod tests {
     use super::*;
 
     fn limit(files: &[(&str, &str)]) -> Option<u64> {
+        Some(limits(files).unwrap().hard).filter(|limit| *limit > 0)
+    }
+
+    fn limits(files: &[(&str, &str)]) -> io::Result<MemoryLimits> {
         let root = tempfile::tempdir().unwrap();
         for (name, text) in files {
             let path = root.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        container_limit(root.path())
+        MemoryLimits::read_under(root.path())
     }
 
     #[test]
@@ -65,6 +105,22 @@ mod tests {
         // The container sees its own group as the topmost one.
         assert_eq!(limit(&[own, (&max(""), "500\n")]), Some(500));
         assert_eq!(limit(&[("proc/self/cgroup", "0::/\n"), (&max(""), "500\n")]), Some(500));
+    }
+
+    #[test]
+    fn memory_high_lowers_only_the_soft_limit() {
+        let (own, max) = (("proc/self/cgroup", "0::/a\n"), ("sys/fs/cgroup/a/memory.max", "900\n"));
+        for (high, soft) in [("700\n", 700), ("max\n", 900), ("1000\n", 900)] {
+            let found = limits(&[own, max, ("sys/fs/cgroup/memory.high", high)]);
+            assert_eq!(found.unwrap(), MemoryLimits { hard: 900, soft });
+        }
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_is_not_taken_for_no_limit() {
+        let own = ("proc/self/cgroup", "0::/\n");
+        assert!(limits(&[own, ("sys/fs/cgroup/memory.max", "")]).is_err());
+        assert!(limits(&[own, ("sys/fs/cgroup/memory.max/a-directory", "")]).is_err());
     }
 
     #[test]

@@ -12,6 +12,7 @@ use dtkv_credentials::access_file::ANYONE;
 use dtkv_credentials::connect::{refusal_of_caller, tls_error};
 use dtkv_host::network::Accepted;
 use dtkv_node_base::config::Config;
+use dtkv_node_base::supervisor::Supervisor;
 use dtkv_node_base::telemetry::registered;
 use prometheus::{IntCounterVec, Opts, Registry};
 use std::net::IpAddr;
@@ -52,12 +53,17 @@ impl Default for Entrance {
 impl Entrance {
     /// Has no certificate yet.
     pub fn new(config: &Config, registry: &Registry) -> Entrance {
+        Entrance::supervised(config, registry, &Supervisor::default())
+    }
+
+    /// As [`Entrance::new`], for a node that stops if the thread of its audit dies.
+    pub fn supervised(config: &Config, registry: &Registry, supervisor: &Supervisor) -> Entrance {
         let refusals =
             Opts::new("dtkv_handshakes_refused_total", "Connections that were closed in their handshake.");
         Entrance {
             tls: Tls::new(config, registry),
             census: Arc::new(Census::new(registry)),
-            audit: Audit::start(&config.audit, config.node.id.unwrap_or_default(), registry),
+            audit: Audit::start(&config.audit, config.node.id.unwrap_or_default(), registry, supervisor),
             peers: PeerAccess::default(),
             refusals: registered(registry, IntCounterVec::new(refusals, &["port", "reason"])),
         }

@@ -62,10 +62,17 @@ impl Sink {
             serde_json::to_string(&Stamped { time, node: self.node, line }).expect("texts and numbers");
         // A flood of refusals can rotate the file, and must not erase changes of the cluster with it.
         let is_change = matches!((line.verb, line.outcome), ("operate" | "rules", "ok" | "unknown"));
-        if is_change || self.config.file.is_none() {
-            tracing::info!(target: "audit", "{text}");
+        let log = || tracing::info!(target: "audit", "{text}");
+        let Some(path) = self.config.file.clone() else {
+            // The queue of the log would drop lines without the audit knowing.
+            let describe =
+                |error| format!("loses lines of the audit, because its log cannot be written: {error}");
+            self.problem = dtkv_host::stderr::unqueued(log).err().map(describe);
+            return self.problem.is_none();
+        };
+        if is_change {
+            log();
         }
-        let Some(path) = self.config.file.clone() else { return true };
         let describe = |error| {
             format!(
                 "loses lines of the audit, because audit.file = {} cannot be written: {error}",

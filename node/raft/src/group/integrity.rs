@@ -214,7 +214,7 @@ impl Group {
     pub fn begin_integrity_work(&self, work: Work) {
         self.0.integrity.known.lock().is_working = true;
         let group = self.clone();
-        tokio::spawn(async move {
+        self.spawn("integrity", async move {
             match work {
                 Work::HandOver => group.hand_over_then_repair().await,
                 Work::Repair => group.repair().await,

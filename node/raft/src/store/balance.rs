@@ -11,6 +11,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
+use dtkv_node_base::supervisor::Task;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -55,7 +56,7 @@ struct Paused {
 }
 
 /// Hands over leaders until the store is dropped.
-pub(super) async fn run(store: Weak<Inner>) {
+pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let mut calm_since = clock::now();
     let mut paused = Paused::default();
     loop {
@@ -72,6 +73,7 @@ pub(super) async fn run(store: Weak<Inner>) {
             // Numbers are evened out only while all nodes are there; priorities also count while one is lost.
             store.balance(calm, calm_since.elapsed() >= calm, &mut paused).await;
         }
+        task.succeeded();
     }
 }
 

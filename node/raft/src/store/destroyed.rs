@@ -11,6 +11,7 @@ use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::supervisor::Task;
 use dtkv_node_base::{peer_v1 as peer, storage_v1 as pb};
 use futures::future::join_all;
 use std::collections::BTreeSet;
@@ -30,11 +31,12 @@ struct Verdicts {
 }
 
 /// Asks again and again, for peers that were away when this node started.
-pub(super) async fn run(store: Weak<Inner>) {
+pub(super) async fn run(store: Weak<Inner>, task: Task) {
     loop {
         tokio::time::sleep(ASK_INTERVAL).await;
         let Some(store) = store.upgrade().map(Store) else { return };
         store.drop_destroyed().await;
+        task.succeeded();
     }
 }
 

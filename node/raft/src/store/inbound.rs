@@ -72,7 +72,7 @@ impl Inbound for StoreInbound {
             Ok(group)
                 if group.generation() == message.generation || planted::has(Mistake::GenerationIgnored) =>
             {
-                group.message(from, message, reply);
+                group.contain("messages", || group.message(from, message, reply));
             }
             Ok(group) => {
                 let why = format!(

@@ -11,6 +11,7 @@ use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::storage_v1 as pb;
+use dtkv_node_base::supervisor::Task;
 use std::io;
 use std::sync::Weak;
 use std::time::Duration;
@@ -31,7 +32,7 @@ fn round_time(store: &Weak<Inner>) -> Option<Duration> {
 }
 
 /// Begins the work that is due, until the store is dropped.
-pub(super) async fn run(store: Weak<Inner>) {
+pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let Some(interval) = round_time(&store) else { return };
     for round in (0..PARKED_ROUNDS).cycle() {
         tokio::time::sleep(interval).await;
@@ -42,11 +43,12 @@ pub(super) async fn run(store: Weak<Inner>) {
         let mut due: Vec<_> = asked.filter_map(|group| Some((group.integrity_work(now)?, group))).collect();
         due.sort_by_key(|(work, _)| *work);
         due.into_iter().take(BEGUN_PER_ROUND).for_each(|(work, group)| group.begin_integrity_work(work));
+        task.succeeded();
     }
 }
 
 /// Reads back the records of one replica after the other, with a hundredth of a core at most.
-pub(super) async fn read_back(store: Weak<Inner>) {
+pub(super) async fn read_back(store: Weak<Inner>, task: Task) {
     let Some(interval) = round_time(&store) else { return };
     loop {
         let Some(this) = store.upgrade().map(Store) else { return };
@@ -64,6 +66,7 @@ pub(super) async fn read_back(store: Weak<Inner>) {
             // The reader pauses as well, so this leaves it a tenth of a tenth.
             tokio::time::sleep(began.elapsed() * read_back::REST).await;
         }
+        task.succeeded();
         tokio::time::sleep(interval * READ_BACK_ROUNDS).await;
     }
 }

@@ -13,6 +13,7 @@ use dtkv_node_base::disk_format::FORMAT_INHERITED_TTLS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::supervisor::Task;
 use dtkv_node_base::{peer_v1 as peer, storage_v1 as pb};
 use futures::future::join_all;
 use prost::Message;
@@ -45,12 +46,13 @@ fn rank(group: &pb::KnownGroup) -> (u32, u32, bool) {
 }
 
 /// Passes the records on to peers that have others, until the store is dropped.
-pub(super) async fn run(store: Weak<Inner>) {
+pub(super) async fn run(store: Weak<Inner>, task: Task) {
     loop {
         tokio::time::sleep(COMPARE_INTERVAL).await;
         let Some(store) = store.upgrade().map(Store) else { return };
-        if let Err(failure) = store.record_bootstrapped().await {
-            tracing::warn!(%failure, "cannot store the records of new groups");
+        match store.record_bootstrapped().await {
+            Ok(_) => task.succeeded(),
+            Err(failure) => tracing::warn!(%failure, "cannot store the records of new groups"),
         }
         store.share_records().await;
     }

@@ -33,10 +33,12 @@ impl Store {
         let mut backlogs = FxHashMap::default();
         let mut has_resigned = false;
         for group in due {
-            let review = group.review_progress(now, resumed);
-            has_resigned |= review.has_resigned;
-            backlogs.extend(review.backlog.map(|wait| (group.id(), wait)));
-            no_entries.extend(review.unfed.into_iter().map(|(node, why)| ((node, group.id()), why)));
+            group.contain("progress", || {
+                let review = group.review_progress(now, resumed);
+                has_resigned |= review.has_resigned;
+                backlogs.extend(review.backlog.map(|wait| (group.id(), wait)));
+                no_entries.extend(review.unfed.into_iter().map(|(node, why)| ((node, group.id()), why)));
+            });
         }
         let mut reviews = self.0.progress.lock();
         reviews.no_entries = no_entries;

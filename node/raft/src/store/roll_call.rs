@@ -14,6 +14,7 @@ use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::supervisor::Task;
 use dtkv_node_net::transport::ReplySender;
 use parking_lot::MutexGuard;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -78,7 +79,7 @@ impl Roles {
 const ROLES_KEPT: Duration = Duration::from_secs(5);
 
 /// Asks the other nodes until the store is dropped.
-pub(super) async fn run(store: Weak<Inner>) {
+pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let Some(options) = store.upgrade().map(|inner| inner.options.roll_call) else { return };
     let mut interval = tokio::time::interval(options.interval);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -103,6 +104,7 @@ pub(super) async fn run(store: Weak<Inner>) {
             store.lose_node(node);
         }
         store.review_leaders(resumed);
+        task.succeeded();
     }
 }
 
@@ -260,7 +262,9 @@ impl Store {
     pub(super) fn lose_node(&self, node: NodeId) {
         if self.0.peers.note_lost(node) {
             tracing::warn!(%node, "the node is lost; the groups that it leads look for new leaders");
-            self.0.groups.read().values().for_each(|group| group.lose_leader(node));
+            for group in self.0.groups.read().values() {
+                group.contain("leader-loss", || group.lose_leader(node));
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod catch_up;
 mod children;
+mod clones;
 mod cost;
 mod damage;
 mod disk;
@@ -14,6 +15,7 @@ mod leadership;
 mod memory;
 mod once;
 mod openraft;
+mod panics;
 mod placement;
 mod recovery;
 mod removal;

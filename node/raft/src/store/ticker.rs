@@ -4,6 +4,7 @@ use crate::group::Group;
 use crate::store::{Inner, Store};
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::supervisor::Task;
 use futures::StreamExt;
 use std::sync::Weak;
 use std::time::Duration;
@@ -21,7 +22,7 @@ const TURNS: u32 = 4;
 const PARKED_TURNS: u32 = 256;
 
 /// Ticks all replicas, those that are parked rarely, until the store is dropped.
-pub(super) async fn run(store: Weak<Inner>) {
+pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let Some(interval) = store.upgrade().map(|inner| inner.options.tick_interval) else { return };
     let mut eviction: Option<tokio::task::JoinHandle<()>> = None;
     let (mut turns, mut idle_turns) = ((0..PARKED_TURNS).cycle(), 0);
@@ -43,8 +44,10 @@ pub(super) async fn run(store: Weak<Inner>) {
             *store.0.ticked.lock() += interval * at_once;
         }
         if store.is_evicting_leaders() && eviction.as_ref().is_none_or(tokio::task::JoinHandle::is_finished) {
-            eviction = Some(tokio::spawn(evict_leaders(store)));
+            let supervisor = store.supervisor().clone();
+            eviction = Some(tokio::spawn(supervisor.guard("leader-eviction", evict_leaders(store))));
         }
+        task.succeeded();
     }
 }
 
@@ -57,15 +60,15 @@ impl Store {
         let log_tail_bytes = share.min(LOG_TAIL_BYTES_MAX);
         busy.retain(|id| id.0 % TURNS != turn % TURNS);
         for group in busy.iter().filter_map(|id| groups.get(id)).filter(|group| !group.is_parked()) {
-            group.purge_behind_checkpoint(clock::now(), log_tail_bytes);
+            group.contain("purge", || group.purge_behind_checkpoint(clock::now(), log_tail_bytes));
         }
         for (id, group) in groups.iter().filter(|(id, _)| id.0 % TURNS == turn % TURNS) {
             if !group.is_parked() {
                 is_any_awake = true;
-                group.tick(log_tail_bytes);
+                group.contain("upkeep", || group.tick(log_tail_bytes));
                 busy.extend(group.is_log_busy().then_some(*id));
             } else if id.0 % PARKED_TURNS == turn {
-                group.trim_history();
+                group.contain("upkeep", || group.trim_history());
             }
         }
         is_any_awake

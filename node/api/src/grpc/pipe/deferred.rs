@@ -14,6 +14,7 @@ use dtkv_contract::v1::Frame;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
+use futures::FutureExt;
 use std::collections::HashMap;
 use std::time::Instant;
 use tokio::task::JoinHandle;
@@ -67,7 +68,7 @@ impl Service {
         let mut previous = if is_read { None } else { last_writes.remove(&group) };
         let hurry = CancellationToken::new();
         let hurried = hurry.clone().cancelled_owned();
-        let task = tokio::spawn(async move {
+        let work = self.0.store.supervisor().contain(async move {
             if let Some(turn) = taken.turn.as_mut().filter(|_| must_wait) {
                 service.queue_turn(turn, latest_turn(taken.deadline), hurried).await;
             }
@@ -86,6 +87,8 @@ impl Service {
                 drop(previous.task.await);
             }
         });
+        // After a panic the frame has no reply, and the client reports an unknown outcome at its deadline.
+        let task = tokio::spawn(work.map(drop));
         if !is_read {
             last_writes.insert(group, Deferred { task, hurry });
         }

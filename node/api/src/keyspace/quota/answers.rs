@@ -15,6 +15,7 @@ use dtkv_node_base::disk_format::FORMAT_TRIMMED_SESSIONS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::supervisor::Task;
 use dtkv_node_raft::group::Group;
 use futures::{StreamExt, stream};
 use std::convert::Infallible;
@@ -109,7 +110,7 @@ impl Service {
     }
 
     /// Drops large answers of the keyspaces that are beyond one and a half times their limit.
-    pub(in crate::keyspace) async fn trim_excess_answers(&self) -> Infallible {
+    pub(in crate::keyspace) async fn trim_excess_answers(&self, task: Task) -> Infallible {
         loop {
             tokio::time::sleep(EXCESS_INTERVAL).await;
             let trim = |(id, bytes_max)| async move {
@@ -120,6 +121,7 @@ impl Service {
                 .await;
             };
             stream::iter(self.excessive_shards()).for_each_concurrent(GROUPS_AT_ONCE, trim).await;
+            task.succeeded();
         }
     }
 
@@ -136,13 +138,14 @@ impl Service {
     }
 
     /// For all groups, with or without a quota.
-    pub(in crate::keyspace) async fn drop_idle_sessions(&self) -> Infallible {
+    pub(in crate::keyspace) async fn drop_idle_sessions(&self, task: Task) -> Infallible {
         loop {
             tokio::time::sleep(IDLE_INTERVAL).await;
             for group in self.0.store.groups() {
                 self.trim(&group, u64::MAX, || group.has_idle_sessions(IDLE_INTERVAL.as_millis() as u64))
                     .await;
             }
+            task.succeeded();
         }
     }
 

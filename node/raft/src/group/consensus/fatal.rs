@@ -1,17 +1,21 @@
-//! Notices when the Raft core of a replica stops by itself. The replica then accepts no more requests.
+//! Confines a failure to its replica. When the Raft core stops by itself, or other work of the replica panics, the replica
+//! accepts no more requests. The store decides whether the node restarts.
 
-use crate::group::Group;
 use crate::group::consensus::types::TypeConfig;
+use crate::group::{Group, Inner};
 use dtkv_node_base::clock;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::supervisor::{Scope, catch_panic, catch_panic_in};
+use futures::FutureExt;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::metrics::RaftServerMetrics;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 /// Why a replica stopped without being asked to.
 #[derive(Clone, Debug)]
@@ -22,7 +26,66 @@ pub struct FatalError {
     pub ran: Duration,
 }
 
+/// Starts the tasks of one replica, for its parts that do not know the [`Group`].
+#[derive(Default)]
+pub(in crate::group) struct ReplicaTasks {
+    group: OnceLock<Weak<Inner>>,
+    has_panicked: AtomicBool,
+}
+
+impl ReplicaTasks {
+    /// Spawns a task whose panic stops the replica. The task does not keep the replica alive.
+    pub fn spawn(
+        &self,
+        name: &'static str,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        let group = self.group.get().cloned().unwrap_or_default();
+        tokio::spawn(catch_panic(work).map(move |outcome| {
+            if let (Err(panic), Some(inner)) = (outcome, group.upgrade()) {
+                Group(inner).stop_after_panic(name, &panic);
+            }
+        }))
+    }
+}
+
 impl Group {
+    /// See [`ReplicaTasks::spawn`].
+    pub(in crate::group) fn spawn(
+        &self,
+        name: &'static str,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        self.0.raft.tasks.spawn(name, work)
+    }
+
+    /// Runs this replica's share of a task of the whole node, so that a panic stops only the replica. After a panic, it
+    /// runs nothing any more.
+    pub fn contain(&self, name: &'static str, work: impl FnOnce()) {
+        if !self.0.raft.tasks.has_panicked.load(Ordering::Relaxed)
+            && let Err(panic) = catch_panic_in(work)
+        {
+            self.stop_after_panic(name, &panic);
+        }
+    }
+
+    fn stop_after_panic(&self, name: &str, panic: &str) {
+        if self.0.raft.tasks.has_panicked.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        self.record_fatal_error(format!("its task {name} panicked: {panic}"), self.0.contact.age());
+        let group = self.clone();
+        tokio::spawn(async move { group.shutdown().await });
+    }
+
+    fn record_fatal_error(&self, cause: String, ran: Duration) {
+        tracing::error!(group = %self.id(), cause, "the replica has stopped by itself and serves no more requests");
+        if self.0.fatal_error.set(FatalError { cause, ran }).is_ok() {
+            self.0.options.supervisor.count(Scope::Replica);
+        }
+        self.0.peers.note_role();
+    }
+
     /// Why the replica stopped by itself; None while it runs and after a regular shutdown.
     pub fn fatal_error(&self) -> Option<&FatalError> {
         self.0.fatal_error.get()
@@ -32,11 +95,12 @@ impl Group {
     /// Returns the term in which the replica leads, which is sent again whenever its vote, leader or members change.
     pub(in crate::group) fn watch_raft(&self) -> watch::Receiver<Option<u64>> {
         let (group, woken) = (Arc::downgrade(&self.0), clock::now());
+        self.0.raft.tasks.group.get_or_init(|| group.clone());
         let (raft, is_dismissed) = self.0.raft.get_with_dismissal();
         let (mut changes, last) = (raft.server_metrics(), raft.metrics());
         drop(raft);
         let (led_term, led_terms) = watch::channel(None);
-        tokio::spawn(async move {
+        self.spawn("roles", async move {
             let mut known = None;
             while changes.changed().await.is_ok() {
                 // The last contact changes with every append on a follower.
@@ -68,11 +132,15 @@ impl Group {
             // After a panic, openraft does not update its metrics; their channel just closes.
             Ok(()) => "its Raft core panicked".to_owned(),
         };
-        tracing::error!(group = %self.id(), cause, "the replica has stopped by itself and serves no more requests");
         let ran =
             if planted::has(Mistake::RunCountedFromWake) { woken.elapsed() } else { self.0.contact.age() };
-        let _ = self.0.fatal_error.set(FatalError { cause, ran });
-        self.0.peers.note_role();
+        self.record_fatal_error(cause, ran);
+    }
+
+    /// Makes a task of the replica panic.
+    #[cfg(test)]
+    pub async fn panic_in_task(&self) {
+        self.spawn("test", async { panic!("a test wants it") }).await.expect("the panic is caught");
     }
 
     /// Makes the task that applies entries panic.

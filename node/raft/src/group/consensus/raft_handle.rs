@@ -4,6 +4,7 @@
 //! parked (it "rests"), and started for the next use. Its last metrics stay readable. A leader's instance keeps running,
 //! because the next one could only lead again after an election.
 
+use crate::group::consensus::fatal::ReplicaTasks;
 use crate::group::consensus::state_machine::LetGo;
 use crate::group::consensus::types::TypeConfig;
 use crate::group::storage::snapshot::SnapshotHandle;
@@ -41,6 +42,8 @@ where
     node_id: NodeId,
     start: Option<Starter<SM>>,
     state: RwLock<State<SM>>,
+    /// Starts the other tasks of the replica.
+    pub(in crate::group) tasks: ReplicaTasks,
 }
 
 struct State<SM>
@@ -113,7 +116,7 @@ where
     pub fn new((raft, let_go): Started<SM>, start: Option<Starter<SM>>) -> RaftHandle<SM> {
         let node_id = *raft.node_id();
         let state = State { raft, let_go, is_dismissed: Arc::default(), phase: Phase::Awake, seen: None };
-        RaftHandle { node_id, start, state: RwLock::new(state) }
+        RaftHandle { node_id, start, state: RwLock::new(state), tasks: ReplicaTasks::default() }
     }
 
     /// This node.

@@ -242,9 +242,9 @@ impl Group {
         if self.is_leader() {
             // It was elected before a peer that remembers could be reached.
             let group = self.clone();
-            tokio::spawn(async move { group.skip_terms(1).await });
+            self.spawn("skip-terms", async move { _ = group.skip_terms(1).await });
         } else if recovery.due.take_if(|due| *due <= now).is_some() {
-            tokio::spawn(self.clone().attempt(era));
+            self.spawn("rollback-recovery", self.clone().attempt(era));
         }
     }
 

@@ -217,7 +217,7 @@ impl Reads {
             !std::mem::replace(&mut queue.is_round_running, true)
         };
         if starts {
-            tokio::spawn(self.clone().run_rounds());
+            self.raft.tasks.spawn("read-rounds", self.clone().run_rounds());
         }
     }
 

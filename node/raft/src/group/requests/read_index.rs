@@ -70,7 +70,7 @@ impl Group {
             (!std::mem::replace(&mut queue.is_asking, true), queue.failed_at.is_some())
         };
         if starts {
-            tokio::spawn(self.clone().ask_for_reads());
+            self.spawn("read-index", self.clone().ask_for_reads());
         }
         // After a failure, no read waits for the question that shows whether it works again.
         if has_failed { None } else { granted.await.ok() }

@@ -25,7 +25,7 @@ impl Group {
         }
         let hub = self.0.replica.hub();
         if outbox.watch(request, hub, Arc::new(self.clone()))? {
-            tokio::spawn(hub.clone().run());
+            self.spawn("watches", hub.clone().run());
         }
         if hub.has_ahead() {
             // Only replicas that are awake check such watches.
@@ -48,7 +48,7 @@ impl Group {
             return;
         }
         let (group, hub) = (self.clone(), hub.clone());
-        tokio::spawn(async move {
+        self.spawn("watches-ahead", async move {
             let committed = match planted::has(Mistake::AheadJudgedByFollower) {
                 true => Ok(group.applied_index()),
                 false => group.committed_index().await,

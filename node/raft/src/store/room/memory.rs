@@ -8,6 +8,7 @@ use backoff::Backoff;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::release_pages;
+use dtkv_node_base::supervisor::Task;
 use rustc_hash::FxHashMap;
 use std::io;
 use std::sync::Weak;
@@ -58,7 +59,7 @@ fn is_needed(me: NodeId, voters: &[NodeId], stays: impl Fn(NodeId) -> bool) -> b
 }
 
 /// Returns free pages to the system while memory is short, until the store is dropped.
-pub(in crate::store) async fn release(store: Weak<Inner>) {
+pub(in crate::store) async fn release(store: Weak<Inner>, task: Task) {
     let mut released = (0, clock::now());
     while let Some((memory, interval)) =
         store.upgrade().map(|inner| (inner.options.memory.clone(), inner.options.tick_interval))
@@ -71,12 +72,13 @@ pub(in crate::store) async fn release(store: Weak<Inner>) {
             memory.look();
             released = (memory.state().used_bytes, clock::now());
         }
+        task.succeeded();
         tokio::time::sleep(interval).await;
     }
 }
 
 /// Loads the replicas that fit again, until the store is dropped.
-pub(in crate::store) async fn recover(store: Weak<Inner>) {
+pub(in crate::store) async fn recover(store: Weak<Inner>, task: Task) {
     let mut backoff = Backoff::default();
     let mut fits_since = FxHashMap::<GroupId, Instant>::default();
     loop {
@@ -103,6 +105,7 @@ pub(in crate::store) async fn recover(store: Weak<Inner>) {
             store.memory().look();
             backoff.record(id, began, clock::now());
         }
+        task.succeeded();
     }
 }
 

@@ -89,6 +89,8 @@ impl Setup {
             park_after: Some(Duration::from_millis(20)),
             compare_interval: Some(Duration::from_millis(300)),
             watch: WatchOptions::default(),
+            supervisor: Default::default(),
+            panics_at_start: Arc::default(),
         };
         Setup {
             seed,
