@@ -34,7 +34,8 @@ use tonic::{Request, Response, Status};
 
 #[doc(inline)]
 pub use dtkv_contract::history::{
-    AGE_MS_MIN, REASON_BYTES_MAX, REMOVED_NODES_MAX, SIZE_BYTES_DEFAULT, SIZE_BYTES_MAX, SIZE_BYTES_MIN,
+    AGE_MS_MIN, CLOCK_TOLERANCE_MS, REASON_BYTES_MAX, REMOVED_NODES_MAX, SIZE_BYTES_DEFAULT, SIZE_BYTES_MAX,
+    SIZE_BYTES_MIN,
 };
 
 /// A moment in the life of a keyspace.

@@ -10,6 +10,8 @@ use crate::v1::{HistoryLimits, KeyState, Keyspace};
 pub const DATA_FORMAT: u32 = 9;
 /// Shortest age, in ms.
 pub const AGE_MS_MIN: u64 = 1_000;
+/// Clocks that differ by at most this many ms count as equal, so a read by time is right within that.
+pub const CLOCK_TOLERANCE_MS: u64 = 2_000;
 /// Size of a history, unless the keyspace sets one.
 pub const SIZE_BYTES_DEFAULT: u64 = 64 << 20;
 /// Smallest size that can be set.

@@ -63,6 +63,10 @@ pub const FORMAT_SPLITS: u32 = dtkv_contract::keyspace::SPLIT_DATA_FORMAT;
 /// Since this format, a shard can keep a journal. Earlier releases would skip its steps, and cannot load its records.
 pub const FORMAT_JOURNAL: u32 = dtkv_contract::history::DATA_FORMAT;
 
+/// Since this format, a journal records the periods of its wall clock, and ages by the group clock too. Earlier releases
+/// would trim other blocks, and cannot load its head.
+pub const FORMAT_CLOCK_PERIODS: u32 = 10;
+
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.
 #[inline]

@@ -1,41 +1,55 @@
 //! The journal of a shard: for every change of a permanent key, who made it when, and what the key was before. The state at
 //! an earlier moment is the present one with the later changes undone; see [`Past`].
 //!
-//! It is part of the state. So what it records and drops depends only on the log: on recorded sizes and the times of
+//! It is part of the state. So what it records and drops depends only on the log: on recorded sizes and the clocks of
 //! entries. Changes are packed into blocks, and each block is one record. Only the last block grows, so readers and
 //! checkpoints share the others without copying them.
 
 mod block;
 mod page;
 mod past;
+mod periods;
 mod split;
 mod stored;
+mod timeline;
 
 pub(crate) use block::{Before, Value};
 pub(crate) use page::Room;
 pub use page::{Page, Paged, Query};
 pub use past::{Past, Unreadable};
+pub use periods::Clocks;
 pub(crate) use stored::{Drained, interrupted};
+pub use timeline::Present;
 
 use block::{Block, Change};
 use bytes::Bytes;
 use dtkv_contract::history::CALL_PART;
 use dtkv_contract::key::covers;
 use dtkv_contract::v1::{HistoryLimits, HistoryStatus, Shard};
+use dtkv_node_base::disk_format::FORMAT_CLOCK_PERIODS;
 use dtkv_node_base::peer_v1::{Authorship, Forget, JournalHead, NewLimits, Point};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use stored::Stored;
+use timeline::Timeline;
 
 // These numbers decide what the records contain, so a change needs a new data format.
 /// A block is closed at this size ...
 const BLOCK_BYTES: u64 = 32 << 10;
-/// ... or at this part of the size or the age of the journal, which is trimmed by whole blocks.
-const BLOCK_PART: u64 = 16;
+/// ... or at this fraction of the size of the journal, which is trimmed by whole blocks ...
+const BLOCK_SIZE_DIVISOR: u64 = 16;
+/// ... or at this fraction of its age.
+const BLOCK_AGE_DIVISOR: u64 = 32;
+const BLOCK_AGE_DIVISOR_IN_FORMAT_9: u64 = 16;
 /// One entry drops at most this many blocks more than it adds.
 const TRIMMED_AT_ONCE: u64 = 512;
 /// Beyond this many lapses, the horizon moves past the oldest.
 const LAPSES_MAX: usize = 64;
+
+/// A crash loses the group clock since the last entry. So an idle shard gets an entry after this fraction of the age ...
+const TICK_AGE_DIVISOR: u64 = 256;
+/// ... or after this time, if that is shorter.
+const TICK_MS_MAX: u64 = 300_000;
 
 /// The journal of one machine. It is off, and has no records, until an entry gives it limits.
 #[derive(Default)]
@@ -48,6 +62,9 @@ pub struct Journal {
     added_bytes: u64,
     /// This shard's part of the size, during the current entry.
     share_bytes: u64,
+    /// The term and the group clock of the current entry.
+    term: u64,
+    clock_ms: u64,
     /// The number that the next block had when the current entry began.
     first_new_block: u64,
     /// The room for more values of the current operation.
@@ -95,7 +112,7 @@ impl Journal {
 
     /// None while it is off.
     pub fn status(&self, now_ms: u64) -> Option<HistoryStatus> {
-        let horizon = self.horizon();
+        let horizon = Timeline::of(&self.head).shown(self.horizon());
         let kept_ms = now_ms.saturating_sub(horizon.time_ms);
         self.is_on().then(|| HistoryStatus {
             limits: Some(self.limits().0),
@@ -116,7 +133,7 @@ impl Journal {
         self.head.horizon.unwrap_or_default()
     }
 
-    /// The last entry that it has seen. No later change has an earlier time.
+    /// The last entry that it has seen. No later change has an earlier time, unless a wall clock goes back.
     pub fn latest(&self) -> Point {
         self.head.latest.unwrap_or_default()
     }
@@ -139,6 +156,7 @@ impl Journal {
         if !self.is_on() || age_ms == 0 {
             (self.head.horizon, self.head.latest) = (Some(at), Some(at));
             self.head.lapses.clear();
+            self.head.periods.clear();
         }
         self.head.age_ms = age_ms;
         self.head.size_bytes = size_bytes;
@@ -164,15 +182,38 @@ impl Journal {
         }
     }
 
-    /// Begins an entry of a shard with this level. A leader whose clock is behind cannot turn the time back.
-    pub(crate) fn begin_entry(&mut self, at: Point, level: u32) {
-        let latest = Point { index: at.index, time_ms: at.time_ms.max(self.latest().time_ms) };
+    /// Takes the term of the next entry.
+    #[inline]
+    pub(crate) fn set_term(&mut self, term: u64) {
+        self.term = term;
+    }
+
+    /// Whether the rules of format 10 apply. They stay in force if a later leader still writes format 9.
+    fn has_periods(&self) -> bool {
+        !self.head.periods.is_empty()
+    }
+
+    fn needs_first_period(&self, format: u32) -> bool {
+        format >= FORMAT_CLOCK_PERIODS && self.is_on() && !self.has_periods()
+    }
+
+    /// Begins an entry of a shard with this level. `previous_clock_ms` is the group clock of the entry before it.
+    pub(crate) fn begin_entry(&mut self, index: u64, now: Clocks, previous_clock_ms: u64, level: u32) {
+        if self.needs_first_period(now.format) {
+            periods::begin(&mut self.head, index, now, previous_clock_ms);
+        }
+        let time_ms = match self.has_periods() {
+            true => periods::observe(&mut self.head, index, now, self.term),
+            false => now.time_ms.max(self.latest().time_ms),
+        };
+        let latest = Point { index, time_ms };
         self.head.latest = Some(latest);
+        self.clock_ms = now.clock_ms;
         self.share_bytes = self.share_at(level);
         self.first_new_block = self.head.next_block;
         self.begin_op();
         if let Some(lapse) = self.head.lapses.last_mut() {
-            lapse.to.get_or_insert(Point { index: at.index.saturating_sub(1), ..latest });
+            lapse.to.get_or_insert(Point { index: index.saturating_sub(1), ..latest });
         }
     }
 
@@ -198,7 +239,7 @@ impl Journal {
         let added = self.head.next_block.saturating_sub(self.first_new_block);
         for _ in 0..TRIMMED_AT_ONCE + added {
             let Some((&number, oldest)) = self.blocks.first_key_value() else { break };
-            let (last, is_outdated) = (oldest.last(), self.is_outdated(oldest, now_ms));
+            let (last, is_outdated) = (oldest.last(), self.is_outdated(oldest, now_ms, self.clock_ms));
             if !is_outdated && self.bytes <= self.share_bytes {
                 break;
             }
@@ -211,9 +252,9 @@ impl Journal {
         self.trim_lapses();
     }
 
-    fn is_outdated(&self, block: &Block, now_ms: u64) -> bool {
+    fn is_outdated(&self, block: &Block, time_ms: u64, clock_ms: u64) -> bool {
         let last = block.last();
-        last.index <= self.horizon().index || last.time_ms.saturating_add(self.head.age_ms) < now_ms
+        last.index <= self.horizon().index || periods::is_past_age(&self.head, last, time_ms, clock_ms)
     }
 
     fn trim_lapses(&mut self) {
@@ -226,11 +267,17 @@ impl Journal {
         self.head.lapses.retain(|lapse| lapse.to.is_none_or(|end| end.index > horizon.index));
     }
 
-    /// Whether an entry at this time would drop a block or end a lapse. An idle shard needs one from its leader then.
-    pub(crate) fn needs_entry(&self, now_ms: u64, level: u32) -> bool {
+    /// Whether an entry now would drop a block, end a lapse, or record a clock that must not be lost. An idle shard needs
+    /// one from its leader then. `previous_clock_ms` is the group clock of the last entry.
+    pub(crate) fn needs_entry(&self, now: Clocks, previous_clock_ms: u64, level: u32) -> bool {
         let is_lapse_open = self.head.lapses.last().is_some_and(|lapse| lapse.to.is_none());
-        let is_outdated = |oldest: &Arc<Block>| self.is_outdated(oldest, now_ms);
+        let is_outdated = |oldest: &Arc<Block>| self.is_outdated(oldest, now.time_ms, now.clock_ms);
+        let tick_ms = (self.head.age_ms / TICK_AGE_DIVISOR).min(TICK_MS_MAX);
+        let is_tick_due = now.clock_ms.saturating_sub(previous_clock_ms) > tick_ms;
         is_lapse_open
+            || self.needs_first_period(now.format)
+            || periods::has_jumped(&self.head, now)
+            || is_tick_due && self.has_periods() && !self.blocks.is_empty()
             || self.bytes > self.share_at(level)
             || self.blocks.values().next().is_some_and(is_outdated)
     }
@@ -294,8 +341,10 @@ impl Journal {
 
     fn is_closed(&self, block: &Block, now: Point) -> bool {
         let first = block.first();
-        block.bytes() >= BLOCK_BYTES.min(self.share_bytes / BLOCK_PART)
-            || now.time_ms.saturating_sub(first.time_ms) > self.head.age_ms / BLOCK_PART
+        let age_divisor = if self.has_periods() { BLOCK_AGE_DIVISOR } else { BLOCK_AGE_DIVISOR_IN_FORMAT_9 };
+        block.bytes() >= BLOCK_BYTES.min(self.share_bytes / BLOCK_SIZE_DIVISOR)
+            || now.time_ms.saturating_sub(first.time_ms) > self.head.age_ms / age_divisor
+            || self.head.periods.last().is_some_and(|period| first.index < periods::first_of(period).index)
             || first.index <= self.horizon().index
     }
 

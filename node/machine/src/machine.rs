@@ -204,6 +204,12 @@ impl Machine {
         self.tree.journal.set_authors(note.map_or(&[], |note| &note.authors));
     }
 
+    /// Takes the term of the next entry. Within a term, the group clock loses no time.
+    #[inline]
+    pub fn set_term(&mut self, term: u64) {
+        self.tree.journal.set_term(term);
+    }
+
     /// Applies what an entry does to the journal. [`Machine::apply`] follows, and trims it.
     pub fn apply_journal_step(&mut self, at: ApplyContext, JournalStep { step }: JournalStep) {
         match step {

@@ -26,6 +26,8 @@ pub enum When {
     Index(u64),
     /// In ms since the Unix epoch.
     Time(u64),
+    /// A time that was given as an age, so it is only as right as this machine's clock.
+    Ago(u64),
 }
 
 /// Reads a moment by the clock and the time zone of this machine.
@@ -57,7 +59,8 @@ fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Result<W
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return bare_number(text);
     }
-    let time = match (text.strip_prefix('@'), age::read(text)?) {
+    let age = age::read(text)?;
+    let time = match (text.strip_prefix('@'), age) {
         (Some(seconds), _) => unix_time(seconds)?,
         (None, Some(age)) => now.checked_sub(age).unwrap_or(Timestamp::MIN),
         (None, None) => civil::read(text, now, local)?,
@@ -65,7 +68,8 @@ fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Result<W
     if time.duration_since(now) > CLOCK_TOLERANCE {
         return Err(format!("that is in the future; it is {now:.0} now"));
     }
-    time.as_millisecond().try_into().map(When::Time).map_err(|_| "that is before 1970".into())
+    let when = if age.is_some() { When::Ago } else { When::Time };
+    time.as_millisecond().try_into().map(when).map_err(|_| "that is before 1970".into())
 }
 
 fn bare_number(digits: &str) -> Result<When, String> {
@@ -94,7 +98,7 @@ impl When {
             When::Now => "now".into(),
             When::Index(index) if index.to_string().len() == INDEX_DIGITS => index.to_string(),
             When::Index(index) => format!("index:{index}"),
-            When::Time(ms) => format!("{:.3}", timestamp(ms)),
+            When::Time(ms) | When::Ago(ms) => format!("{:.3}", timestamp(ms)),
         }
     }
 }
@@ -104,7 +108,7 @@ impl From<When> for Moment {
         match when {
             When::Now => Moment::Now,
             When::Index(index) => Moment::Index(index),
-            When::Time(ms) => Moment::Time(timestamp(ms).into()),
+            When::Time(ms) | When::Ago(ms) => Moment::Time(timestamp(ms).into()),
         }
     }
 }
@@ -115,7 +119,7 @@ impl fmt::Display for When {
         match *self {
             When::Now => f.write_str("now"),
             When::Index(index) => write!(f, "index {index}"),
-            When::Time(ms) => {
+            When::Time(ms) | When::Ago(ms) => {
                 let local = timestamp(ms).to_zoned(local_zone().unwrap_or(TimeZone::UTC));
                 write!(f, "{}", local.strftime("%Y-%m-%d %H:%M:%S%.3f %:z"))
             }
@@ -128,7 +132,7 @@ impl Serialize for When {
         match *self {
             When::Now => to.serialize_none(),
             When::Index(index) => json!({ "index": index }).serialize(to),
-            When::Time(ms) => json!({ "time": self.word(), "time_ms": ms }).serialize(to),
+            When::Time(ms) | When::Ago(ms) => json!({ "time": self.word(), "time_ms": ms }).serialize(to),
         }
     }
 }

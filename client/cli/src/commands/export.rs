@@ -15,6 +15,7 @@ use std::io::{self, BufWriter};
 pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandError> {
     let ExportArgs { key, format, separator, prefix, lists, at } = args;
     let group = context.group();
+    super::history::check_ages(&group, &key.0, at).await?;
     name_moment(at);
     let top = match at {
         Some(at) => group.get_at(&key.0, at.into()).await?,

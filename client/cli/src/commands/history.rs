@@ -1,10 +1,13 @@
 //! The commands for the past of a keyspace.
 
+mod ages;
 mod changes;
 pub mod diff;
 mod forget;
 pub mod removal;
 pub mod rollback;
+
+pub use ages::check_ages;
 
 use crate::args::{HistoryArgs, HistoryCommand, When};
 use crate::context::Context;

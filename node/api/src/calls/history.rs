@@ -16,7 +16,7 @@ use dtkv_contract::v1::{self, Code, Consistency, KeyState, Moment};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1::{Forget, journal_step};
-use dtkv_node_machine::journal::{Page, Past, Query, Unreadable};
+use dtkv_node_machine::journal::{Page, Past, Present, Query, Unreadable};
 use dtkv_node_machine::tree::Tree;
 use dtkv_node_raft::group::Group;
 use std::time::Instant;
@@ -46,10 +46,11 @@ impl Reading<'_> {
         let read = |tree: &Tree, _| (read(tree), tree.journal().is_on().then(|| tree.journal().latest()));
         ((taken, latest), self.index, self.lag_ms) =
             self.group.read_tree(self.consistency, self.deadline, read).await?;
+        let now_ms = self.service.present().time_ms;
         for moment in moments {
-            refusals::check_reached(*moment, self.index)?;
+            refusals::check_reached(*moment, self.index, now_ms)?;
             if let Some(latest) = latest.filter(|_| self.consistency == Consistency::Stale) {
-                refusals::check_caught_up(*moment, latest, self.lag_ms)?;
+                refusals::check_caught_up(*moment, latest, self.lag_ms, now_ms)?;
             }
         }
         Ok(taken)
@@ -88,8 +89,8 @@ impl Reading<'_> {
     async fn list(&mut self, query: &Query, moment: Moment) -> Result<Result<Page<v1::Node>, Code>, Failure> {
         let read = |tree: &Tree| (tree.past(), (tree.key_state(&query.key), tree.permanent_page(query)));
         let (past, present) = self.take(&[moment], read).await?;
-        let query = query.clone();
-        self.search(past, move |past| past.list(&query, past.index_at(moment)?, present)).await
+        let (query, now) = (query.clone(), self.service.present());
+        self.search(past, move |past| past.list(&query, past.index_at(moment, now)?, present)).await
     }
 
     /// Lists a directory whose children are implicit. They have no history, and existed while something was below them.
@@ -139,6 +140,12 @@ fn check_continuation(query: &Query) -> Result<(), Failure> {
 }
 
 impl Service {
+    /// The time by which this node dates changes.
+    pub(crate) fn present(&self) -> Present {
+        let time = self.0.transport.cluster_time();
+        Present { time_ms: time.now_ms(), is_disputed: time.is_disputed() }
+    }
+
     fn reading(&self, group_id: u32, consistency: i32, deadline: Instant) -> Result<Reading<'_>, Failure> {
         let group = self.0.store.group(GroupId(group_id))?;
         let consistency = Consistency::try_from(consistency).map_err(|_| unknown_consistency(consistency))?;
@@ -157,7 +164,9 @@ impl Service {
         }
         let _hold = self.hold_page(reading.group.id())?;
         let (past, present) = reading.take(&[moment], |tree| (tree.past(), tree.key_state(&key))).await?;
-        let node = reading.search(past, move |past| past.get(&key, past.index_at(moment)?, present)).await?;
+        let now = self.present();
+        let node =
+            reading.search(past, move |past| past.get(&key, past.index_at(moment, now)?, present)).await?;
         let code = if node.is_some() { Code::Success } else { Code::NotFound };
         Ok(v1::GetResponse { code: code.into(), index: reading.index, node, lag_ms: reading.lag_ms })
     }
@@ -232,6 +241,7 @@ impl Service {
             horizon_index: horizon.index,
             horizon_ms: horizon.time_ms,
             is_removal_too_large,
+            now_ms: self.present().time_ms,
         })
     }
 
@@ -250,9 +260,9 @@ impl Service {
 
         let [from, to] = [from, to].map(Option::unwrap_or_default);
         let past = reading.take(&[from, to], Tree::past).await?;
-        let picking = query.clone();
+        let (picking, now) = (query.clone(), self.present());
         let pick = move |past: &Past| {
-            let indexes = [past.index_at(from)?, past.index_at(to)?];
+            let indexes = [past.index_at(from, now)?, past.index_at(to, now)?];
             Ok((past.pick_edits(&picking, indexes), indexes))
         };
         let (picked, indexes) = reading.search(past, pick).await?;

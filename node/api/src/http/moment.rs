@@ -6,7 +6,6 @@ use super::problem::ProblemDetails;
 use bytes::Bytes;
 use dtkv_contract::v1::Moment;
 use dtkv_contract::v1::moment::At;
-use dtkv_node_base::clock;
 use dtkv_text::url_token;
 use jiff::Timestamp;
 
@@ -26,7 +25,8 @@ impl<'a> PastRead<'a> {
     pub fn of(exchange: &'a Exchange) -> Result<PastRead<'a>, ProblemDetails> {
         let token = exchange.after()?;
         if token.is_empty() {
-            return Ok(PastRead { exchange, began_ms: clock::wall_ms(), continuation: token });
+            let began_ms = exchange.service.present().time_ms;
+            return Ok(PastRead { exchange, began_ms, continuation: token });
         }
         let (began, rest) =
             token.strip_prefix(&[TOKEN_MARK]).and_then(<[u8]>::split_first_chunk).ok_or_else(|| {

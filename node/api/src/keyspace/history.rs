@@ -85,6 +85,7 @@ impl Router<'_> {
         let mut all = v1::ListChangesResponse { lag_ms: Some(0), ..Default::default() };
         let page_of = |part: v1::ListChangesResponse| {
             all.lag_ms = worst_lag([all.lag_ms, part.lag_ms]);
+            all.now_ms = all.now_ms.max(part.now_ms);
             all.horizon_ms = all.horizon_ms.max(part.horizon_ms);
             Page { items: part.changes, next: part.continuation }
         };

@@ -1,4 +1,4 @@
-//! Leaders bring the journals of their shards in line with the catalog, and trim those that no write trims.
+//! Leaders bring the journals of their shards in line with the catalog, and give idle ones the entries by which they age.
 
 use crate::service::Service;
 use dtkv_contract::v1::HistoryLimits;
@@ -7,6 +7,7 @@ use dtkv_node_base::disk_format::FORMAT_JOURNAL;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::NewLimits;
 use dtkv_node_base::peer_v1::journal_step::Step;
+use dtkv_node_base::supervisor::Task;
 use dtkv_node_raft::group::Group;
 use futures::{StreamExt, stream};
 use std::convert::Infallible;
@@ -17,8 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const GROUPS_AT_ONCE: usize = 64;
 
 impl Service {
-    pub(super) async fn follow_journals(&self) -> Infallible {
+    pub(super) async fn follow_journals(&self, task: Task) -> Infallible {
         loop {
+            task.succeeded();
             tokio::time::sleep(INTERVAL).await;
             if self.0.engine.format() < FORMAT_JOURNAL || !self.0.store.catalog().exists() {
                 continue;
@@ -57,12 +59,12 @@ impl Service {
     }
 }
 
-/// Goes on while that frees something.
+/// Commits an empty entry if one is due, and more while they free something.
 async fn trim(group: &Group) -> Result<(), Failure> {
     let mut bytes_before = u64::MAX;
     loop {
         let ((is_due, bytes), _) =
-            group.look(|tree| (tree.journal_needs_entry(clock::wall_ms()), tree.journal().bytes()))?;
+            group.look(|tree| (tree.journal_needs_entry(group.entry_clocks()), tree.journal().bytes()))?;
         if !is_due || bytes >= std::mem::replace(&mut bytes_before, bytes) {
             return Ok(());
         }

@@ -6,12 +6,13 @@
 mod changes;
 mod diff;
 mod list;
+mod moment;
 
 use super::block::{Before, Block, Change, Value, fingerprint};
+use super::timeline::Timeline;
 use bytes::Bytes;
 use dtkv_contract::v1::key_state::{Gap, Kind};
-use dtkv_contract::v1::moment::At;
-use dtkv_contract::v1::{KeyState, Moment, Shard};
+use dtkv_contract::v1::{KeyState, Shard};
 use dtkv_node_base::peer_v1::{JournalHead, Lapse, Point};
 use std::collections::BTreeMap;
 use std::ops::Bound::{self, Excluded, Included};
@@ -29,6 +30,8 @@ pub enum Unreadable {
     BeforeHorizon(Point),
     /// A restore or revival has lost the writes around the moment.
     Lost(Lapse),
+    /// A wrong clock has left it open which of the writes after the first index, up to the second, came before the time.
+    Misdated([u64; 2]),
     /// The journal lacks a value or the contents of a directory, as explained here.
     Gap(String),
 }
@@ -36,13 +39,14 @@ pub enum Unreadable {
 /// A journal at one index.
 pub struct Past {
     head: JournalHead,
+    timeline: Timeline,
     blocks: Vec<(u64, Arc<Block>)>,
     shard: Option<Shard>,
 }
 
 impl Past {
     pub(super) fn new(head: JournalHead, blocks: Vec<(u64, Arc<Block>)>, shard: Option<Shard>) -> Past {
-        Past { head, blocks, shard }
+        Past { timeline: Timeline::of(&head), head, blocks, shard }
     }
 
     /// The earliest moment that can be read.
@@ -50,39 +54,13 @@ impl Past {
     /// # Errors
     /// If the journal is off.
     pub fn horizon(&self) -> Result<Point, Unreadable> {
-        self.head.horizon.filter(|_| self.head.age_ms > 0).ok_or(Unreadable::Off)
+        let horizon = self.head.horizon.filter(|_| self.head.age_ms > 0).ok_or(Unreadable::Off)?;
+        Ok(self.timeline.shown(horizon))
     }
 
     /// The size of the journal, which bounds the work of a search.
     pub fn bytes(&self) -> u64 {
         self.blocks.iter().map(|(_, block)| block.bytes()).sum()
-    }
-
-    /// An index at which the keys were as at this moment. The caller has checked that it is not in the future.
-    ///
-    /// # Errors
-    /// If the journal does not have the moment.
-    pub fn index_at(&self, moment: Moment) -> Result<u64, Unreadable> {
-        let horizon = self.horizon()?;
-        let (wanted, of): (u64, fn(Point) -> u64) = match moment.at {
-            None => return Ok(NOW),
-            Some(At::Index(index)) => (index, |point| point.index),
-            Some(At::TimeMs(time_ms)) => (time_ms, |point| point.time_ms),
-        };
-        if wanted < of(horizon) {
-            return Err(Unreadable::BeforeHorizon(horizon));
-        }
-        let is_within = |lapse: &&Lapse| {
-            lapse.from.is_some_and(|from| of(from) < wanted) && lapse.to.is_none_or(|to| wanted < of(to))
-        };
-        if let Some(lapse) = self.head.lapses.iter().find(is_within) {
-            return Err(Unreadable::Lost(*lapse));
-        }
-        let blocks = self.numbered_after(horizon.index);
-        let begun = blocks.partition_point(|(_, block)| of(block.first()) <= wanted);
-        let changes = blocks[..begun].last().into_iter().flat_map(|(_, block)| block.changes());
-        let last = changes.take_while(|change| of(change.at) <= wanted).last();
-        Ok(last.map_or(0, |change| change.at.index).max(horizon.index))
     }
 
     /// What a key was at an index, given what it is now.

@@ -6,7 +6,7 @@ use super::block::Block;
 use super::stored::decode_head;
 use dtkv_contract::v1::Shard;
 use dtkv_node_base::disk_format::{JOURNAL_HEAD_KEY, StateKey, journal_block_key, state_key_of};
-use dtkv_node_base::peer_v1::CopiedRecord;
+use dtkv_node_base::peer_v1::{CopiedRecord, JournalHead};
 use dtkv_node_base::planted::{self, Mistake};
 
 /// One entry sheds this many blocks.
@@ -44,7 +44,7 @@ impl Journal {
     pub(crate) fn copy_in(&mut self, records: &[CopiedRecord]) -> Option<()> {
         for CopiedRecord { rest: key, record, .. } in records {
             match state_key_of(key)? {
-                StateKey::JournalHead => self.head = decode_head(record)?,
+                StateKey::JournalHead => self.head = JournalHead { term: 0, ..decode_head(record)? },
                 StateKey::JournalBlock(number) if record.is_empty() => self.replace(number, None),
                 StateKey::JournalBlock(number) => self.replace(number, Some(Block::decode(record)?)),
                 _ => return None,

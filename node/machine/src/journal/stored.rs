@@ -139,5 +139,6 @@ pub(crate) fn interrupted(record: &[u8], complete_at_ms: u64) -> Option<Vec<u8>>
     let latest = head.latest?;
     let from = Point { time_ms: latest.time_ms.max(complete_at_ms), ..latest };
     head.lapses.push(Lapse { from: Some(from), to: None });
+    head.term = 0;
     Some(encode_record(&head))
 }

@@ -94,7 +94,7 @@ impl Tree {
         self.ttls.renewed.clear();
         self.allowance = Allowance::of_entry(at.format);
         if self.journal.exists() {
-            self.journal.begin_entry(at.point(), self.journal_level());
+            self.begin_journal_entry(at);
         }
         self.counters.clock_ms = self.counters.clock_ms.max(at.clock_ms);
         ApplyContext { clock_ms: self.counters.clock_ms, ..at }

@@ -4,6 +4,7 @@ use super::Group;
 use bytes::Bytes;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::{JournalStep, ShardNote, journal_step};
+use dtkv_node_machine::journal::Clocks;
 use dtkv_node_machine::tree::Tree;
 use prost::Message;
 use std::time::Instant;
@@ -18,6 +19,15 @@ impl Group {
     /// Whether the replica has a journal, even one that is off and only has blocks to drop.
     pub fn has_journal(&self) -> bool {
         self.0.replica.has_journal()
+    }
+
+    /// The clocks that an entry would carry if this replica proposed it now.
+    pub fn entry_clocks(&self) -> Clocks {
+        Clocks {
+            time_ms: self.0.transport.cluster_time().now_ms(),
+            clock_ms: self.0.replica.clock_ms(),
+            format: self.0.replica.entry_format(),
+        }
     }
 
     /// Calls `read` with the tree as this replica has it now, and returns the result with the applied index.

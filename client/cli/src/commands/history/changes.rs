@@ -48,6 +48,7 @@ pub async fn run(context: &Context, args: HistoryArgs) -> Result<Exit, CommandEr
     let (group, key) = (context.group(), args.key.as_ref().map_or("", |key| &key.0));
     // The root itself never changes.
     let is_recursive = args.recursive || key.is_empty();
+    super::check_ages(&group, key, args.since).await?;
     let found = read(&group, key, is_recursive, &args).await?;
     if matches!(args.since, Some(When::Index(_))) && found.index == 0 {
         let key = key_text(key.as_bytes());
@@ -85,7 +86,7 @@ async fn read(
         None => true,
         Some(When::Now) => false,
         Some(When::Index(index)) => change.index > index,
-        Some(When::Time(ms)) => change.time_ms > ms,
+        Some(When::Time(ms) | When::Ago(ms)) => change.time_ms > ms,
     };
     let (mut changes, mut after) = (Vec::new(), args.continuation.clone().unwrap_or_default());
     loop {

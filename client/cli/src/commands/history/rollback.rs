@@ -31,6 +31,7 @@ pub async fn run(context: &Context, args: RollbackArgs) -> Result<Exit, CommandE
     if context.settings.reason.is_empty() {
         group = group.with_reason(&format!("rollback to {to}"));
     }
+    super::check_ages(&group, key, [to]).await?;
     let make_plan =
         async || group.plan_rollback(key, to.into()).await.map_err(|e| CommandError::from(e).at(&title));
     let plan = make_plan().await?;

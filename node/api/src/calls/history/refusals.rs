@@ -1,27 +1,24 @@
 //! Explains why the past cannot be read.
 
+use dtkv_contract::history::CLOCK_TOLERANCE_MS;
 use dtkv_contract::v1::Moment;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::moment::At;
-use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::{Lapse, Point};
 use dtkv_node_machine::journal::Unreadable;
 use dtkv_node_raft::group::Group;
 use jiff::Timestamp;
 
-/// A time that is so little ahead is taken for the present, as a client with a fast clock sees it.
-const CLOCK_TOLERANCE_MS: u64 = 60_000;
-
 /// Checks that a moment is not in the future of a replica that has applied this index.
-pub(super) fn check_reached(moment: Moment, applied: u64) -> Result<(), Failure> {
-    let now_ms = clock::wall_ms();
+pub(super) fn check_reached(moment: Moment, applied: u64, now_ms: u64) -> Result<(), Failure> {
     let message = match moment.at {
         Some(At::Index(index)) if index > applied => {
             format!("index {index} is in the future; the latest is {applied}")
         }
         Some(At::TimeMs(time_ms)) if time_ms > now_ms.saturating_add(CLOCK_TOLERANCE_MS) => {
-            format!("{} is in the future; the clock of this node shows {}", utc(time_ms), utc(now_ms))
+            let (time, now) = (utc(time_ms), utc(now_ms));
+            format!("{time} is in the future; it is {now} for this node. If a clock is wrong, use an index")
         }
         _ => return Ok(()),
     };
@@ -29,10 +26,17 @@ pub(super) fn check_reached(moment: Moment, applied: u64) -> Result<(), Failure>
 }
 
 /// Checks that a replica that answers a stale read has all changes up to a time.
-pub(super) fn check_caught_up(moment: Moment, latest: Point, lag_ms: Option<u64>) -> Result<(), Failure> {
+pub(super) fn check_caught_up(
+    moment: Moment,
+    latest: Point,
+    lag_ms: Option<u64>,
+    now_ms: u64,
+) -> Result<(), Failure> {
     let Some(At::TimeMs(time_ms)) = moment.at else { return Ok(()) };
-    let is_complete = |lag_ms: u64| time_ms.saturating_add(lag_ms) <= clock::wall_ms();
-    if time_ms < latest.time_ms || lag_ms.is_some_and(is_complete) {
+    let is_complete = |lag_ms: u64| time_ms.saturating_add(lag_ms) <= now_ms;
+    // An entry that is dated in the future proves nothing.
+    let is_passed = time_ms < latest.time_ms && latest.time_ms <= now_ms + CLOCK_TOLERANCE_MS;
+    if is_passed || lag_ms.is_some_and(is_complete) {
         return Ok(());
     }
     let message = format!(
@@ -61,6 +65,17 @@ pub(super) fn explain(group: &Group, unreadable: &Unreadable) -> Failure {
             shown(from.unwrap_or_default()),
             to.map_or_else(|| "now".to_owned(), shown)
         ),
+        Unreadable::Misdated([before, after]) => {
+            let near = if before == after {
+                format!("index {before}")
+            } else {
+                format!("indexes {before} to {after}")
+            };
+            format!(
+                "a clock was wrong or has jumped around that time, so the state of {name} then is uncertain, near {near}; \
+                 use an index that dtkv history shows, or another time"
+            )
+        }
         Unreadable::Gap(what) => format!("{what}; choose a later moment, or other keys"),
     };
     Failure::new(Reason::NoHistory, message)
@@ -80,12 +95,20 @@ mod tests {
 
     #[test]
     fn a_stale_replica_answers_only_for_times_that_it_has_passed() {
-        let now_ms = clock::wall_ms();
+        let now_ms = 1_000_000;
         let latest = Point { index: 7, time_ms: now_ms - 600_000 };
         let answers = |ago_ms: u64, lag_ms| {
-            check_caught_up(Moment { at: Some(At::TimeMs(now_ms - ago_ms)) }, latest, lag_ms).is_ok()
+            check_caught_up(Moment { at: Some(At::TimeMs(now_ms - ago_ms)) }, latest, lag_ms, now_ms).is_ok()
         };
         assert!(answers(600_001, None) && answers(200_000, Some(100)));
         assert!(!answers(600_000, None) && !answers(200_000, Some(500_000)));
+        let misdated = Point { time_ms: now_ms + 600_000, ..latest };
+        assert!(check_caught_up(Moment { at: Some(At::TimeMs(now_ms)) }, misdated, None, now_ms).is_err());
+    }
+
+    #[test]
+    fn only_a_time_within_the_tolerance_is_taken_for_the_present() {
+        let is_reached = |time_ms| check_reached(Moment { at: Some(At::TimeMs(time_ms)) }, 1, 10_000).is_ok();
+        assert_eq!([12_000, 12_001].map(is_reached), [true, false]);
     }
 }

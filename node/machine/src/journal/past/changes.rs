@@ -14,11 +14,12 @@ use prost::Message;
 /// Sorts like the position of a [`KeyChange`].
 type Position<'a> = ([u8; POINT_BYTES], Sorted<'a>);
 
-fn newest_first(at: Point) -> [u8; POINT_BYTES] {
-    (!(u128::from(at.time_ms) << u64::BITS | u128::from(at.index))).to_be_bytes()
-}
-
 impl Past {
+    fn newest_first(&self, at: Point) -> [u8; POINT_BYTES] {
+        let at = self.timeline.shown(at);
+        (!(u128::from(at.time_ms) << u64::BITS | u128::from(at.index))).to_be_bytes()
+    }
+
     /// One page of changes, still without `after`. What one entry did to a key counts as one change.
     ///
     /// # Errors
@@ -34,16 +35,16 @@ impl Past {
         };
         let mut selection = Selection::<Position<'_>, Change<'_>>::new(query.limit);
         for block in self.blocks_after(horizon.index).rev() {
-            if selection.end().is_some_and(|(end, _)| end < newest_first(block.last())) {
+            if selection.end().is_some_and(|(end, _)| end < self.newest_first(block.last())) {
                 break;
             }
-            let is_passed = after.is_some_and(|(point, _)| newest_first(block.first()) < point);
+            let is_passed = after.is_some_and(|(point, _)| self.newest_first(block.first()) < point);
             if is_passed || !query.recursive && !may_concern(block, &query.key) {
                 continue;
             }
             // Backwards, so that the first change of a key in an entry stays.
             for change in Vec::from_iter(block.changes().filter(is_wanted)).into_iter().rev() {
-                let position = (newest_first(change.at), Sorted(change.key));
+                let position = (self.newest_first(change.at), Sorted(change.key));
                 if Some(position) > after && self.is_own(change.key) {
                     selection.replace(
                         position,
@@ -54,7 +55,8 @@ impl Past {
             }
         }
         let is_cut = selection.end().is_some();
-        let items = Vec::from_iter(selection.into_items().map(|(_, change)| to_message(&change)));
+        let shown = selection.into_items().map(|(_, it)| Change { at: self.timeline.shown(it.at), ..it });
+        let items = Vec::from_iter(shown.map(|change| to_message(&change)));
         let next = items.last().filter(|_| is_cut).map(Paged::position).unwrap_or_default();
         Ok(Page { items, next })
     }

@@ -1,10 +1,11 @@
 //! The journal: its limits, its gaps and its records. `model` compares what it returns with copies of the tree.
 
+mod clocks;
 mod model;
 
 use super::shards::{map, shard};
 use super::*;
-use crate::journal::{Page, Query, Unreadable};
+use crate::journal::{Clocks, Page, Present, Query, Unreadable};
 use dtkv_contract::history::REMOVED_NODES_MAX;
 use dtkv_contract::v1::moment::At;
 use dtkv_contract::v1::{Edit, KeyChange, Moment, Node};
@@ -13,6 +14,24 @@ use dtkv_node_base::peer_v1::{Forget, NewLimits, Point};
 use dtkv_node_base::work;
 
 const LONG_MS: u64 = 1 << 40;
+
+/// A reader whose clock contradicts no entry.
+const LATER: Present = Present { time_ms: LONG_MS, is_disputed: false };
+
+/// Both clocks show the index.
+fn at(index: u64) -> ApplyContext {
+    ApplyContext { clock_ms: index, ..super::at(index) }
+}
+
+fn apply(machine: &mut Machine, index: u64, ops: &[u8]) -> EntryResult {
+    let mut outcome = EntryResult::default();
+    machine.apply(at(index), &Bytes::copy_from_slice(ops), &mut outcome).unwrap();
+    outcome
+}
+
+fn needs_entry(machine: &Machine, now_ms: u64) -> bool {
+    machine.tree.journal_needs_entry(Clocks { time_ms: now_ms, clock_ms: now_ms, format: at(0).format })
+}
 
 fn take_step(machine: &mut Machine, at: ApplyContext, step: Option<JournalAction>) {
     machine.apply_journal_step(at, JournalStep { step });
@@ -56,7 +75,7 @@ fn moment(at: At) -> Moment {
 
 fn get_at(machine: &Machine, key: &[u8], at: At) -> Result<Option<Node>, Unreadable> {
     let past = machine.tree.past();
-    past.get(&key.to_vec().into(), past.index_at(moment(at))?, machine.tree.key_state(key))
+    past.get(&key.to_vec().into(), past.index_at(moment(at), LATER)?, machine.tree.key_state(key))
 }
 
 fn value_at(machine: &Machine, key: &str, index: u64) -> Result<Option<Bytes>, Unreadable> {
@@ -66,7 +85,7 @@ fn value_at(machine: &Machine, key: &str, index: u64) -> Result<Option<Bytes>, U
 fn list_page(machine: &Machine, query: &Query, at: At) -> Result<Page<Node>, Unreadable> {
     let (past, tree) = (machine.tree.past(), &machine.tree);
     let present = (tree.key_state(&query.key), tree.permanent_page(query));
-    Ok(past.list(query, past.index_at(moment(at))?, present)?.unwrap_or_default())
+    Ok(past.list(query, past.index_at(moment(at), LATER)?, present)?.unwrap_or_default())
 }
 
 fn changes_page(machine: &Machine, query: &Query) -> Result<Page<KeyChange>, Unreadable> {
@@ -78,7 +97,7 @@ fn changes_page(machine: &Machine, query: &Query) -> Result<Page<KeyChange>, Unr
 
 fn diff_page(machine: &Machine, query: &Query, [from, to]: [Moment; 2]) -> Result<Page<Edit>, Unreadable> {
     let past = machine.tree.past();
-    let indexes = [past.index_at(from)?, past.index_at(to)?];
+    let indexes = [past.index_at(from, LATER)?, past.index_at(to, LATER)?];
     let picked = past.pick_edits(query, indexes);
     let present = Vec::from_iter(picked.items.iter().map(|edit| machine.tree.key_state(&edit.key)));
     past.complete_edits(picked, &present, query, indexes, u64::MAX)
@@ -101,7 +120,8 @@ fn an_idle_journal_is_trimmed_by_age_and_a_busy_one_reports_its_size() {
     let mut machine = recording(1_000, 64 << 10);
     put(&mut machine, 10, "a", b"old");
     put(&mut machine, 20, "a", b"new");
-    assert_eq!([1_020, 1_021].map(|now_ms| machine.tree.journal_needs_entry(now_ms)), [false, true]);
+    take_step(&mut machine, at(1_020), None);
+    assert_eq!([1_020, 1_021].map(|now_ms| needs_entry(&machine, now_ms)), [false, true]);
     take_step(&mut machine, at(1_021), None);
     let horizon = Point { index: 20, time_ms: 20 };
     assert_eq!(value_at(&machine, "a", 19), Err(Unreadable::BeforeHorizon(horizon)));
@@ -215,11 +235,11 @@ fn the_next_generation_refuses_the_moments_that_it_has_lost() {
         (key, Bytes::from(record))
     };
     let mut machine = Disk(old.records().map(&mut pass_on).collect()).restore(Bounds::default());
-    assert!(machine.tree.journal_needs_entry(60));
+    assert!(needs_entry(&machine, 60));
     put(&mut machine, 100, "a", b"2");
     let is_lost = |at| matches!(get_at(&machine, b"a", at), Err(Unreadable::Lost(_)));
     assert_eq!([50, 51, 99, 100].map(|time_ms| is_lost(At::TimeMs(time_ms))), [false, true, true, false]);
     assert_eq!([10, 11, 98, 99].map(|index| is_lost(At::Index(index))), [false, true, true, false]);
     assert_eq!(value_at(&machine, "a", 10), Ok(Some("1".into())));
-    assert!(!machine.tree.journal_needs_entry(100));
+    assert!(!needs_entry(&machine, 100));
 }

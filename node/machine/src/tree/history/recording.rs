@@ -1,7 +1,7 @@
 //! Records the changes of permanent keys in the [journal](crate::journal). Expiries, locks and the steps of a split never
 //! come here, and neither do the implicit directories above partitions.
 
-use crate::journal::{Before, Journal, Value};
+use crate::journal::{Before, Clocks, Journal, Value};
 use crate::tree::node::{Body, NewNode, Node};
 use crate::tree::slab::Slot;
 use crate::tree::{ApplyContext, Tree};
@@ -23,9 +23,17 @@ impl Tree {
         &self.journal
     }
 
-    /// Whether the journal needs an entry at this time, even if nobody writes.
-    pub fn journal_needs_entry(&self, now_ms: u64) -> bool {
-        self.journal.needs_entry(now_ms, self.journal_level())
+    /// Whether the journal needs an entry with these clocks, even if nobody writes.
+    pub fn journal_needs_entry(&self, now: Clocks) -> bool {
+        let now = Clocks { clock_ms: now.clock_ms.max(self.counters.clock_ms), ..now };
+        self.journal.needs_entry(now, self.counters.clock_ms, self.journal_level())
+    }
+
+    /// To be called before the group clock advances to that of the entry.
+    pub(in crate::tree) fn begin_journal_entry(&mut self, at: ApplyContext) {
+        let clock_ms = at.clock_ms.max(self.counters.clock_ms);
+        let now = Clocks { time_ms: at.time_ms, clock_ms, format: at.format };
+        self.journal.begin_entry(at.index, now, self.counters.clock_ms, self.journal_level());
     }
 
     /// The level by which the shard gets its share of the journal's size. While it still has the changes of other shards,

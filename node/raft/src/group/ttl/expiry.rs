@@ -78,7 +78,7 @@ impl Scheduler {
     /// Starts the scheduler of a replica.
     pub(in crate::group) fn start(group: &Group, roles: Roles) -> Scheduler {
         let earlier = group.0.replica.earlier_deadline();
-        Scheduler(tokio::spawn(run(Arc::downgrade(&group.0), earlier, roles)))
+        Scheduler(group.spawn("expiry", run(Arc::downgrade(&group.0), earlier, roles)))
     }
 }
 
@@ -176,10 +176,10 @@ impl Group {
         self.expire(tick_after.clamp(FIRST_TICK_AFTER, TICK_AFTER)).await
     }
 
-    /// Writes the group clock to the log if there are TTLs. It gives up after a short time. The next leader
-    /// may have been down recently, and continues from the clock in the log.
+    /// Writes the group clock to the log if TTLs or a history age by it. It gives up after a short time. The next
+    /// leader may have been down recently, and continues from the clock in the log.
     pub(in crate::group) async fn write_clock(&self) {
-        if self.0.replica.until_deadline().is_some() {
+        if self.0.replica.until_deadline().is_some() || self.is_recording() {
             let _ = tokio::time::timeout(LAST_TICK_TIMEOUT, self.record_clock()).await;
         }
     }

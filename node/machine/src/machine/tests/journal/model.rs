@@ -71,7 +71,8 @@ impl World {
             // These times sometimes go back.
             let index = world.write(step.clock_ms, |tree| step.pack(tree));
             if let Some(key) = case.forgotten.as_ref().filter(|_| dice % 16 == 0) {
-                let at = ApplyContext { time_ms: 0, clock_ms: 0, ..at(index + 1) };
+                let now_ms = world.last().0.time_ms;
+                let at = ApplyContext { time_ms: now_ms, clock_ms: now_ms, ..at(index + 1) };
                 world.keyspace.shards.iter_mut().for_each(|shard| forget(shard, at, key.as_bytes(), true));
             }
             // Several steps, so that some splits end.
@@ -307,7 +308,10 @@ fn replicas_agree(case: Case) -> Result<(), TestCaseError> {
     let (mut disk, mut frozen) = (Disk::default(), None);
     for ((index, step), dice) in (10..).step_by(2).zip(&case.steps).zip(case.dice) {
         for machine in [&mut one, &mut other] {
-            let at = ApplyContext { time_ms: step.clock_ms, clock_ms: step.clock_ms, ..at(index) };
+            // The wall clock jumps back and forth.
+            let time_ms = step.clock_ms + u64::from(dice / 200) * 3_600_000;
+            let at = ApplyContext { time_ms, clock_ms: step.clock_ms, ..at(index) };
+            machine.set_term(index / 16);
             machine.apply(at, &step.pack(&machine.tree).into(), &mut EntryResult::default()).unwrap();
             if let Some(key) = case.forgotten.as_ref().filter(|_| dice % 4 == 0) {
                 forget(machine, ApplyContext { index: index + 1, ..at }, key.as_bytes(), true);

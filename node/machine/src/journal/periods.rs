@@ -1,0 +1,123 @@
+//! Measures the wall clock of entries against the group clock, which never jumps.
+//!
+//! Their difference is the *skew*. With correct clocks it stays the same, except that it rises when the group clock loses
+//! time in a restart or an outage. Each jump of the skew begins a [`Period`]. Changes keep the times that their leaders have
+//! given them, and `timeline` decides from the periods which of those can be trusted.
+
+use dtkv_node_base::peer_v1::period::Kind;
+use dtkv_node_base::peer_v1::{JournalHead, Period, Point};
+
+// These numbers decide what the head contains, so a change needs a new data format.
+/// The skew may vary by this much within a period.
+const SKEW_RANGE_MS: i64 = 500;
+/// Beyond this many periods, two are merged.
+const PERIODS_MAX: usize = 128;
+
+/// What the leader writes into an entry besides its operations.
+#[derive(Clone, Copy, Debug)]
+pub struct Clocks {
+    /// The wall clock, in ms since the Unix epoch.
+    pub time_ms: u64,
+    /// The group clock.
+    pub clock_ms: u64,
+    /// The data format by whose rules they count.
+    pub format: u32,
+}
+
+impl Clocks {
+    fn skew_ms(self) -> i64 {
+        signed(self.time_ms) - signed(self.clock_ms)
+    }
+}
+
+/// Limits a reading to over a million years, so that no sum of a few readings overflows.
+pub(super) fn signed(ms: u64) -> i64 {
+    ms.min(1 << 56).cast_signed()
+}
+
+pub(super) fn first_of(period: &Period) -> Point {
+    period.first.unwrap_or_default()
+}
+
+pub(super) fn new_period(kind: Kind, first: Point, skew_ms: i64) -> Period {
+    Period { kind: kind.into(), first: Some(first), skew_min_ms: skew_ms, skew_max_ms: skew_ms }
+}
+
+/// The position of the period that has the entry with this index.
+fn position_of(periods: &[Period], index: u64) -> usize {
+    periods.partition_point(|period| first_of(period).index <= index).saturating_sub(1)
+}
+
+/// Begins the first period with the entry at `index`. What format 9 has recorded gets a period before it.
+pub(super) fn begin(head: &mut JournalHead, index: u64, now: Clocks, previous_clock_ms: u64) {
+    let (horizon, latest) = (head.horizon.unwrap_or_default(), head.latest.unwrap_or_default());
+    if horizon.index < index {
+        let skew_ms = signed(latest.time_ms) - signed(previous_clock_ms);
+        head.periods.push(new_period(Kind::Unmeasured, horizon, skew_ms));
+    }
+    head.periods.push(new_period(Kind::Resumed, Point { index, time_ms: now.time_ms }, now.skew_ms()));
+}
+
+/// Whether an entry with these clocks would begin another period.
+pub(super) fn has_jumped(head: &JournalHead, now: Clocks) -> bool {
+    head.periods.last().is_some_and(|period| {
+        period.skew_max_ms.max(now.skew_ms()) - period.skew_min_ms.min(now.skew_ms()) > SKEW_RANGE_MS
+    })
+}
+
+/// Records the clocks of an entry, and returns the time of its changes.
+pub(super) fn observe(head: &mut JournalHead, index: u64, now: Clocks, term: u64) -> u64 {
+    let is_same_term = std::mem::replace(&mut head.term, term) == term;
+    if has_jumped(head, now) {
+        let kind = if is_same_term { Kind::Stepped } else { Kind::Resumed };
+        head.periods.push(new_period(kind, Point { index, time_ms: now.time_ms }, now.skew_ms()));
+        limit_count(&mut head.periods, head.horizon.unwrap_or_default());
+    }
+    let Some(period) = head.periods.last_mut().filter(|period| first_of(period).index < index) else {
+        return now.time_ms;
+    };
+    period.skew_min_ms = period.skew_min_ms.min(now.skew_ms());
+    period.skew_max_ms = period.skew_max_ms.max(now.skew_ms());
+    now.time_ms.max(head.latest.unwrap_or_default().time_ms)
+}
+
+/// Drops a period from before the horizon, which was only kept as evidence about later ones. Otherwise it merges the
+/// periods around the shortest restart, whose times stay exact, or gives up the times of the oldest two. No change is lost.
+fn limit_count(periods: &mut Vec<Period>, horizon: Point) {
+    if periods.len() <= PERIODS_MAX {
+        return;
+    }
+    if position_of(periods, horizon.index) > 0 {
+        periods.remove(0);
+        return;
+    }
+    let is_restart = |later: &usize| {
+        let [before, after] = [&periods[later - 1], &periods[*later]];
+        matches!(before.kind(), Kind::Resumed | Kind::Stepped)
+            && after.kind() == Kind::Resumed
+            && before.skew_max_ms <= after.skew_min_ms
+    };
+    let merged_range = |later: &usize| periods[*later].skew_max_ms - periods[later - 1].skew_min_ms;
+    let restart = (1..periods.len() - 1).filter(is_restart).min_by_key(merged_range);
+    let later = restart.unwrap_or(1);
+    let removed = periods.remove(later);
+    let merged = &mut periods[later - 1];
+    merged.skew_min_ms = merged.skew_min_ms.min(removed.skew_min_ms);
+    merged.skew_max_ms = merged.skew_max_ms.max(removed.skew_max_ms);
+    if restart.is_none() {
+        merged.set_kind(Kind::Unsorted);
+    }
+}
+
+/// Whether both the wall clock and the group clock say that a change is older than the age of the journal.
+pub(super) fn is_past_age(head: &JournalHead, change: Point, time_ms: u64, clock_ms: u64) -> bool {
+    let is_old = |then_ms: i64, now_ms: u64| then_ms + signed(head.age_ms) < signed(now_ms);
+    let Some((own, later)) = head.periods[position_of(&head.periods, change.index)..].split_first() else {
+        // Format 9 goes by the wall clock alone.
+        return change.time_ms.saturating_add(head.age_ms) < time_ms;
+    };
+    // A change that is dated in the future is at least as old as the correction of the clock.
+    let mut times = later.iter().map(first_of).chain([change]).map(|point| signed(point.time_ms));
+    is_old(signed(change.time_ms) - own.skew_min_ms, clock_ms)
+        && times.any(|then_ms| is_old(then_ms, time_ms))
+}

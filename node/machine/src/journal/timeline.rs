@@ -1,0 +1,286 @@
+//! Decides which recorded times can be trusted, and bounds the error of the others.
+//!
+//! The true skew never falls (see `periods`). So a fall shows that a wall clock was wrong, but not on which side of it:
+//!
+//! - If the skew leaves a level and returns to it, the periods in between are an *excursion*, and wrong.
+//! - Otherwise the later clock is believed, so that new changes have usable times, and the earlier one was ahead. If the
+//!   skew then rises to the earlier level again, either one may have been wrong.
+//!
+//! A rise alone looks like a restart. Only within a term is it a step of the clock, and the times that it skips are unusable.
+//!
+//! Nothing of this is stored, so each verdict is revised when the clock is corrected.
+
+use super::periods::{first_of, new_period, signed};
+use dtkv_contract::history::CLOCK_TOLERANCE_MS;
+use dtkv_node_base::peer_v1::period::Kind;
+use dtkv_node_base::peer_v1::{JournalHead, Period, Point};
+use std::ops::Range;
+
+pub(super) const TOLERANCE_MS: i64 = CLOCK_TOLERANCE_MS.cast_signed();
+/// A monotonic clock gains at most this fraction on the true time.
+const DRIFT_DIVISOR: i64 = 1_000;
+/// The restarts around an excursion may have lost this fraction of the jump that ends it.
+const LOSS_DIVISOR: i64 = 4;
+/// Stands for a time or an error without a bound.
+const UNBOUNDED_MS: i64 = 1 << 60;
+
+/// What the node that reads knows about the time.
+#[derive(Clone, Copy, Debug)]
+pub struct Present {
+    /// In ms since the Unix epoch.
+    pub time_ms: u64,
+    /// Another node shows another time, and no majority decides between them.
+    pub is_disputed: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Trusted,
+    Wrong,
+    /// Either this period was behind, or an earlier one was ahead.
+    Doubtful,
+}
+
+/// The entries of one period, and how their recorded times relate to the true ones.
+#[derive(Clone, Debug)]
+pub(super) struct Span {
+    pub indexes: Range<u64>,
+    pub kind: Kind,
+    /// The most by which a recorded time is ahead of the true one, and behind it.
+    pub ahead_ms: i64,
+    pub behind_ms: i64,
+    /// No entry came before the first time, or after the second.
+    pub floor_ms: i64,
+    pub ceiling_ms: i64,
+    /// The times that the clock has skipped just before the first entry, if that may have been no restart.
+    pub skipped: Range<i64>,
+    /// The estimated error, which is taken off the times that are shown, and the highest of those.
+    error_ms: i64,
+    shown_max_ms: i64,
+}
+
+impl Span {
+    fn exact(indexes: Range<u64>, kind: Kind) -> Span {
+        Span {
+            indexes,
+            kind,
+            ahead_ms: 0,
+            behind_ms: 0,
+            floor_ms: -UNBOUNDED_MS,
+            ceiling_ms: UNBOUNDED_MS,
+            skipped: 0..0,
+            error_ms: 0,
+            shown_max_ms: UNBOUNDED_MS,
+        }
+    }
+
+    /// The earliest true time of an entry with this recorded time.
+    pub fn earliest(&self, time_ms: u64) -> i64 {
+        if self.kind == Kind::Unmeasured && signed(time_ms) > self.ceiling_ms + TOLERANCE_MS {
+            return -UNBOUNDED_MS;
+        }
+        (signed(time_ms) - self.ahead_ms).max(self.floor_ms).min(self.ceiling_ms)
+    }
+
+    /// The latest true time of such an entry.
+    pub fn latest(&self, time_ms: u64) -> i64 {
+        (signed(time_ms) + self.behind_ms).min(self.ceiling_ms)
+    }
+
+    fn shown(&self, time_ms: u64) -> i64 {
+        (signed(time_ms) - self.error_ms).min(self.shown_max_ms)
+    }
+}
+
+/// A span for each period, the oldest first. There is at least one, and together they have all indexes.
+pub(super) struct Timeline {
+    pub spans: Vec<Span>,
+}
+
+impl Timeline {
+    pub fn of(head: &JournalHead) -> Timeline {
+        Timeline::new(&periods_of(head), false)
+    }
+
+    /// Includes a clock that has gone back since the last entry. The log may learn of that only later.
+    pub fn seen_at(head: &JournalHead, present: Present) -> Timeline {
+        let (mut periods, latest) = (periods_of(head), head.latest.unwrap_or_default());
+        let fall_ms = signed(latest.time_ms) - signed(present.time_ms);
+        if let Some(last) = periods.last().filter(|_| fall_ms > TOLERANCE_MS) {
+            let first = Point { index: latest.index + 1, time_ms: present.time_ms };
+            periods.push(new_period(Kind::Resumed, first, last.skew_min_ms - fall_ms));
+        }
+        Timeline::new(&periods, present.is_disputed)
+    }
+
+    fn new(periods: &[Period], is_disputed: bool) -> Timeline {
+        // Only the first period can be one without usable skews.
+        let unmeasured =
+            periods.iter().take_while(|it| matches!(it.kind(), Kind::Unmeasured | Kind::Unsorted));
+        let (unmeasured, measured) = periods.split_at(unmeasured.count());
+        let verdicts = verdicts(measured);
+        let mut spans = Vec::from_iter(unmeasured.iter().map(unmeasured_span));
+        spans.extend((0..measured.len()).map(|at| measured_span(measured, &verdicts, at, is_disputed)));
+        bound_by_later(periods, &mut spans);
+        Timeline { spans }
+    }
+
+    pub fn span_of(&self, index: u64) -> &Span {
+        &self.spans[self.spans.partition_point(|span| span.indexes.start <= index).saturating_sub(1)]
+    }
+
+    /// An entry with the best estimate of its time. These times are sorted like the indexes.
+    pub fn shown(&self, at: Point) -> Point {
+        Point { time_ms: self.span_of(at.index).shown(at.time_ms).max(0).cast_unsigned(), ..at }
+    }
+}
+
+/// A journal of format 9 is one unmeasured period.
+fn periods_of(head: &JournalHead) -> Vec<Period> {
+    match head.periods.is_empty() {
+        true => vec![new_period(Kind::Unmeasured, head.horizon.unwrap_or_default(), 0)],
+        false => head.periods.clone(),
+    }
+}
+
+/// The group clock at which a period began.
+fn clock_of(period: &Period) -> i64 {
+    signed(first_of(period).time_ms) - period.skew_max_ms
+}
+
+/// By how much the skew has risen at the start of a period; negative for a fall.
+fn jump_at(periods: &[Period], at: usize) -> i64 {
+    periods[at].skew_min_ms - periods[at - 1].skew_max_ms
+}
+
+/// Whether the skew has fallen from one period to a later one by more than correct clocks explain.
+fn contradict(periods: &[Period], earlier: usize, later: usize) -> bool {
+    let excess_ms = periods[earlier].skew_max_ms - periods[later].skew_min_ms - TOLERANCE_MS;
+    let apart_ms = || clock_of(&periods[later]) - clock_of(&periods[earlier + 1]);
+    excess_ms > 0 && excess_ms > apart_ms() / DRIFT_DIVISOR
+}
+
+/// Whether the jump at `end` returns to the level that the jump at `start` has left.
+fn is_excursion(periods: &[Period], start: usize, end: usize) -> bool {
+    let (lost_ms, jump_ms) = (lost_in(periods, start, end), jump_at(periods, end));
+    let is_return = match jump_ms > 0 {
+        true => contradict(periods, start - 1, end - 1),
+        // Many restarts add up to a rise too, but none of them is as large as the fall.
+        false => !(0..-jump_ms - TOLERANCE_MS).contains(&jump_at(periods, start)),
+    };
+    is_return && (-TOLERANCE_MS..=TOLERANCE_MS.max(jump_ms.abs() / LOSS_DIVISOR)).contains(&lost_ms)
+}
+
+/// The time that restarts must have lost if these two jumps are an excursion.
+fn lost_in(periods: &[Period], start: usize, end: usize) -> i64 {
+    periods[end].skew_min_ms - periods[start - 1].skew_max_ms
+}
+
+/// The last period is always trusted.
+fn verdicts(periods: &[Period]) -> Vec<Verdict> {
+    let mut verdicts = vec![Verdict::Trusted; periods.len()];
+    find_excursions(periods, &mut verdicts);
+    find_other_falls(periods, &mut verdicts);
+    verdicts
+}
+
+/// Matches jumps like parentheses.
+fn find_excursions(periods: &[Period], verdicts: &mut [Verdict]) {
+    let (mut open, mut excursions) = (Vec::new(), Vec::new());
+    for end in (1..periods.len()).filter(|at| jump_at(periods, *at).abs() > TOLERANCE_MS) {
+        match open.iter().rposition(|start| is_excursion(periods, *start, end)) {
+            Some(matched) => {
+                excursions.push(open[matched]..end);
+                open.truncate(matched);
+            }
+            None => open.push(end),
+        }
+    }
+    // A restart that has lost as much time as a later clock is behind looks like the start of an excursion. The fall then
+    // fits the rise that corrects that clock at least as well.
+    for Range { start, end: fall } in excursions.iter().filter(|it| jump_at(periods, it.end) < 0) {
+        let fits = |rise: &&usize| {
+            *rise > fall
+                && is_excursion(periods, *fall, **rise)
+                && lost_in(periods, *fall, **rise) <= lost_in(periods, *start, *fall) + TOLERANCE_MS
+        };
+        if let Some(rise) = open.iter().find(fits) {
+            verdicts[*fall..*rise].fill(Verdict::Doubtful);
+        }
+    }
+    for excursion in excursions {
+        verdicts[excursion].fill(Verdict::Wrong);
+    }
+}
+
+fn find_other_falls(periods: &[Period], verdicts: &mut [Verdict]) {
+    let others = Vec::from_iter((0..periods.len()).filter(|at| verdicts[*at] == Verdict::Trusted));
+    let mut highest_later_ms = -UNBOUNDED_MS;
+    for (position, &later) in others.iter().enumerate().rev() {
+        for &earlier in others[..position].iter().filter(|earlier| contradict(periods, **earlier, later)) {
+            verdicts[earlier] = Verdict::Wrong;
+            let has_risen_again = highest_later_ms >= periods[earlier].skew_max_ms - TOLERANCE_MS;
+            if has_risen_again && verdicts[later] == Verdict::Trusted {
+                verdicts[later] = Verdict::Doubtful;
+            }
+        }
+        if verdicts[later] == Verdict::Trusted {
+            highest_later_ms = highest_later_ms.max(periods[later].skew_max_ms);
+        }
+    }
+}
+
+fn unmeasured_span(period: &Period) -> Span {
+    let span = Span::exact(first_of(period).index..u64::MAX, period.kind());
+    match period.kind() {
+        // All its changes are shown at the start of the next period.
+        Kind::Unsorted => {
+            Span { ahead_ms: UNBOUNDED_MS, behind_ms: UNBOUNDED_MS, error_ms: -UNBOUNDED_MS, ..span }
+        }
+        _ => span,
+    }
+}
+
+/// The true skew of a period that is not trusted lies between those of the trusted periods around it. The bounds include
+/// the recorded times too, in case the verdict is mistaken.
+fn measured_span(periods: &[Period], verdicts: &[Verdict], at: usize, is_disputed: bool) -> Span {
+    let (own, is_trusted) = (&periods[at], |other: &usize| verdicts[*other] == Verdict::Trusted);
+    let mut span = Span::exact(first_of(own).index..u64::MAX, own.kind());
+    let before = (0..at).rfind(is_trusted);
+    let after = (at..periods.len()).find(is_trusted).unwrap_or(at);
+    if after == at {
+        let follows_trusted = before.is_some_and(|before| before + 1 == at);
+        if follows_trusted
+            && (own.kind() == Kind::Stepped || is_disputed)
+            && jump_at(periods, at) > TOLERANCE_MS
+        {
+            let first_ms = signed(first_of(own).time_ms);
+            span.skipped = first_ms - jump_at(periods, at)..first_ms;
+        }
+        return span;
+    }
+    let has_lost_no_time = periods[at + 1..=after].iter().all(|period| period.kind() == Kind::Stepped);
+    let lowest_skew_ms = match before {
+        _ if has_lost_no_time => periods[after].skew_min_ms,
+        Some(before) => periods[before].skew_min_ms.min(periods[after].skew_min_ms),
+        None => -UNBOUNDED_MS,
+    };
+    span.floor_ms = clock_of(own) + lowest_skew_ms;
+    span.ahead_ms = (own.skew_max_ms - lowest_skew_ms).max(0);
+    span.behind_ms = (periods[after].skew_max_ms - own.skew_min_ms).max(0);
+    if verdicts[at] == Verdict::Wrong {
+        span.error_ms = own.skew_min_ms - periods[after].skew_min_ms;
+    }
+    span
+}
+
+/// No entry came after one with a higher index.
+fn bound_by_later(periods: &[Period], spans: &mut [Span]) {
+    for later in (1..spans.len()).rev() {
+        let (first, next) = (first_of(&periods[later]), spans[later].clone());
+        let span = &mut spans[later - 1];
+        span.indexes.end = first.index;
+        span.ceiling_ms = next.latest(first.time_ms);
+        span.shown_max_ms = next.shown(first.time_ms);
+    }
+}

@@ -1,0 +1,381 @@
+//! Wall clocks that jump, and group clocks that lose time, against the true time of each write.
+
+use super::*;
+use crate::journal::Paged;
+use dtkv_contract::history::CLOCK_TOLERANCE_MS;
+
+const SECOND: u64 = 1_000;
+const HOUR: u64 = 3_600 * SECOND;
+const DAY: u64 = 24 * HOUR;
+const YEAR: u64 = 365 * DAY;
+const START_MS: u64 = 50 * YEAR;
+/// How often a leader checks whether its journal needs an entry.
+const POLL_MS: u64 = 500;
+
+/// A shard on a single node, which has no other clock to compare with.
+struct Lone {
+    machine: Machine,
+    true_ms: u64,
+    error_ms: i64,
+    clock_ms: u64,
+    format: u32,
+    index: u64,
+    term: u64,
+    /// The true times of the writes. Each stores its position.
+    writes: Vec<u64>,
+}
+
+impl Lone {
+    fn new(age_ms: u64) -> Lone {
+        Lone::starting(age_ms, 0, disk_format::FORMAT_VERSION)
+    }
+
+    fn starting(age_ms: u64, error_ms: i64, format: u32) -> Lone {
+        let machine = shard(&map(0, 1), 0);
+        let mut lone = Lone {
+            machine,
+            true_ms: START_MS,
+            error_ms,
+            clock_ms: 0,
+            format,
+            index: 0,
+            term: 1,
+            writes: vec![],
+        };
+        let at = lone.next_entry();
+        let limits = NewLimits { age_ms, size_bytes: 1 << 20, replaces: 0 };
+        take_step(&mut lone.machine, at, Some(JournalAction::Limits(limits)));
+        lone.write();
+        lone
+    }
+
+    fn clocks(&self) -> Clocks {
+        let time_ms = self.true_ms.saturating_add_signed(self.error_ms);
+        Clocks { time_ms, clock_ms: self.clock_ms, format: self.format }
+    }
+
+    fn next_entry(&mut self) -> ApplyContext {
+        self.index += 1;
+        self.machine.set_term(self.term);
+        let Clocks { time_ms, clock_ms, format } = self.clocks();
+        ApplyContext { index: self.index, time_ms, clock_ms, format }
+    }
+
+    fn pass(&mut self, ms: u64) {
+        self.true_ms += ms;
+        self.clock_ms += ms;
+        if self.machine.tree.journal_needs_entry(self.clocks()) {
+            let at = self.next_entry();
+            take_step(&mut self.machine, at, None);
+        }
+    }
+
+    /// Writes in the middle of ten seconds. Returns a true time at which that write was the last one.
+    fn write(&mut self) -> u64 {
+        self.pass(5 * SECOND);
+        let (at, value) = (self.next_entry(), self.writes.len().to_string());
+        let ops = frame(None, &[Op::new(Kind::Put, b"a", value.as_bytes())]);
+        self.machine.apply(at, &ops.into(), &mut EntryResult::default()).unwrap();
+        self.writes.push(self.true_ms);
+        self.pass(5 * SECOND);
+        self.true_ms - 2 * SECOND
+    }
+
+    fn set_clock(&mut self, error_ms: i64) {
+        self.error_ms = error_ms;
+        self.pass(POLL_MS);
+    }
+
+    /// Loses the group clock since the last entry, and the time until the node is back with this error.
+    fn crash(&mut self, down_ms: u64, error_ms: i64) {
+        let records = self.machine.records().map(|(key, record)| (key, record.into()));
+        self.machine = Disk(records.collect()).restore(Bounds::default());
+        self.clock_ms = self.machine.tree.counters().clock_ms;
+        self.true_ms += down_ms;
+        self.term += 1;
+        self.set_clock(error_ms);
+    }
+
+    /// A leader that stops in order records its clock first.
+    fn restart(&mut self, error_ms: i64) {
+        let at = self.next_entry();
+        take_step(&mut self.machine, at, None);
+        self.crash(SECOND, error_ms);
+    }
+
+    /// The position of the write that a read at this time returns.
+    fn read(&self, time_ms: u64) -> Result<Option<usize>, Unreadable> {
+        self.read_with(time_ms, Present { time_ms: self.clocks().time_ms, is_disputed: false })
+    }
+
+    fn read_with(&self, time_ms: u64, present: Present) -> Result<Option<usize>, Unreadable> {
+        let index = self.machine.tree.past().index_at(moment(At::TimeMs(time_ms)), present)?;
+        let value = value_at(&self.machine, "a", index)?;
+        Ok(value.map(|value| str::from_utf8(&value).unwrap().parse().unwrap()))
+    }
+
+    fn truth(&self, time_ms: u64) -> Option<usize> {
+        self.writes.iter().rposition(|written_ms| *written_ms <= time_ms)
+    }
+
+    fn is_exact(&self, time_ms: u64) -> bool {
+        self.read(time_ms) == Ok(self.truth(time_ms))
+    }
+
+    fn is_refused(&self, time_ms: u64) -> bool {
+        matches!(self.read(time_ms), Err(Unreadable::Misdated(_)))
+    }
+
+    fn is_right_or_refused(&self, time_ms: u64) -> bool {
+        let [earliest, latest] =
+            [time_ms - CLOCK_TOLERANCE_MS, time_ms + CLOCK_TOLERANCE_MS].map(|ms| self.truth(ms));
+        self.read(time_ms).map_or(true, |found| (earliest..=latest).contains(&found))
+    }
+
+    /// The times of the changes, the newest first, read in small pages.
+    fn listed(&self) -> Vec<u64> {
+        let (mut query, mut changes) = (Query { key: "a".into(), limit: 2, ..Query::default() }, Vec::new());
+        loop {
+            let page = changes_page(&self.machine, &query).unwrap();
+            changes.extend(page.items);
+            query.after = page.next;
+            if query.after.is_empty() {
+                assert!(changes.is_sorted_by(|a, b| a.index > b.index && a.position() < b.position()));
+                return changes.iter().map(|change| change.time_ms).collect();
+            }
+        }
+    }
+}
+
+fn errors() -> impl Iterator<Item = i64> {
+    [60 * SECOND, HOUR, YEAR].into_iter().flat_map(|ms| [ms.cast_signed(), -ms.cast_signed()])
+}
+
+#[test]
+fn a_wrong_clock_costs_only_the_moments_at_which_it_was_wrong() {
+    for (error_ms, restarts) in errors().flat_map(|error_ms| [(error_ms, false), (error_ms, true)]) {
+        let mut lone = Lone::new(30 * DAY);
+        let mut usable = vec![lone.write()];
+        let set_clock = |lone: &mut Lone, error_ms| match restarts {
+            true => lone.restart(error_ms),
+            false => lone.set_clock(error_ms),
+        };
+        for _ in 0..3 {
+            set_clock(&mut lone, error_ms);
+            let affected = lone.write();
+            lone.write();
+            set_clock(&mut lone, 0);
+            usable.extend([lone.write(), lone.write()]);
+            assert!(lone.is_refused(affected), "{error_ms} {restarts}");
+            assert!(usable.iter().all(|time_ms| lone.is_exact(*time_ms)), "{error_ms} {restarts}");
+        }
+        lone.crash(2 * YEAR, 0);
+        assert!(usable.iter().all(|time_ms| lone.is_exact(*time_ms)), "{error_ms} {restarts}");
+        assert_eq!(lone.listed().len(), lone.writes.len());
+    }
+}
+
+#[test]
+fn changes_are_listed_at_their_true_times_after_a_correction() {
+    for error_ms in errors() {
+        let mut lone = Lone::new(30 * DAY);
+        for error_ms in [error_ms, -error_ms, 0] {
+            lone.set_clock(error_ms);
+            lone.write();
+        }
+        assert_eq!(lone.listed(), Vec::from_iter(lone.writes.iter().rev().copied()), "{error_ms}");
+    }
+}
+
+#[test]
+fn the_times_that_a_clock_has_skipped_are_refused_until_it_is_corrected() {
+    let mut lone = Lone::new(30 * DAY);
+    let before = lone.write();
+    lone.set_clock(YEAR.cast_signed());
+    let during = lone.write();
+    assert!(lone.is_exact(before) && lone.is_refused(during));
+    // The log does not have the correction yet.
+    lone.error_ms = 0;
+    assert!(lone.is_exact(before) && lone.is_refused(during) && lone.is_exact(lone.true_ms));
+}
+
+#[test]
+fn downtime_can_be_read_unless_another_node_disputes_the_clock() {
+    let mut lone = Lone::new(30 * DAY);
+    let down = lone.write() + HOUR;
+    lone.crash(DAY, 0);
+    lone.write();
+    assert!(lone.is_exact(down));
+    assert!(lone.read_with(down, Present { time_ms: lone.true_ms, is_disputed: true }).is_err());
+}
+
+#[test]
+fn a_clock_that_is_behind_by_an_earlier_downtime_gives_no_wrong_answer() {
+    let mut lone = Lone::new(30 * DAY);
+    lone.crash(60 * SECOND, 0);
+    lone.set_clock(-60_000);
+    let affected = [(); 12].map(|()| lone.write());
+    lone.set_clock(0);
+    let usable = lone.write();
+    assert!(affected.iter().all(|ms| lone.is_right_or_refused(*ms)) && lone.is_exact(usable));
+}
+
+#[test]
+fn a_history_that_began_under_a_wrong_clock_gets_usable_times() {
+    for error_ms in errors() {
+        let mut lone = Lone::starting(30 * DAY, error_ms, disk_format::FORMAT_VERSION);
+        let affected = lone.write();
+        lone.write();
+        lone.set_clock(0);
+        let usable = [lone.write(), lone.write()];
+        assert!(
+            lone.is_refused(affected) && usable.iter().all(|time_ms| lone.is_exact(*time_ms)),
+            "{error_ms}"
+        );
+    }
+}
+
+#[test]
+fn a_history_that_format_9_has_dated_in_the_future_recovers() {
+    let mut lone = Lone::starting(DAY, 0, 9);
+    let before = lone.write();
+    lone.write();
+    lone.set_clock(HOUR.cast_signed());
+    lone.write();
+    lone.set_clock(0);
+    let affected = lone.write();
+    lone.write();
+    assert_eq!(lone.listed()[0], lone.listed()[1], "the old rule gives them one time");
+    assert!(lone.is_exact(before) && lone.is_refused(affected));
+
+    lone.format = disk_format::FORMAT_VERSION;
+    lone.crash(SECOND, 0);
+    let after = [lone.write(), lone.write()];
+    lone.pass(2 * HOUR);
+    assert!(lone.is_exact(before) && lone.is_refused(affected) && after.iter().all(|ms| lone.is_exact(*ms)));
+    assert_eq!(lone.listed().len(), lone.writes.len());
+    lone.pass(DAY - HOUR);
+    assert!(lone.listed().is_empty());
+}
+
+#[test]
+fn only_format_9_trims_by_the_wall_clock_alone() {
+    for (format, kept) in [(9, 0), (disk_format::FORMAT_VERSION, 1)] {
+        let mut lone = Lone::starting(30 * DAY, 0, format);
+        lone.set_clock(YEAR.cast_signed());
+        lone.crash(SECOND, 2 * YEAR.cast_signed());
+        assert_eq!(lone.listed().len(), kept);
+    }
+}
+
+#[test]
+fn a_group_clock_alone_trims_nothing_and_a_misdated_change_still_expires() {
+    let mut lone = Lone::new(DAY);
+    lone.clock_ms += YEAR;
+    lone.pass(POLL_MS);
+    assert_eq!(lone.listed().len(), 1);
+    lone.set_clock(YEAR.cast_signed());
+    lone.write();
+    lone.set_clock(0);
+    for _ in 0..25 {
+        lone.pass(HOUR);
+        lone.crash(SECOND, 0);
+    }
+    assert!(lone.listed().is_empty());
+}
+
+#[test]
+fn an_idle_shard_that_crashes_now_and_then_trims_at_most_a_tenth_late() {
+    for (age_ms, uptime_ms) in [(HOUR, HOUR / 10), (90 * DAY, 7 * HOUR)] {
+        let mut lone = Lone::new(age_ms);
+        let step_ms = uptime_ms / 500;
+        while lone.machine.tree.journal().bytes() > 0 {
+            assert!(lone.true_ms - lone.writes[0] <= age_ms + age_ms / 10);
+            lone.pass(step_ms);
+            if lone.true_ms % uptime_ms < step_ms {
+                lone.crash(5 * SECOND, 0);
+            }
+        }
+        assert!(lone.true_ms - lone.writes[0] > age_ms);
+    }
+}
+
+#[test]
+fn the_head_stays_small_and_restarts_cost_no_moment() {
+    for step_back_ms in [0, 10_000] {
+        let (mut lone, mut moments) = (Lone::new(YEAR), Vec::new());
+        for round in 1..300 {
+            match step_back_ms {
+                0 => lone.crash(round * SECOND, 0),
+                _ => lone.set_clock((299 - round).cast_signed() * step_back_ms),
+            }
+            moments.push(lone.write());
+        }
+        let is_fine = |ms: &u64| lone.is_exact(*ms) || step_back_ms > 0 && lone.read(*ms).is_err();
+        assert!(moments.iter().all(is_fine) && lone.is_exact(moments[298]));
+        assert_eq!(lone.listed().len(), lone.writes.len());
+        assert!(lone.machine.records().all(|(_, record)| record.len() < 6 << 10));
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Event {
+    Write,
+    Idle(u64),
+    Crash(u64),
+    /// A wrong clock during some writes, and whether a restart begins and ends that.
+    Incident(i64, usize, [bool; 2]),
+}
+
+fn events() -> impl Strategy<Value = Vec<Event>> {
+    let errors = prop::sample::select(Vec::from_iter(errors()));
+    let event = prop_oneof![
+        3 => Just(Event::Write),
+        1 => (0..2 * HOUR).prop_map(Event::Idle),
+        1 => (0..3 * SECOND).prop_map(Event::Crash),
+        2 => (errors, 0..9_usize, any::<[bool; 2]>()).prop_map(|(ms, writes, ends)| Event::Incident(ms, writes, ends)),
+    ];
+    prop::collection::vec(event, 1..20)
+}
+
+fn times_are_right_or_refused(events: Vec<Event>) -> Result<(), TestCaseError> {
+    let mut lone = Lone::new(30 * DAY);
+    let (mut usable, mut affected) = (Vec::new(), Vec::new());
+    for event in events {
+        match event {
+            Event::Write => usable.push(lone.write()),
+            Event::Idle(ms) => (0..20).for_each(|_| lone.pass(ms / 20)),
+            Event::Crash(down_ms) => lone.crash(down_ms, 0),
+            Event::Incident(error_ms, writes, restarts) => {
+                usable.push(lone.write());
+                for (error_ms, writes, restarts) in [(error_ms, writes, restarts[0]), (0, 0, restarts[1])] {
+                    if restarts {
+                        lone.restart(error_ms)
+                    } else {
+                        lone.set_clock(error_ms)
+                    }
+                    affected.extend((0..writes).map(|_| lone.write()));
+                }
+            }
+        }
+    }
+    prop_assert_eq!(lone.listed().len(), lone.writes.len());
+    // A restart that loses about as much as the smallest error looks like a wrong clock.
+    if lone.true_ms - START_MS - lone.clock_ms > 45 * SECOND {
+        affected.append(&mut usable);
+    }
+    for time_ms in usable {
+        prop_assert!(lone.is_exact(time_ms), "{time_ms}: {:?}", lone.read(time_ms));
+    }
+    for time_ms in affected.into_iter().flat_map(|ms| [ms, ms - 6 * SECOND]) {
+        prop_assert!(lone.is_right_or_refused(time_ms), "{time_ms}: {:?}", lone.read(time_ms));
+    }
+    Ok(())
+}
+
+proptest! {
+    #[test]
+    fn jumping_clocks_erase_nothing_and_give_no_wrong_answer(events in events()) {
+        times_are_right_or_refused(events)?;
+    }
+}
