@@ -8,6 +8,8 @@ use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::config::ByteSize;
+use dtkv_node_engine::DiskSize;
+use std::sync::Arc;
 use tonic::Status;
 
 /// More than any disk has.
@@ -60,6 +62,38 @@ async fn the_reserve_of_a_nearly_full_disk_takes_remembered_answers() {
     let node = restart_with_a_full_disk(node).await;
     let answer = node.kv().await.txn(read("large")).await.expect("reads go on").into_inner();
     assert_eq!(answer.results.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exhausted_disk_refuses_a_transaction_that_only_reads_but_takes_removes_and_renewals() {
+    let node = Running::start().await;
+    let session =
+        |sequence| Some(v1::Session { client_id: vec![1; 16].into(), sequence, ..Default::default() });
+    let mut kv = node.kv().await;
+    kv.put(put("a")).await.expect("there is space");
+    let temporary = v1::PutRequest { ttl_ms: Some(600_000), session: session(1), ..put("temporary") };
+    kv.put(temporary).await.expect("there is space");
+    let config = node.config.clone();
+    let exhausted = Arc::new(|_: &_| Ok(DiskSize { free: 1 << 20, total: 1 << 30 }));
+    let node = Running::again_on_disk(node.stop().await, config, exhausted).await;
+    eventually("a ready node", || async { node.get("/readyz").await.0 == 200 }).await;
+    let mut kv = node.kv().await;
+
+    let status = kv.txn(v1::TxnRequest { session: session(2), ..read("a") }).await.expect_err("it is stored");
+    let refusal = failure(&status);
+    assert_eq!((refusal.reason(), refusal.outcome_unknown), (Reason::Overloaded, false), "{refusal:?}");
+    assert!(refusal.message.contains("what this transaction reads"), "{refusal:?}");
+    kv.txn(v1::TxnRequest { session: None, ..read("a") }).await.expect("no answer is stored");
+
+    let mut take = v1::TxnRequest { session: session(3), ..read("a") };
+    let removal = v1::RemoveRequest { key: "a".into(), ..Default::default() };
+    take.then_ops.push(v1::TxnOp { op: Some(v1::txn_op::Op::Remove(removal)) });
+    kv.txn(take).await.expect("it frees space");
+    let get = v1::GetRequest { group_id: GROUP, key: "a".into(), consistency: 0 };
+    assert!(kv.get(get).await.expect("reads work").into_inner().node.is_none());
+    let renewal = v1::KeepAliveRequest { group_id: GROUP, session: session(4) };
+    assert_eq!(kv.keep_alive(renewal).await.expect("renewals work").into_inner().count, 1);
+    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

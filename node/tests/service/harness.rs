@@ -12,6 +12,7 @@ use dtkv_contract::v1::{self, Frame};
 use dtkv_node::{Node, NodeError};
 use dtkv_node_base::config::{Config, Sources};
 use dtkv_node_base::planted::Plot;
+use dtkv_node_engine::{DiskProbe, Engine, EngineOptions};
 use prost::Message;
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -86,6 +87,17 @@ impl Running {
     /// Starts a node on the directory of a stopped one.
     pub async fn again(directory: PathBuf, config: Config) -> Running {
         let node = Node::build(config.clone()).await.expect("a node");
+        Running::run(node, directory, config)
+    }
+
+    /// Like [`Running::again`], on a disk whose size the test chooses.
+    pub async fn again_on_disk(directory: PathBuf, config: Config, disk_probe: DiskProbe) -> Running {
+        let open = |options, metrics| Engine::open(EngineOptions { disk_probe, ..options }, metrics);
+        let node = Node::build_on(config.clone(), Box::new(open)).await.expect("a node");
+        Running::run(node, directory, config)
+    }
+
+    fn run(node: Node, directory: PathBuf, config: Config) -> Running {
         let stop = CancellationToken::new();
         let node = tokio::spawn(node.run(Box::pin(stop.clone().cancelled_owned())));
         Running { directory, config, stop, node }
