@@ -221,6 +221,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let _requesting = self.network.quorum.requesting_vote();
         let timeout = option.soft_ttl();
         let answer = self.ask_vote(Body::Vote, &rpc, timeout + votes::STORE_TIMEOUT);
         let is_cast = async {

@@ -58,11 +58,17 @@ impl Group {
         }
     }
 
-    /// Like [`Group::transfer_leader`], for the balancer: also refused if the leader is pinned while it waits.
+    /// Like [`Group::transfer_leader`], for the balancer: also refused if the leader is pinned while it waits, or if
+    /// syncs are so slow that writes would stop for longer than `timeout`.
     ///
     /// # Errors
     /// As there.
     pub async fn transfer_unless_pinned(&self, to: NodeId, timeout: Duration) -> Result<(), Failure> {
+        // The successor stores its vote, and then a voter does.
+        if 2 * self.peer_sync_time() > timeout {
+            let (me, id) = (self.node_id(), self.id());
+            return Err(Failure::precondition(format!("{me} keeps leading {id} while its syncs are slow")));
+        }
         let deadline = clock::now() + timeout;
         self.touch();
         self.check_quorum()?;
@@ -120,6 +126,8 @@ impl Group {
             let slice = (left / count)
                 .min(Duration::from_millis(self.0.options.election_timeout_min_ms))
                 .max(left.min(SLICE_MIN));
+            // A second offer would split the vote while the first successor is storing its own.
+            let slice = (slice + self.peer_sync_time()).min(left);
             match self.offer_leadership(target, clock::now() + slice).await {
                 Err(failure) if failure.reason == Reason::Timeout && clock::now() < deadline => {}
                 outcome => return outcome,

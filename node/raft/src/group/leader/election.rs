@@ -7,9 +7,9 @@
 //! The voters take turns, in an order that differs from group to group: so they do not compete, and the groups of a lost
 //! node spread over those that remain.
 //!
-//! An election takes as long as two syncs, so no fixed pause between attempts would do. Instead, a replica that is
-//! storing a vote neither campaigns nor grants a pre-vote. An election that needs its vote cannot be overtaken then, and
-//! a majority that does not need it is not delayed.
+//! An election takes as long as two syncs, so no fixed pause between attempts would do. Instead, a replica neither
+//! campaigns nor grants a pre-vote while an election in which it takes part waits for a disk (`Group::is_electing`). A
+//! majority with fast disks is not delayed by that.
 
 use crate::group::consensus::types::{LogId, Membership, Vote, log_id_to_pb};
 use crate::group::leader::contact::Role;
@@ -37,6 +37,8 @@ const TURN_OF_PARKED: Duration = Duration::from_millis(500);
 const TURN_OF_PREFERRED: Duration = Duration::from_secs(10);
 /// How long the other replicas may take to say whether they would vote, unless their nodes are known to be slow.
 pub const ASK_TIMEOUT: Duration = Duration::from_millis(500);
+/// A peer gets this many times as long as this node's disk takes. Its write may queue behind a sync that is running.
+const PEER_SYNC_FACTOR: u32 = 3;
 
 /// The search of a replica for a leader.
 #[derive(Debug, Default)]
@@ -183,10 +185,34 @@ impl Group {
         self.0.log.unsynced_vote().is_some()
     }
 
+    /// Whether an election in which this replica takes part is waiting for a disk. Waits for other nodes are limited
+    /// by the speed of this node's disk, so that a hanging disk does not hold up fast ones.
+    pub(in crate::group) fn is_electing(&self) -> bool {
+        if self.is_storing_vote() {
+            return true;
+        }
+        match self.0.contact.role() {
+            // Two candidates would grant each other pre-votes while a third voter stores the deciding vote.
+            Role::Searches(None) if self.0.quorum.is_requesting_votes() => {
+                let own = self.0.log.last_vote_sync();
+                own.is_some_and(|own| own.end.elapsed() < (own.end - own.start) * PEER_SYNC_FACTOR)
+            }
+            Role::HandsOver(_) => {
+                self.0.quorum.offered_at().is_some_and(|at| at.elapsed() < self.peer_sync_time())
+            }
+            _ => false,
+        }
+    }
+
+    /// How long a peer with a disk like this node's may take to store a vote.
+    pub(in crate::group) fn peer_sync_time(&self) -> Duration {
+        self.0.log.engine().recent_sync_time() * PEER_SYNC_FACTOR
+    }
+
     /// Begins an election, once no leader relies on this replica any more.
     async fn campaign(&self) {
         // The election would wait for the disk, and then disturb the next leader.
-        if self.disk_state() == DiskState::Hanging || self.is_storing_vote() {
+        if self.disk_state() == DiskState::Hanging || self.is_electing() {
             return;
         }
         self.touch();
@@ -316,7 +342,7 @@ impl Group {
     /// When this replica may try to lead.
     fn next_attempt(&self, attempt: u32) -> Instant {
         let stored_at = self.0.search.last_vote.lock().map(|(_, at)| at);
-        let voted_at = if self.is_storing_vote() { Some(clock::now()) } else { stored_at };
+        let voted_at = if self.is_electing() { Some(clock::now()) } else { stored_at };
         let voted = voted_at.map(|at| at + TURN);
         // A damaged replica is the last resort: it alone may have the newest entries, which it then passes on.
         let later =
@@ -376,7 +402,7 @@ async fn search(group: Weak<Inner>) {
         let Some(inner) = group.upgrade() else { return };
         let group = Group(inner);
         // Another candidate was faster, or the hold was renewed. Replicas that waited for its end would all campaign at once.
-        let has_voted = group.last_vote() != vote || group.is_storing_vote();
+        let has_voted = group.last_vote() != vote || group.is_electing();
         if group.has_leader() || has_voted || group.0.vote_hold.until() > clock::now() {
             continue;
         }

@@ -11,6 +11,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use openraft::RaftMetrics;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 use tokio::sync::Notify;
@@ -27,6 +28,8 @@ pub struct QuorumClock {
     gone_back: Mutex<BTreeMap<NodeId, Instant>>,
     /// The replicas whose answer to a heartbeat is awaited, once for each heartbeat.
     asked: Mutex<Vec<NodeId>>,
+    /// Each unanswered request for a vote holds a clone.
+    vote_requests: Arc<()>,
     /// The last term in which this leader offered its leadership to another node.
     offered_term: AtomicU64,
     /// When it last did.
@@ -67,6 +70,7 @@ impl QuorumClock {
             carried: Mutex::default(),
             gone_back: Mutex::default(),
             asked: Mutex::default(),
+            vote_requests: Arc::default(),
             offered_term: AtomicU64::new(0),
             offered_at: Mutex::default(),
             resigned_term: AtomicU64::new(0),
@@ -143,6 +147,16 @@ impl QuorumClock {
     pub fn asking(&self, node: NodeId) -> Asking<'_> {
         self.asked.lock().push(node);
         Asking(self, node)
+    }
+
+    /// A request for a vote is unanswered, until the result is dropped.
+    pub fn requesting_vote(&self) -> Arc<()> {
+        self.vote_requests.clone()
+    }
+
+    /// Whether any request for a vote is unanswered.
+    pub fn is_requesting_votes(&self) -> bool {
+        Arc::strong_count(&self.vote_requests) > 1
     }
 
     /// Whether the answers to the heartbeats on their way would make a quorum.

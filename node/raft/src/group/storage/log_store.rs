@@ -8,6 +8,7 @@ use crate::group::consensus::types::{
     vote_to_pb,
 };
 use bytes::Bytes;
+use dtkv_node_base::clock;
 use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
 use dtkv_node_base::ids::GroupId;
@@ -26,6 +27,7 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Instant;
 
 mod budget;
 pub mod outline;
@@ -56,6 +58,8 @@ struct Log {
     vote: Option<Vote>,
     /// That vote, while openraft waits for its sync.
     unsynced_vote: Option<Vote>,
+    /// From when to when openraft last waited for a vote.
+    vote_sync: Option<Range<Instant>>,
     committed: Option<LogId>,
     /// The committed index on disk.
     saved_committed: u64,
@@ -70,6 +74,7 @@ impl Log {
             counted: Usage::default(),
             vote: None,
             unsynced_vote: None,
+            vote_sync: None,
             committed: None,
             saved_committed: 0,
         }
@@ -285,6 +290,11 @@ impl LogStore {
     /// The vote that openraft is waiting to have on disk. Until then it handles no message, and reports the earlier vote.
     pub fn unsynced_vote(&self) -> Option<Vote> {
         self.0.log.read().unsynced_vote
+    }
+
+    /// From when to when the last vote waited for the disk.
+    pub fn last_vote_sync(&self) -> Option<Range<Instant>> {
+        self.0.log.read().vote_sync.clone()
     }
 
     /// The wall clock in the last entry with operations; 0 if unknown.
@@ -521,8 +531,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             return Ok(());
         }
         self.0.log.write().unsynced_vote = Some(*vote);
+        let began = clock::now();
         let written = self.0.engine.write(ops).await;
-        self.0.log.write().unsynced_vote = None;
+        let mut log = self.0.log.write();
+        log.unsynced_vote = None;
+        log.vote_sync = Some(began..clock::now());
         written
     }
 
