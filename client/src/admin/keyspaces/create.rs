@@ -108,8 +108,8 @@ impl Admin {
     ///
     /// # Errors
     /// - `InvalidArgument`: name, depth, shards or history break their rules, or too few nodes can take a replica.
-    /// - `Precondition`: the name is taken, a shard of it is missing, the cluster is at a limit, or an operator manages it. For the first keyspace,
-    ///   every node must also answer and run 0.22.0 or later, and for a history 0.25.0. A keyspace that is not ready yet needs
+    /// - `Precondition`: the name is taken, a shard of it is missing, the cluster is at a limit, or an operator manages it. Without a catalog,
+    ///   every node must also answer. All must run 0.22.0 or later, and for a history 0.25.0. A keyspace that is not ready yet needs
     ///   a majority of the nodes, as in [`Admin::group_create`].
     pub async fn keyspace_create(&self, new: &NewKeyspace) -> Result<(Keyspace, bool), Error> {
         let Keyspace { name, partition_depth, shards, max_shards, .. } = &new.entry;
@@ -227,7 +227,8 @@ impl Catalog {
         let replicas = new.replicas.unwrap_or((self.nodes.len() + self.silent.len()).min(3));
         let loads = self.loads();
         if loads.len() < replicas {
-            self.check_all_answer(&format!("each shard needs {replicas} nodes"))?;
+            let why = format!("each shard needs {replicas} nodes unless you ask for fewer with --replicas");
+            self.check_all_answer(&why)?;
         }
         let layout = place_shards(&loads, &Vec::from_iter(entry.group_ids()), replicas)
             .map_err(|error| Error::invalid(error.to_string()))?;

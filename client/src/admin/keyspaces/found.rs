@@ -70,7 +70,10 @@ impl Catalog {
         self = Catalog::survey(&self.admin).await?;
         self.check_single()?;
         let Some(group) = self.group().filter(|_| is_new(&self)) else { return Ok(self) };
-        self.check_all_answer(MAY_HAVE_IT)?;
+        // A second replica shows that an earlier caller has passed this check.
+        if group.replicas.len() == 1 {
+            self.check_all_answer(MAY_HAVE_IT)?;
+        }
         if !group.missing.is_empty() {
             let (members, preferred_leader) = (group.voters.clone(), group.replicas[0].node_id);
             let placement = GroupPlacement { group_id: CATALOG_GROUP, members, preferred_leader };

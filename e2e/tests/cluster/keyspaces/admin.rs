@@ -100,6 +100,21 @@ async fn one_of_concurrent_creates_wins_and_shards_are_even_on_six_nodes() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_cluster_creates_its_first_keyspace_while_a_node_is_down() -> Result<()> {
+    let options = ClusterOptions::new(3, 0).in_plaintext();
+    let mut cluster =
+        Cluster::start("keyspace-first", "the test kills a node of a new cluster", options).await?;
+    let shell = Shell::new(&cluster)?;
+    shell.run("dtkv cluster init --groups 0").await?;
+    cluster.node_mut(3).kill()?;
+    shell.fails("dtkv keyspace create config", 1, "ask for fewer with --replicas").await?;
+    shell.run("dtkv keyspace create config --replicas 2; dtkv -K config put key value").await?;
+    cluster.restart(3).await?;
+    shell.run("dtkv keyspace create config --replicas 3").await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn interrupted_steps_are_finished_and_a_name_is_free_only_without_replicas() -> Result<()> {
     let mut cluster =
         Cluster::start("keyspace-steps", "the test kills a node", ClusterOptions::new(4, 1)).await?;

@@ -8,7 +8,7 @@ use crate::output::nodes;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
-use dtkv_client::admin::{ClusterInit, InitProgress, NodeAdmin, NodeInfo};
+use dtkv_client::admin::{Catalog, ClusterInit, InitProgress, NodeAdmin, NodeInfo};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{IdentityResponse, NodeAddress};
 use futures::TryFutureExt;
@@ -57,6 +57,13 @@ async fn init(
             eprintln!("{}", progress_line(&step));
         })
         .await?;
+    // The catalog can only be created while all nodes answer. Keyspaces then need no more than a majority.
+    if groups == 0 && report.created {
+        let catalog = Catalog::open_or_create(&patient(context)).await;
+        catalog.map_err(|error| {
+            error.after("the cluster is created, and its first keyspace will add the catalog")
+        })?;
+    }
     context.print(&InitTable(&report))?;
     Ok(Exit::Done)
 }
