@@ -6,7 +6,10 @@ mod disk;
 mod listeners;
 mod memory;
 pub(crate) mod open_files;
+mod reload;
 mod security;
+#[cfg(test)]
+mod supervision;
 
 use dtkv_contract::v1;
 use dtkv_node_api::access::AccessControl;
@@ -18,6 +21,7 @@ use dtkv_node_api::{Service, ServiceOptions};
 use dtkv_node_base::config::{Config, Durability};
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::supervisor::{Supervisor, TaskFailure, catch_panic};
 use dtkv_node_base::telemetry;
 use dtkv_node_engine::{Engine, EngineError, EngineMetrics, EngineOptions};
 use dtkv_node_machine::watch::{NodeHistory, WatchMetrics, WatchOptions};
@@ -33,6 +37,7 @@ use futures::future::BoxFuture;
 use listeners::{Listeners, Reserved};
 use memory::MemoryPlan;
 use open_files::OpenFiles;
+pub(crate) use reload::Reloads;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +50,8 @@ const TICK_INTERVAL: Duration = Duration::from_millis(50);
 const STEADY_AFTER: Duration = Duration::from_secs(600);
 /// How long clients have to read their last responses when the node stops.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
+/// How long a shutdown may take beyond the handover after a task has died. The shutdown may be waiting for that task.
+const FAILED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Why a node did not start, or stopped by itself.
 #[derive(Debug, thiserror::Error)]
@@ -82,6 +89,14 @@ pub enum NodeError {
     /// A replica stopped by itself.
     #[error("{0}; restart the node to load the replica from disk again")]
     Replica(String),
+    /// A background task died, and the node has shut down.
+    #[error("{0}; this is a bug: restart the node, and report it with the log")]
+    Task(TaskFailure),
+    /// A background task died, and the node could not shut down. Its engine is still open, so the process must abort.
+    #[error(
+        "{0}, and the node cannot shut down; this is a bug: restart the node, and report it with the log"
+    )]
+    Stuck(TaskFailure),
     /// A listener failed while the node ran.
     #[error("the {port} port stopped: {cause}")]
     Port {
@@ -105,6 +120,9 @@ pub struct Node {
     registry: prometheus::Registry,
     http: MonitoringPort,
     listeners: Listeners,
+    /// How many nodes share the memory of the process.
+    nodes: usize,
+    reloads: Reloads,
 }
 
 impl Node {
@@ -121,6 +139,11 @@ impl Node {
     /// As [`Node::build`], for one of several `nodes` in this process.
     pub(crate) async fn open(nodes: usize, config: Config) -> Result<Node, NodeError> {
         Node::open_with(nodes, config, Box::new(Engine::open)).await
+    }
+
+    /// Makes the node read its files again at each of these requests, besides periodically.
+    pub(crate) fn reloading_at(self, reloads: Reloads) -> Node {
+        Node { reloads, ..self }
     }
 
     /// For the simulation: as [`Node::build`], with another engine.
@@ -148,11 +171,16 @@ impl Node {
         (config.peers.connections_max, config.limits.connections_max) = (files.peers, files.clients);
         notices.iter().for_each(|notice| tracing::warn!("{notice}"));
         let registry = telemetry::registry();
-        let plan = MemoryPlan::take(&mut config, nodes);
-        let memory = Arc::new(MemoryWatch::new(plan.limit, nodes, &registry)?);
+        let supervisor = Supervisor::register(&registry);
+        let limits = memory::limits(&config, nodes);
+        let plan = MemoryPlan::take(&mut config, limits.soft);
+        let memory = Arc::new(MemoryWatch::new(limits, nodes, &registry)?);
 
-        let options =
-            plan.fit_engine(EngineOptions { open_tables_max: files.tables, ..EngineOptions::of(&config) });
+        let options = plan.fit_engine(EngineOptions {
+            open_tables_max: files.tables,
+            supervisor: supervisor.clone(),
+            ..EngineOptions::of(&config)
+        });
         let engine_metrics = EngineMetrics::register(&registry);
         // Recovery blocks on file reads.
         let opened = dtkv_host::thread::spawn_blocking(move || open_engine(options, engine_metrics)).await;
@@ -160,13 +188,14 @@ impl Node {
         let plan = disk::fit(&mut config, plan, engine.disk_space().total_bytes);
         // The identity is durable before a port is bound, so other nodes never see one that is lost in a
         // crash.
-        let identity = identity::load(&engine, NodeId(config.node.id.unwrap_or_default())).await?;
+        let identity = identity::load(&engine, NodeId(config.node.id.unwrap_or_default()));
+        let identity = unless_task_dies(&supervisor, &engine, identity).await??;
         let book = AddressBook::new(records::addresses(&engine).map_err(StoreError::Io)?);
         learn_addresses(&config, &book);
         notices.extend(
             security::settle_loopback(&mut config, &identity).inspect(|notice| tracing::warn!("{notice}")),
         );
-        let access = security::open(&config, &identity, &registry);
+        let access = security::open(&config, &identity, &registry, &supervisor);
         let transport = Transport::new(
             Identity {
                 cluster_id: identity.cluster_id.clone(),
@@ -175,22 +204,26 @@ impl Node {
                 peer_address: config.peer_address(),
                 client_address: config.client_address(),
             },
-            plan.fit(TransportOptions::of(&config, access.entrance.clone())),
+            plan.fit(TransportOptions {
+                supervisor: supervisor.clone(),
+                ..TransportOptions::of(&config, access.entrance.clone())
+            }),
             book,
             TransportMetrics::register(&registry),
         );
         transport.set_own_format(engine.format());
         let listeners =
-            Listeners::<Reserved>::bind(&config, files.http, access.entrance.clone(), &registry).await?;
+            Listeners::<Reserved>::bind(&config, &transport, files.http, access.entrance.clone(), &registry)
+                .await?;
         let watch_metrics = WatchMetrics::register(&registry);
         let store = Store::open(
-            store_options(&config, plan, memory, watch_metrics.clone()),
+            store_options(&config, plan, memory, watch_metrics.clone(), supervisor.clone()),
             identity,
             engine.clone(),
             transport.clone(),
             ReplicaMetrics::register(&registry)?,
-        )
-        .await?;
+        );
+        let store = unless_task_dies(&supervisor, &engine, store).await??;
 
         let metrics = ServiceMetrics::register(&registry);
         let options = service_options(&config, watch_metrics);
@@ -199,23 +232,39 @@ impl Node {
         let groups = group_gauges::GroupGauges::register(&registry, config.metrics.per_group);
         let http = MonitoringPort::new(service.clone(), registry.clone(), groups, notices);
         let listeners = listeners.listen()?;
-        Ok(Node { config, engine, transport, store, access, service, registry, http, listeners })
+        let reloads = Reloads::default();
+        Ok(Node {
+            config,
+            engine,
+            transport,
+            store,
+            access,
+            service,
+            registry,
+            http,
+            listeners,
+            nodes,
+            reloads,
+        })
     }
 
     /// Serves until `shutdown` completes. Then hands over leadership, answers requests in flight and closes
     /// the engine.
     ///
     /// # Errors
-    /// When a listener fails or a replica stops by itself. The node has shut down by then.
+    /// When a listener fails, a background task dies or a replica stops by itself. The node has shut down by then,
+    /// except after [`NodeError::Stuck`].
     pub fn run(self, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'static, Result<(), NodeError>> {
         Box::pin(self.serve(shutdown))
     }
 
     async fn serve(self, shutdown: BoxFuture<'static, ()>) -> Result<(), NodeError> {
-        let Node { config, engine, transport, store, access, service, http, listeners, .. } = self;
+        let Node {
+            config, engine, transport, store, access, service, http, listeners, nodes, reloads, ..
+        } = self;
+        let supervisor = store.supervisor().clone();
         let mut ports = JoinSet::new();
-        let peers = transport.clone();
-        ports.spawn(async move { stopped("peer", peers.serve(listeners.peer).await) });
+        ports.spawn(async move { stopped("peer", listeners.peer.serve().await) });
         let (inner, outer) = (service.clone(), service.for_clients_outside());
         ports.spawn(async move { stopped("client", inner.serve(listeners.client).await) });
         if let Some(external) = listeners.external {
@@ -227,34 +276,82 @@ impl Node {
         let node = config.node.id;
         tracing::info!(node, %peer, %client, external, %http, "serving; status page at http://{http}/");
 
-        let failed = tokio::select! {
-            () = shutdown => Ok(()),
-            never = security::keep_reading(&config, access.clone(), store.clone()) => match never {},
-            never = service.follow_keyspaces() => match never {},
-            never = service.keep_history() => match never {},
-            Some(ended) = ports.join_next() => ended.unwrap_or_else(|e| stopped("unknown", Err(e))),
-            broken = store.broken_replica(STEADY_AFTER) => Err(NodeError::Replica(broken)),
+        let mut loops = service.spawn_loops();
+        security::spawn_loops(&config, &access, &store, &reloads, &mut loops);
+        memory::spawn_loop(&config, nodes, &store, &reloads, &mut loops);
+        let failure = tokio::select! {
+            () = shutdown => None,
+            died = supervisor.failure() => Some(NodeError::Task(died)),
+            Some(ended) = ports.join_next() => Some(ended.unwrap_or_else(|e| stopped("unknown", Err(e)))),
+            broken = catch_panic(store.broken_replica(STEADY_AFTER)) => Some(match broken {
+                Ok(broken) => NodeError::Replica(broken),
+                Err(panic) => NodeError::Task(TaskFailure { task: "replica-watch", panic: Some(panic) }),
+            }),
         };
-        tracing::info!("stopping: handing over leadership");
-        service.begin_stop();
-        store.shutdown(Duration::from_millis(config.node.handover_timeout_ms)).await;
-        service.stop();
-        let last_answers = async { while ports.len() > 1 && ports.join_next().await.is_some() {} };
-        if tokio::time::timeout(LAST_ANSWERS, last_answers).await.is_err() {
-            tracing::warn!("some clients did not close their connections in time; closing them");
+        drop(loops);
+        if let Some(failure) = &failure {
+            tracing::error!("{failure}");
         }
-        transport.shutdown().await;
-        ports.shutdown().await;
-        let _ = dtkv_host::thread::spawn_blocking(move || access.entrance.audit.flush()).await;
-        // The shutdown waits for the engine's threads and must not block the runtime.
-        let _ = dtkv_host::thread::spawn_blocking(move || engine.shutdown()).await;
-        tracing::info!("stopped");
-        failed
+
+        let handover_timeout = Duration::from_millis(config.node.handover_timeout_ms);
+        let closing = engine.clone();
+        let shut_down = async move {
+            tracing::info!("stopping: handing over leadership");
+            service.begin_stop();
+            store.shutdown(handover_timeout).await;
+            service.stop();
+            let last_answers = async { while ports.len() > 1 && ports.join_next().await.is_some() {} };
+            if tokio::time::timeout(LAST_ANSWERS, last_answers).await.is_err() {
+                tracing::warn!("some clients did not close their connections in time; closing them");
+            }
+            transport.shutdown().await;
+            ports.shutdown().await;
+            let _ = dtkv_host::thread::spawn_blocking(move || access.entrance.audit.flush()).await;
+            // The shutdown waits for the engine's threads and must not block the runtime.
+            let _ = dtkv_host::thread::spawn_blocking(move || closing.shutdown()).await;
+            tracing::info!("stopped");
+        };
+        match failure {
+            Some(NodeError::Task(died)) => {
+                // The state that made the task panic may make the shutdown panic too.
+                match tokio::time::timeout(handover_timeout + FAILED_SHUTDOWN_TIMEOUT, catch_panic(shut_down))
+                    .await
+                {
+                    Ok(Ok(())) => Err(NodeError::Task(died)),
+                    _ => Err(stuck(died, &engine)),
+                }
+            }
+            other => {
+                shut_down.await;
+                other.map_or(Ok(()), Err)
+            }
+        }
     }
 }
 
-fn stopped<E: std::fmt::Display>(port: &'static str, result: Result<(), E>) -> Result<(), NodeError> {
-    result.map_err(|cause| NodeError::Port { port, cause: cause.to_string() })
+/// Runs a step of the start, which could wait forever for a task that has died.
+async fn unless_task_dies<T>(
+    supervisor: &Supervisor,
+    engine: &Engine,
+    step: impl Future<Output = T>,
+) -> Result<T, NodeError> {
+    tokio::select! {
+        biased;
+        result = step => Ok(result),
+        died = supervisor.failure() => Err(stuck(died, engine)),
+    }
+}
+
+fn stuck(died: TaskFailure, engine: &Engine) -> NodeError {
+    // Dropping the last handle would wait for the threads of the engine.
+    std::mem::forget(engine.clone());
+    NodeError::Stuck(died)
+}
+
+/// The error for a port that stops before the node does.
+fn stopped<E: std::fmt::Display>(port: &'static str, result: Result<(), E>) -> NodeError {
+    let cause = result.map_or_else(|cause| cause.to_string(), |()| "it ended unexpectedly".to_owned());
+    NodeError::Port { port, cause }
 }
 
 /// Warnings for the person who runs the node.
@@ -302,12 +399,14 @@ fn store_options(
     plan: MemoryPlan,
     memory: Arc<MemoryWatch>,
     watch_metrics: WatchMetrics,
+    supervisor: Supervisor,
 ) -> StoreOptions {
     let raft = &config.raft;
     let park_after = Duration::from_millis(raft.park_after_ms);
     StoreOptions {
         group: GroupOptions {
             memory: memory.clone(),
+            supervisor,
             election_timeout_min_ms: raft.election_timeout_min_ms,
             election_timeout_max_ms: raft.election_timeout_max_ms,
             heartbeat_interval_ms: raft.heartbeat_interval_ms,

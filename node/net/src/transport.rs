@@ -9,6 +9,7 @@ mod clock_offset;
 mod cluster_time;
 mod dial;
 mod disks;
+mod early_port;
 mod fence;
 mod forward;
 mod hello;
@@ -31,6 +32,7 @@ pub use call::Session;
 pub use cluster_time::ClusterTime;
 pub use disks::{Disks, begin_run};
 pub use dtkv_contract::records::unpack as unpack_records;
+pub use early_port::EarlyPort;
 pub use forward::{ForwardHandler, Forwarder, PROBE};
 pub use hello::Identity;
 pub use metrics::TransportMetrics;
@@ -127,6 +129,8 @@ pub(crate) struct Shared {
     inbound: RwLock<Option<Arc<dyn Inbound>>>,
     forward_handler: RwLock<Option<ForwardHandler>>,
     peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
+    /// Cancelled when the peer port begins to accept more than probes.
+    serving: CancellationToken,
     stop: CancellationToken,
     tasks: Mutex<JoinSet<()>>,
     snapshot_rate: RateLimit,
@@ -200,6 +204,7 @@ impl Transport {
             inbound: RwLock::new(None),
             forward_handler: RwLock::new(None),
             peers: RwLock::default(),
+            serving: CancellationToken::new(),
             stop: CancellationToken::new(),
             tasks: Mutex::new(JoinSet::new()),
             tunnel_port: Mutex::default(),
@@ -371,6 +376,11 @@ impl Transport {
     /// # Errors
     /// When the listener fails.
     pub async fn serve(&self, listener: impl Into<Listener>) -> Result<(), tonic::transport::Error> {
+        self.0.serving.cancel();
+        self.run_server(listener.into()).await
+    }
+
+    async fn run_server(&self, listener: Listener) -> Result<(), tonic::transport::Error> {
         let options = &self.0.options;
         let (entrance, metrics) = (options.entrance.clone(), self.0.metrics.accept.clone());
         let incoming = Port::new(listener, PortKind::Peer, entrance, options.accept, metrics).incoming();

@@ -5,6 +5,7 @@ use dtkv_host::network::Listener;
 use dtkv_node_base::config::Config;
 use dtkv_node_net::accept::{AcceptLimits, AcceptMetrics, Entrance, Port};
 use dtkv_node_net::tls::PortKind;
+use dtkv_node_net::transport::{EarlyPort, Transport};
 use prometheus::{IntCounter, IntGauge, Registry};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ const BACKLOG: u32 = 1024;
 
 /// The ports of a node. Those for clients are reserved first, and listen when the replicas have been started.
 pub(super) struct Listeners<Client = Listener> {
-    pub peer: Listener,
+    pub peer: EarlyPort,
     pub client: Client,
     pub external: Option<Client>,
     pub http: Port,
@@ -25,6 +26,7 @@ pub(super) struct Listeners<Client = Listener> {
 impl Listeners<Reserved> {
     pub async fn bind(
         config: &Config,
+        transport: &Transport,
         http_max: u32,
         entrance: Arc<Entrance>,
         registry: &Registry,
@@ -37,7 +39,7 @@ impl Listeners<Reserved> {
             handshake_timeout: Duration::from_millis(config.limits.handshake_timeout_ms),
         };
         Ok(Listeners {
-            peer: bind("listen.peer", listen.peer).await?,
+            peer: transport.answer_probes(bind("listen.peer", listen.peer).await?),
             client: Reserved::bind("listen.client", listen.client)?,
             external: listen
                 .external

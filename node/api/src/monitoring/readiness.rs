@@ -58,6 +58,9 @@ impl Service {
         if self.0.transport.is_removed() {
             return Some("it was permanently removed from the cluster".to_owned());
         }
+        if let Err(fence) = self.0.transport.check_fence() {
+            return Some(fence.message);
+        }
         if store.is_disk_stalled() {
             return Some("the disk is stalled".to_owned());
         }

@@ -19,6 +19,7 @@ use dtkv_contract::cluster_id;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
+use dtkv_node_base::supervisor::{catch_panic, catch_panic_in};
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, stream};
 use http_body_util::StreamBody;
@@ -64,7 +65,10 @@ impl Gate {
         };
         // Health and reflection have the errors that their standards prescribe.
         let is_ours = request.uri().path().starts_with("/dtkv.");
-        let admitted = invalid.map_or_else(|| self.let_in(name, row, request.headers_mut()), Err);
+        let supervisor = self.service.0.store.supervisor();
+        let admitted =
+            catch_panic_in(|| invalid.map_or_else(|| self.let_in(name, row, request.headers_mut()), Err));
+        let admitted = admitted.unwrap_or_else(|_| Err(supervisor.fail_request()));
         // With details, Rust clients before 0.8.0 would take this for a node without groups.
         if let (Err(failure), "ListNodes" | "ListGroups", DetailsFormat::FailureAlone) =
             (&admitted, name, caller.details)
@@ -73,11 +77,15 @@ impl Gate {
             return (false, ready(bare).boxed().left_future());
         }
         let call = admitted.map_err(|failure| service.status(caller, failure));
-        let call = call.and_then(|pass| self.begin(name, row, caller, pass, request));
+        let call = catch_panic_in(|| call.and_then(|pass| self.begin(name, row, caller, pass, request)));
+        let call = call.unwrap_or_else(|_| Err(service.status(caller, supervisor.fail_request())));
         let (call, account) =
             (call.unwrap_or_else(|status| ready(Err(status)).boxed()), self.account.clone());
-        let response = until(caller.cutoff, call).map(move |answer| {
-            let response = answer.map(|answer| answer.unwrap_or_else(Status::into_http)).ok_or_else(late);
+        let response = until(caller.cutoff, catch_panic(call)).map(move |answer| {
+            let answer = answer.ok_or_else(late);
+            let answer =
+                answer.and_then(|answer| answer.map_err(|_| service.0.store.supervisor().fail_request()));
+            let response = answer.map(|answer| answer.unwrap_or_else(Status::into_http));
             let response = response
                 .and_then(|response| if is_ours { service.check_response(response) } else { Ok(response) });
             let response = response.unwrap_or_else(|failure| service.status(caller, failure).into_http());
@@ -98,6 +106,10 @@ impl Gate {
         let pass =
             self.service.0.access.pass(call, self.account.origin.clone(), headers.remove(AUTHORIZATION))?;
         pass.require(0, need)?;
+        // A clone would lead its clients to the nodes of the original cluster. Its identity says that it is fenced.
+        if call != "Identity" {
+            self.service.0.transport.check_fence()?;
+        }
         Ok(Some(pass.introduced(headers)))
     }
 

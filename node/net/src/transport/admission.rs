@@ -205,7 +205,7 @@ impl Shared {
                 candidate.unopposed_since = clock::now();
                 answer.process.address
             }
-            None if !self.may_replace(node, probed, &process, is_duplicate, candidate.unopposed_since) => {
+            None if !self.may_replace(node, is_duplicate, candidate.unopposed_since) => {
                 is_duplicate.then(|| probed.address.clone()).ok_or_else(|| undecided(node))?
             }
             _ => {
@@ -222,14 +222,7 @@ impl Shared {
     }
 
     /// Whether the accepted process, which has not answered a probe, has been away for long enough.
-    fn may_replace(
-        &self,
-        node: NodeId,
-        accepted: &Process,
-        new: &Process,
-        is_duplicate: bool,
-        unopposed_since: Instant,
-    ) -> bool {
+    fn may_replace(&self, node: NodeId, is_duplicate: bool, unopposed_since: Instant) -> bool {
         let last_contact = self.peer(node).and_then(|peer| peer.last_contact());
         let absence = unopposed_since.elapsed().min(last_contact.unwrap_or(Duration::MAX));
         if is_duplicate {
@@ -240,9 +233,7 @@ impl Shared {
             return absence >= self.options.takeover_delay
                 && others.all(|entry| entry.tombstone || is_present(entry.node));
         }
-        // A process that is loading its replicas answers no probe yet, but has opened its own streams.
-        let is_restart = accepted.address == new.address && self.doorbell(node).is_none();
-        is_restart || absence >= self.options.move_delay
+        absence >= self.options.move_delay
     }
 }
 

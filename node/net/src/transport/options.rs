@@ -20,8 +20,8 @@ pub struct TransportOptions {
     pub call_timeout: Duration,
     /// Longest pause between two attempts to connect.
     pub reconnect_delay_max: Duration,
-    /// How long a peer must be absent before a new process at another address replaces it. Nodes that are started
-    /// together with their clones get this head start.
+    /// How long a peer must be absent before a process that does not answer at its address replaces it. Nodes that
+    /// are started together with their clones get this head start.
     pub move_delay: Duration,
     /// How long a peer must be absent before its duplicate replaces it. A reboot takes less.
     pub takeover_delay: Duration,

@@ -174,6 +174,7 @@ impl PeerService {
     /// Introduces this process, even if it is fenced, and takes nothing from the hello.
     fn answer_probe(&self, caller: &Caller, theirs: &pb::Hello) -> Result<Replies, Status> {
         let (shared, identity, lane) = (&self.0, self.0.identity(), pb::Lane::Append);
+        shared.check_run_known()?;
         let checked = shared.check_certificate(caller, theirs);
         let checked = checked.and_then(|()| hello::check(&identity, &shared.book, theirs));
         checked.map_err(|refusal| shared.refuse(theirs, refusal))?;
@@ -204,6 +205,7 @@ impl PeerService {
 impl Shared {
     /// Checks the hello of a peer that opens a stream.
     pub(super) async fn admit(self: &Arc<Self>, caller: &Caller, theirs: &pb::Hello) -> Result<(), Status> {
+        self.until_serving().await?;
         self.check_certificate(caller, theirs).map_err(|refusal| self.refuse(theirs, refusal))?;
         self.meet(theirs, false).await.map_err(|refusal| self.refuse(theirs, refusal))
     }

@@ -12,13 +12,15 @@ use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::peer_v1::{self as pb, Lane};
 use dtkv_node_engine::{Engine, EngineError, EngineMetrics, EngineOptions};
-use dtkv_node_net::transport::{AddressBook, Identity, Transport, TransportMetrics, TransportOptions};
+use dtkv_node_net::transport::{
+    AddressBook, EarlyPort, Identity, Transport, TransportMetrics, TransportOptions,
+};
 use prometheus::Registry;
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpSocket;
+use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 type StartError = Box<dyn Error + Send + Sync>;
@@ -58,10 +60,8 @@ pub struct Server {
 }
 
 impl Server {
-    fn start(transport: Transport, port: TcpSocket) -> Server {
-        let listener = port.listen(1024).expect("the port is reserved");
-        let serving = transport.clone();
-        Server { transport, task: tokio::spawn(async move { drop(serving.serve(listener).await) }) }
+    fn start(transport: Transport, port: EarlyPort) -> Server {
+        Server { transport, task: tokio::spawn(async move { drop(port.serve().await) }) }
     }
 
     /// Starts only the transport of a node: peers can connect, but no replica answers.
@@ -123,8 +123,7 @@ struct Parts {
     engine: Engine,
     identity: identity::NodeIdentity,
     transport: Transport,
-    /// As in the program, it refuses connections until the node serves. Otherwise the probes of peers would hang.
-    port: TcpSocket,
+    port: EarlyPort,
 }
 
 impl Parts {
@@ -133,9 +132,8 @@ impl Parts {
         directory: &Path,
         options: &NodeOptions,
     ) -> Result<Parts, StartError> {
-        let port = TcpSocket::new_v4()?;
-        port.set_reuseaddr(true)?;
-        port.bind(address.peer_address.parse()?)?;
+        // The server of a node that has just stopped may hold the port for a moment longer.
+        let listener = eventually("the port is free", || TcpListener::bind(&address.peer_address)).await;
         let engine = open_engine(directory, options).await?;
         let identity = identity::load(&engine, NodeId(address.node_id)).await?;
         let transport = Transport::new(
@@ -155,6 +153,7 @@ impl Parts {
             AddressBook::new(records::addresses(&engine)?),
             TransportMetrics::register(&Registry::new()),
         );
+        let port = transport.answer_probes(listener);
         Ok(Parts { engine, identity, transport, port })
     }
 }

@@ -127,19 +127,26 @@ async fn a_clone_that_advertises_the_address_of_the_original_is_refused() {
 }
 
 #[tokio::test]
-async fn an_original_whose_port_is_still_closed_keeps_its_place() {
-    let a = Directory::default().start_with(1, &anywhere(), |_, options| options.move_delay = PATIENCE).await;
-    let closed = anywhere();
-    let advertise =
-        |identity: &mut Identity, _: &mut TransportOptions| identity.peer_address = closed.clone();
-    let b = Directory::default().start_with(2, &anywhere(), advertise).await;
-    // Nor does it serve tunnels.
-    b.serving.abort();
-    b.knows(&a);
-    b.reach(a.id()).await;
-    let clone = Directory::of(&b).start_with(2, &anywhere(), advertise).await;
+async fn a_starting_original_beats_an_earlier_clone_that_advertises_its_address() {
+    let [a, b] = cluster(|options| options.move_delay = 2 * PATIENCE).await;
+    let (directory, identity) = (Directory::of(&b), b.transport.identity());
+    let address = b.stop().await;
+    let clone = directory.start_with(2, &anywhere(), |ours, _| *ours = identity.clone()).await;
     assert!(clone.ask(a.id()).await.unwrap_err().message.contains(admission::UNDECIDED_TEXT));
-    assert_eq!(a.transport.disks().remembered(b.id()), b.transport.disks().stamp());
+
+    let metrics = TransportMetrics::register(&prometheus::Registry::new());
+    let original =
+        Transport::new(identity, TransportOptions::default(), AddressBook::new(directory.book), metrics);
+    let mut history = directory.history;
+    begin_run(&mut history, directory.written);
+    original.disks().open(history, directory.stamps, Arc::new(directory.written.into()));
+    let port = original.answer_probes(bind(&address).await);
+    eventually("an answer", || original.probe(a.id(), PATIENCE)).await;
+    refuses_again(&a).await;
+    assert!(!a.transport.is_connected(NodeId(2)), "streams wait until the node serves");
+    tokio::spawn(port.serve());
+    eventually("a stream", || a.transport.probe(NodeId(2), PATIENCE)).await;
+    assert_eq!(original.disks().era(), 0);
 }
 
 #[tokio::test]
