@@ -223,8 +223,9 @@ impl Group {
             let skipped = terms_behind.max(1);
             let target = self.term() + skipped;
             let _ = self.skip_terms(skipped).await;
-            // Another candidate has begun while that vote was stored.
-            if self.0.search.highest_term.load(Ordering::Relaxed) > target {
+            // While that vote was stored, another candidate may have begun, or be about to win the skipped term.
+            let is_granted = self.ask_for_votes().await;
+            if !is_granted || self.0.search.highest_term.load(Ordering::Relaxed) > target {
                 return;
             }
         }
