@@ -155,7 +155,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             severity: Severity::Error,
             ..of_node(
                 format!("cannot flush or compact its data{cause}"),
-                "free disk space if it is short; otherwise check the disk, and restart the node",
+                "free disk space if it is short. Otherwise take a backup and check the disk before you restart the node, \
+                 which may not be able to read its data again",
             )
         },
         DnsProblem => of_node(
@@ -168,8 +169,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         ),
         DuplicateNode => of_node(
             format!("runs twice{cause}"),
-            "stop the process that runs on a copy of the data directory. A copy of a cluster must not be able to \
-             reach the original",
+            "stop the refused process. If that is the original, the copy has become the node, and may have the newest \
+             writes. A copy of a cluster must not be able to reach the original",
         ),
         ConnectionsNearLimit => of_node(
             format!("has {detail} client connections open"),

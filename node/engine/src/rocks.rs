@@ -197,7 +197,7 @@ impl Rocks {
         (from, to): &KeyRange,
         last_level: BottommostLevelCompaction,
     ) -> bool {
-        if self.damage(family).is_some() {
+        if self.cannot_compact(family) {
             return false;
         }
         let mut options = CompactOptions::default();

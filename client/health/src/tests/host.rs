@@ -84,7 +84,7 @@ fn the_refused_process_gets_the_advice_for_a_clone() {
     cluster.health(3).fenced = true;
     cluster.cut(3, 1);
     let health = cluster.check(true, &[(CannotConnect, "n3 cannot open connections to n1.")]);
-    assert!(health.findings[0].advice.contains("a copy of the data directory"));
+    assert!(health.findings[0].advice.contains("A copy of a cluster"));
 }
 
 #[test]

@@ -27,6 +27,9 @@ pub(super) struct Failures {
     flush: OnceLock<String>,
     /// Of the first compaction of the state that has met a damaged block.
     damage: OnceLock<String>,
+    /// Of the first compaction of the state that has failed otherwise, but not for lack of space: on a bad sector, for
+    /// example. RocksDB would retry it for ever, and block all writes once the new tables have piled up.
+    io_error: OnceLock<String>,
     /// Of the latest compaction of the state that has failed.
     compaction: Mutex<Option<(Instant, String)>>,
     /// The errors that RocksDB keeps for the log and for the state, until it recovers or is opened again.
@@ -56,6 +59,8 @@ impl Failures {
             }
             if cause.starts_with("Corruption") {
                 self.damage.get_or_init(|| cause.to_owned());
+            } else if !cause.contains("No space left") && !cause.contains("quota exceeded") {
+                self.io_error.get_or_init(|| cause.to_owned());
             }
             *self.compaction.lock() = Some((now, cause.to_owned()));
         }
@@ -83,8 +88,9 @@ impl Failures {
     /// See [`crate::Engine::background_error`].
     pub(super) fn current(&self, now: Instant) -> Option<String> {
         let failed = || Some(format!("a compaction has failed: {}", self.recent_compaction(now)?));
+        let stopped = || Some(format!("compactions stay off until a restart: {}", self.io_error.get()?));
         let [log, state] = self.lasting.lock().clone();
-        log.or(state).or_else(failed)
+        log.or(state).or_else(stopped).or_else(failed)
     }
 }
 
@@ -139,10 +145,16 @@ impl Rocks {
         is_any_paused
     }
 
-    /// The compactions of a damaged database stay paused.
+    /// Whether compactions would only fail again, on a damaged block or an I/O error.
+    pub(crate) fn cannot_compact(&self, family: Family) -> bool {
+        self.damage.of(family).get().is_some()
+            || family == Family::State && self.failures.io_error.get().is_some()
+    }
+
+    /// Compactions that cannot succeed stay paused.
     pub(super) fn pause_compactions(&self, family: Family, is_wanted: bool) {
         let mut paused = self.paused.lock();
-        let is_paused = is_wanted || self.damage.of(family).get().is_some();
+        let is_paused = is_wanted || self.cannot_compact(family);
         if std::mem::replace(&mut paused[family as usize], is_paused) != is_paused {
             let option = ("disable_auto_compactions", if is_paused { "true" } else { "false" });
             // The option takes effect even if RocksDB cannot write its OPTIONS file.

@@ -98,6 +98,10 @@ impl Disk {
 
     /// Makes writes to the next tables of the state find the disk full.
     fn fail_new_tables(&self) {
+        self.redirect_new_tables("/dev/full");
+    }
+
+    fn redirect_new_tables(&self, target: &str) {
         let folder = self.directory.path().join("state");
         let number = |(path, _): (PathBuf, u64)| {
             path.file_name()?
@@ -108,7 +112,7 @@ impl Disk {
         };
         let next = files(&folder, "").into_iter().filter_map(number).max().unwrap() + 1;
         for number in next..next + 30 {
-            std::os::unix::fs::symlink("/dev/full", folder.join(format!("{number:06}.sst"))).unwrap();
+            std::os::unix::fs::symlink(target, folder.join(format!("{number:06}.sst"))).unwrap();
         }
     }
 }
@@ -200,6 +204,29 @@ fn a_compaction_without_space_is_reported_and_stops_neither_writes_nor_later_com
     links.for_each(|(path, _)| drop(std::fs::remove_file(path)));
     disk.put(BIG, 1..2);
     assert!(rocks.compact(Family::State, &everything()));
+    assert!(disk.failures.lock().is_empty());
+}
+
+#[test]
+fn an_io_error_in_a_compaction_stops_compactions_so_that_they_block_no_writes() {
+    let disk = Disk::new();
+    disk.fill(BIG, 2);
+    disk.put(BIG, 0..1);
+    let rocks = disk.engine.rocks();
+    rocks.flush_tables();
+    disk.redirect_new_tables("missing/table");
+    assert!(!rocks.compact(Family::State, &everything()));
+    let links =
+        files(&disk.directory.path().join("state"), ".sst").into_iter().filter(|(path, _)| path.is_symlink());
+    links.for_each(|(path, _)| drop(std::fs::remove_file(path)));
+    eventually_blocking("a pause", || rocks.paused.lock()[Family::State as usize]);
+    let error = rocks.failures.current(dtkv_node_base::clock::now() + Duration::from_secs(61)).unwrap();
+    assert!(error.contains("compactions stay off"), "{error}");
+    // RocksDB stops writes at 36 new tables, unless its compactions are off.
+    for _ in 0..40 {
+        disk.put(BIG, 0..1);
+        rocks.flush_tables();
+    }
     assert!(disk.failures.lock().is_empty());
 }
 

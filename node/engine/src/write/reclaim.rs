@@ -193,7 +193,7 @@ impl Reclaimer {
     /// compactions would only take space.
     fn may_compact(&self, family: Family, needed: u64) -> bool {
         !self.is_stopping()
-            && self.rocks.damage(family).is_none()
+            && !self.rocks.cannot_compact(family)
             && self.rocks.pinned_bytes(family) < WORTHWHILE_BYTES
             && self.fits(needed)
     }
