@@ -3,8 +3,7 @@
 
 mod certificates;
 
-use crate::cli::{block_on, reload_signals, shutdown_signal};
-use crate::wiring::Reloads;
+use crate::cli::{block_on, shutdown_signal};
 use crate::{Node, NodeError};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
@@ -114,12 +113,11 @@ pub fn run(args: DevArgs) -> Result<()> {
     let credentials = args.tls.then(|| certificates::make(&args.data, shape.nodes)).transpose()?;
     block_on(0, async {
         let mut shutdown = std::pin::pin!(shutdown_signal()?);
-        let reloads = reload_signals()?;
         say!("Starting {}; data in {}", describe(&keyspaces, &shape), args.data.display());
         if cfg!(debug_assertions) {
             say!("This build is not optimized; for speed, use e2e/up --optimized or cargo build --release");
         }
-        let mut cluster = Cluster::start(&configs, &reloads).await?;
+        let mut cluster = Cluster::start(&configs).await?;
         let formed = tokio::select! {
             formed = form(&configs, shape.groups, &keyspaces, credentials.as_deref()) => formed,
             ended = cluster.ended() => ended,
@@ -219,12 +217,11 @@ struct Cluster {
 }
 
 impl Cluster {
-    async fn start(configs: &[Config], reloads: &Reloads) -> Result<Cluster> {
+    async fn start(configs: &[Config]) -> Result<Cluster> {
         let mut cluster = Cluster { stop: CancellationToken::new(), nodes: JoinSet::new() };
         for config in configs {
             match Node::open(configs.len(), config.clone()).await {
                 Ok(node) => {
-                    let node = node.reloading_at(reloads.clone());
                     drop(cluster.nodes.spawn(node.run(Box::pin(cluster.stop.clone().cancelled_owned()))))
                 }
                 Err(error) => {

@@ -50,7 +50,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(50);
 const STEADY_AFTER: Duration = Duration::from_secs(600);
 /// How long clients have to read their last responses when the node stops.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
-/// How long a shutdown may take beyond the handover after a task has died. The shutdown may be waiting for that task.
+/// How long a shutdown may take beyond the handover when the node stops by itself. It may be waiting for what has failed.
 const FAILED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Why a node did not start, or stopped by itself.
@@ -92,11 +92,9 @@ pub enum NodeError {
     /// A background task died, and the node has shut down.
     #[error("{0}; this is a bug: restart the node, and report it with the log")]
     Task(TaskFailure),
-    /// A background task died, and the node could not shut down. Its engine is still open, so the process must abort.
-    #[error(
-        "{0}, and the node cannot shut down; this is a bug: restart the node, and report it with the log"
-    )]
-    Stuck(TaskFailure),
+    /// The node has failed, and could not shut down. Its engine is still open, so the process must abort.
+    #[error("the node cannot shut down, and aborts: {0}")]
+    Stuck(Box<NodeError>),
     /// A listener failed while the node ran.
     #[error("the {port} port stopped: {cause}")]
     Port {
@@ -311,20 +309,14 @@ impl Node {
             let _ = dtkv_host::thread::spawn_blocking(move || closing.shutdown()).await;
             tracing::info!("stopped");
         };
-        match failure {
-            Some(NodeError::Task(died)) => {
-                // The state that made the task panic may make the shutdown panic too.
-                match tokio::time::timeout(handover_timeout + FAILED_SHUTDOWN_TIMEOUT, catch_panic(shut_down))
-                    .await
-                {
-                    Ok(Ok(())) => Err(NodeError::Task(died)),
-                    _ => Err(stuck(died, &engine)),
-                }
-            }
-            other => {
-                shut_down.await;
-                other.map_or(Ok(()), Err)
-            }
+        let Some(failure) = failure else {
+            shut_down.await;
+            return Ok(());
+        };
+        // Nobody kills a node that stops by itself, and the cause may make the shutdown hang or panic.
+        match tokio::time::timeout(handover_timeout + FAILED_SHUTDOWN_TIMEOUT, catch_panic(shut_down)).await {
+            Ok(Ok(())) => Err(failure),
+            _ => Err(stuck(failure, &engine)),
         }
     }
 }
@@ -338,14 +330,14 @@ async fn unless_task_dies<T>(
     tokio::select! {
         biased;
         result = step => Ok(result),
-        died = supervisor.failure() => Err(stuck(died, engine)),
+        died = supervisor.failure() => Err(stuck(NodeError::Task(died), engine)),
     }
 }
 
-fn stuck(died: TaskFailure, engine: &Engine) -> NodeError {
+fn stuck(cause: NodeError, engine: &Engine) -> NodeError {
     // Dropping the last handle would wait for the threads of the engine.
     std::mem::forget(engine.clone());
-    NodeError::Stuck(died)
+    NodeError::Stuck(Box::new(cause))
 }
 
 /// The error for a port that stops before the node does.

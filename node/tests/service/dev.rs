@@ -116,7 +116,7 @@ async fn a_node_that_tunes_its_allocator_keeps_its_name_and_the_variables_of_the
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_outlives_a_hanging_log_reader_its_end_and_sighup() {
+async fn a_node_outlives_a_hanging_log_reader_and_its_end() {
     let data = tempfile::tempdir().expect("a directory");
     let (reader, mut log) = UnixStream::pair().expect("a socket");
     log.set_nonblocking(true).expect("set");
@@ -128,9 +128,31 @@ async fn a_node_outlives_a_hanging_log_reader_its_end_and_sighup() {
     let dev = Dev::start_with(command, data.path(), first_port(), &["--log", "info"]).await;
     dev.client.keyspace("config").put("reader", "hangs").await.expect("written");
     drop(reader);
-    dev.signal(Signal::HUP);
     dev.client.keyspace("config").put("reader", "is gone").await.expect("written");
     dev.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sighup_reloads_a_node_and_does_not_end_it() {
+    let (data, port) = (tempfile::tempdir().expect("a directory"), first_port());
+    let mut command = Command::new(PROGRAM);
+    command.args(["run", "--id", "1", "--data"]).arg(data.path());
+    for (option, port) in ["--peer", "--client", "--http"].into_iter().zip(port..) {
+        command.args([option, &format!("127.0.0.1:{port}")]);
+    }
+    let mut node = command.stderr(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
+    let pid = Pid::from_raw(node.id().expect("it runs").cast_signed()).expect("a process id");
+    // The node handles signals before it opens its ports.
+    let is_listening = || async { tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_ok() };
+    dtkv_checker::wait::eventually("the peer port", is_listening).await;
+
+    kill_process(pid, Signal::HUP).expect("signalled");
+    let mut lines = BufReader::new(node.stderr.take().expect("a pipe")).lines();
+    let reload =
+        async { while !lines.next_line().await.expect("read").expect("the node runs").contains("SIGHUP") {} };
+    timeout(PATIENCE, reload).await.expect("a reload");
+    kill_process(pid, Signal::TERM).expect("signalled");
+    assert!(timeout(PATIENCE, node.wait()).await.expect("it stops").expect("a status").success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
