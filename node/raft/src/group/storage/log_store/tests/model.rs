@@ -156,7 +156,7 @@ impl Run {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: seeds::at_least(24), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: seeds::at_least(256), failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     fn the_log_is_the_list(calls in calls(), memory in prop::sample::select(vec![0usize, 4000, 1 << 20])) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
