@@ -179,7 +179,9 @@ impl Run<'_> {
             rate: args.rate.0 as u64,
             key: self.key.clone(),
         };
-        let created = create::create(&self.connect().await?.admin(), &root, &options, self.progress).await;
+        // A node that pauses for a few seconds must not fail the backup.
+        let admin = self.connect().await?.admin().with_change_timeout(self.settings.patience);
+        let created = create::create(&admin, &root, &options, self.progress).await;
         let backup = created.map_err(|error| CommandError::from(error).at("the backup has failed"))?;
         if let Some(id) = &backup.manifest.key_id {
             eprintln!(
