@@ -13,9 +13,9 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use std::io::{self, BufWriter};
 
 pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandError> {
-    let ExportArgs { key, format, separator, prefix, lists, at } = args;
+    let ExportArgs { key, format, separator, prefix, lists, mut at } = args;
     let group = context.group();
-    super::history::check_ages(&group, &key.0, at).await?;
+    super::history::correct_ages(&group, &key.0, &mut at).await?;
     name_moment(at);
     let top = match at {
         Some(at) => group.get_at(&key.0, at.into()).await?,

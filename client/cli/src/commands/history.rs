@@ -7,7 +7,7 @@ mod forget;
 pub mod removal;
 pub mod rollback;
 
-pub use ages::check_ages;
+pub use ages::correct_ages;
 
 use crate::args::{HistoryArgs, HistoryCommand, When};
 use crate::context::Context;

@@ -41,7 +41,10 @@ pub async fn put(context: &Context, args: PutArgs) -> Result<Exit, CommandError>
     Ok(Exit::Done)
 }
 
-pub async fn get(context: &Context, args: GetArgs) -> Result<Exit, CommandError> {
+pub async fn get(context: &Context, mut args: GetArgs) -> Result<Exit, CommandError> {
+    if let Some(key) = args.keys.first() {
+        super::history::correct_ages(&context.group(), &key.0, &mut args.at).await?;
+    }
     name_moment(args.at.filter(|_| context.is_for_people()));
     let reads = match args.at {
         Some(at) => read_past(context, &args, at).await?,
@@ -88,9 +91,6 @@ async fn read_all(context: &Context, args: &GetArgs) -> Result<Vec<Read>, Comman
 
 async fn read_past(context: &Context, args: &GetArgs, at: When) -> Result<Vec<Read>, CommandError> {
     let (group, mut reads) = (context.group(), Vec::new());
-    if let Some(key) = args.keys.first() {
-        super::history::check_ages(&group, &key.0, [at]).await?;
-    }
     for key in &args.keys {
         reads.push(Read::past(&key.0, at, group.get_at(&key.0, at.into()).await?));
     }
@@ -104,9 +104,9 @@ fn hint_at_slashes(key: &str) {
     }
 }
 
-pub async fn ls(context: &Context, args: LsArgs) -> Result<Exit, CommandError> {
+pub async fn ls(context: &Context, mut args: LsArgs) -> Result<Exit, CommandError> {
     let group = context.group();
-    super::history::check_ages(&group, &args.dir.0, args.at).await?;
+    super::history::correct_ages(&group, &args.dir.0, &mut args.at).await?;
     name_moment(args.at.filter(|_| context.is_for_people()));
     let mut listing =
         Listing { at: args.at, long: args.long, keys_only: args.keys_only, ..Listing::default() };

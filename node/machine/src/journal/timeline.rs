@@ -52,7 +52,8 @@ pub(super) struct Span {
     /// No entry came before the first time, or after the second.
     pub floor_ms: i64,
     pub ceiling_ms: i64,
-    /// The times that the clock has skipped just before the first entry, if that may have been no restart.
+    /// The times that the clock has skipped just before the first entry, if that may have been no restart. While nodes
+    /// dispute that jump, also all later times.
     pub skipped: Range<i64>,
     /// The estimated error, which is taken off the times that are shown, and the highest of those.
     error_ms: i64,
@@ -120,7 +121,13 @@ impl Timeline {
         let (unmeasured, measured) = periods.split_at(unmeasured.count());
         let verdicts = verdicts(measured);
         let mut spans = Vec::from_iter(unmeasured.iter().map(unmeasured_span));
-        spans.extend((0..measured.len()).map(|at| measured_span(measured, &verdicts, at, is_disputed)));
+        spans.extend((0..measured.len()).map(|at| measured_span(measured, &verdicts, at)));
+        // The last jump may be the error that the nodes dispute, and nothing has corrected it.
+        let last_jump = (1..measured.len()).rfind(|at| jump_at(measured, *at).abs() > TOLERANCE_MS);
+        if let Some(at) = last_jump.filter(|_| is_disputed) {
+            let before_ms = signed(first_of(&measured[at]).time_ms) - jump_at(measured, at).max(0);
+            spans[unmeasured.len() + at].skipped = before_ms..UNBOUNDED_MS;
+        }
         bound_by_later(periods, &mut spans);
         Timeline { spans }
     }
@@ -243,17 +250,14 @@ fn unmeasured_span(period: &Period) -> Span {
 
 /// The true skew of a period that is not trusted lies between those of the trusted periods around it. The bounds include
 /// the recorded times too, in case the verdict is mistaken.
-fn measured_span(periods: &[Period], verdicts: &[Verdict], at: usize, is_disputed: bool) -> Span {
+fn measured_span(periods: &[Period], verdicts: &[Verdict], at: usize) -> Span {
     let (own, is_trusted) = (&periods[at], |other: &usize| verdicts[*other] == Verdict::Trusted);
     let mut span = Span::exact(first_of(own).index..u64::MAX, own.kind());
     let before = (0..at).rfind(is_trusted);
     let after = (at..periods.len()).find(is_trusted).unwrap_or(at);
     if after == at {
         let follows_trusted = before.is_some_and(|before| before + 1 == at);
-        if follows_trusted
-            && (own.kind() == Kind::Stepped || is_disputed)
-            && jump_at(periods, at) > TOLERANCE_MS
-        {
+        if follows_trusted && own.kind() == Kind::Stepped && jump_at(periods, at) > TOLERANCE_MS {
             let first_ms = signed(first_of(own).time_ms);
             span.skipped = first_ms - jump_at(periods, at)..first_ms;
         }

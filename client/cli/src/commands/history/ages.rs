@@ -4,34 +4,48 @@
 use crate::args::When;
 use dtkv_cli::error::CommandError;
 use dtkv_client::Group;
-use dtkv_client::history::{CLOCK_TOLERANCE_MS, HistoryOptions};
+use dtkv_client::history::HistoryOptions;
 use dtkv_client::v1::failure::Reason;
 use jiff::Timestamp;
 
-/// Compares the clocks if one of the moments is an age. The caller must have the right to read the key.
-pub async fn check_ages(
+/// With a larger difference, the wrong clock may as well be the store's, which then has misdated its changes.
+const CORRECTION_MS_MAX: u64 = 60_000;
+
+/// Makes the ages among these moments count by the store's clock. The caller must have the right to read the key.
+pub async fn correct_ages(
     group: &Group,
     key: &str,
-    moments: impl IntoIterator<Item = When>,
+    moments: impl IntoIterator<Item = &mut When>,
 ) -> Result<(), CommandError> {
-    if !moments.into_iter().any(|moment| matches!(moment, When::Ago(_))) {
+    let ages =
+        moments.into_iter().filter_map(|moment| if let When::Ago(ms) = moment { Some(ms) } else { None });
+    let ages: Vec<&mut u64> = ages.collect();
+    if ages.is_empty() {
         return Ok(());
     }
     let own_ms = || u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
     let asked_ms = own_ms();
-    match group.history(key, HistoryOptions::default().keys_only(true).limit(1)).await {
-        Ok(page) => compare(page.now_ms, asked_ms, own_ms()),
+    let correction_ms = match group.history(key, HistoryOptions::default().keys_only(true).limit(1)).await {
+        Ok(page) => correction(page.now_ms, asked_ms, own_ms())?,
         // The read itself explains that.
-        Err(error) if error.reason() == Reason::NoHistory => Ok(()),
-        Err(error) => Err(error.into()),
+        Err(error) if error.reason() == Reason::NoHistory => 0,
+        Err(error) => return Err(error.into()),
+    };
+    for ms in ages {
+        *ms = ms.saturating_add_signed(correction_ms);
     }
+    Ok(())
 }
 
-/// The store has read its clock between the two readings of this machine. Earlier releases answer 0.
-fn compare(store_ms: u64, asked_ms: u64, answered_ms: u64) -> Result<(), CommandError> {
-    let plausible = asked_ms.saturating_sub(CLOCK_TOLERANCE_MS)..=answered_ms + CLOCK_TOLERANCE_MS;
-    if store_ms == 0 || plausible.contains(&store_ms) {
-        return Ok(());
+/// How far the store's clock is ahead at least, in ms. The store has read it between the two readings of this machine.
+/// Earlier releases answer 0.
+fn correction(store_ms: u64, asked_ms: u64, answered_ms: u64) -> Result<i64, CommandError> {
+    if store_ms == 0 {
+        return Ok(0);
+    }
+    let nearest_ms = store_ms.max(asked_ms).min(answered_ms);
+    if store_ms.abs_diff(nearest_ms) <= CORRECTION_MS_MAX {
+        return Ok(store_ms.cast_signed() - nearest_ms.cast_signed());
     }
     let (own, store) = (When::Time(answered_ms), When::Time(store_ms));
     let message =
@@ -45,8 +59,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_certain_difference_refuses_an_age() {
-        let is_accepted = |store_ms| compare(store_ms, 10_000, 15_000).is_ok();
-        assert_eq!([0, 7_999, 8_000, 17_000, 17_001].map(is_accepted), [true, false, true, true, false]);
+    fn a_certain_difference_is_corrected_and_a_large_one_refused() {
+        let corrected = |store_ms| correction(store_ms, 100_000, 105_000).ok();
+        assert_eq!([0, 102_000, 97_000, 165_000].map(corrected), [0, 0, -3_000, 60_000].map(Some));
+        assert_eq!([39_999, 165_001].map(corrected), [None, None]);
     }
 }

@@ -44,11 +44,11 @@ struct ChangeView<'a> {
     edit: EditView<'a>,
 }
 
-pub async fn run(context: &Context, args: HistoryArgs) -> Result<Exit, CommandError> {
+pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, CommandError> {
     let (group, key) = (context.group(), args.key.as_ref().map_or("", |key| &key.0));
     // The root itself never changes.
     let is_recursive = args.recursive || key.is_empty();
-    super::check_ages(&group, key, args.since).await?;
+    super::correct_ages(&group, key, &mut args.since).await?;
     let found = read(&group, key, is_recursive, &args).await?;
     if matches!(args.since, Some(When::Index(_))) && found.index == 0 {
         let key = key_text(key.as_bytes());

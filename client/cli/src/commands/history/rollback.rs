@@ -24,14 +24,14 @@ struct Rollback<'a> {
 }
 
 pub async fn run(context: &Context, args: RollbackArgs) -> Result<Exit, CommandError> {
-    let RollbackArgs { key, to, step: args } = args;
+    let RollbackArgs { key, mut to, step: args } = args;
     let (key, shown) = (key.0.as_str(), key_text(key.0.as_bytes()));
-    let title = format!("rollback of {shown} to {to}");
     let mut group = context.guarded(&args.guarded).with_consistency(Consistency::Linearizable);
+    super::correct_ages(&group, key, [&mut to]).await?;
+    let title = format!("rollback of {shown} to {to}");
     if context.settings.reason.is_empty() {
         group = group.with_reason(&format!("rollback to {to}"));
     }
-    super::check_ages(&group, key, [to]).await?;
     let make_plan =
         async || group.plan_rollback(key, to.into()).await.map_err(|e| CommandError::from(e).at(&title));
     let plan = make_plan().await?;

@@ -10,13 +10,16 @@ use dtkv_node_machine::journal::Unreadable;
 use dtkv_node_raft::group::Group;
 use jiff::Timestamp;
 
+/// A time that is so little ahead is taken for the present, as a client with a fast clock sees it.
+const CLIENT_AHEAD_MS_MAX: u64 = 60_000;
+
 /// Checks that a moment is not in the future of a replica that has applied this index.
 pub(super) fn check_reached(moment: Moment, applied: u64, now_ms: u64) -> Result<(), Failure> {
     let message = match moment.at {
         Some(At::Index(index)) if index > applied => {
             format!("index {index} is in the future; the latest is {applied}")
         }
-        Some(At::TimeMs(time_ms)) if time_ms > now_ms.saturating_add(CLOCK_TOLERANCE_MS) => {
+        Some(At::TimeMs(time_ms)) if time_ms > now_ms.saturating_add(CLIENT_AHEAD_MS_MAX) => {
             let (time, now) = (utc(time_ms), utc(now_ms));
             format!("{time} is in the future; it is {now} for this node. If a clock is wrong, use an index")
         }
@@ -109,6 +112,6 @@ mod tests {
     #[test]
     fn only_a_time_within_the_tolerance_is_taken_for_the_present() {
         let is_reached = |time_ms| check_reached(Moment { at: Some(At::TimeMs(time_ms)) }, 1, 10_000).is_ok();
-        assert_eq!([12_000, 12_001].map(is_reached), [true, false]);
+        assert_eq!([70_000, 70_001].map(is_reached), [true, false]);
     }
 }

@@ -210,6 +210,22 @@ fn downtime_can_be_read_unless_another_node_disputes_the_clock() {
 }
 
 #[test]
+fn while_nodes_dispute_the_time_all_moments_since_the_last_jump_are_refused() {
+    for error_ms in [10_000, -10_000] {
+        let mut lone = Lone::new(30 * DAY);
+        let before = lone.write();
+        lone.pass(HOUR);
+        lone.set_clock(error_ms);
+        lone.pass(HOUR);
+        let affected = lone.write();
+        lone.write();
+        let disputed = Present { time_ms: lone.clocks().time_ms, is_disputed: true };
+        assert!(matches!(lone.read_with(affected, disputed), Err(Unreadable::Misdated(_))), "{error_ms}");
+        assert_eq!(lone.read_with(before + HOUR / 2, disputed), Ok(lone.truth(before)), "{error_ms}");
+    }
+}
+
+#[test]
 fn a_clock_that_is_behind_by_an_earlier_downtime_gives_no_wrong_answer() {
     let mut lone = Lone::new(30 * DAY);
     lone.crash(60 * SECOND, 0);
