@@ -203,12 +203,11 @@ impl Rocks {
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(last_level);
-        let failed_at = self.failures.compaction_failed_at();
+        let failed_before = self.failed_jobs(family);
         // The call returns no status.
         self.database(family).compact_range_cf_opt(self.family(family), Some(from), Some(to), &options);
-        self.check_background().is_ok()
-            && self.failures.compaction_failed_at() == failed_at
-            && !self.failures.is_lasting(family)
+        let has_failed = self.failed_jobs(family) > failed_before;
+        self.check_background().is_ok() && !has_failed && !self.failures.is_lasting(family)
     }
 
     /// Drops the tables of the state that have only keys of this range, except for new ones and those in a compaction. This

@@ -11,7 +11,8 @@ use super::Rocks;
 use super::damage::is_damage;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::Family;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
+use rocksdb::properties::BACKGROUND_ERRORS;
 use rocksdb::{ErrorKind, InfoLogger, LogLevel, WaitForCompactOptions};
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -19,6 +20,11 @@ use std::time::{Duration, Instant};
 
 /// How long a failed compaction is reported. Retries follow sooner, so a lasting cause is reported without a gap.
 const REPORTED_FOR: Duration = Duration::from_secs(60);
+
+/// Follows the cause in each line about a failed flush or compaction.
+const COUNT_LABEL: &str = "Accumulated background error counts";
+/// The longest wait for the line that RocksDB logs about a failure that it has counted.
+const LOG_LINE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The failures of background jobs.
 #[derive(Default)]
@@ -32,6 +38,9 @@ pub(super) struct Failures {
     io_error: OnceLock<String>,
     /// Of the latest compaction of the state that has failed.
     compaction: Mutex<Option<(Instant, String)>>,
+    /// How many failed flushes and compactions of the state the info log has shown.
+    logged: Mutex<u64>,
+    has_logged: Condvar,
     /// The errors that RocksDB keeps for the log and for the state, until it recovers or is opened again.
     lasting: Mutex<[Option<String>; 2]>,
 }
@@ -64,16 +73,15 @@ impl Failures {
             }
             *self.compaction.lock() = Some((now, cause.to_owned()));
         }
+        if line.contains(COUNT_LABEL) {
+            *self.logged.lock() += 1;
+            self.has_logged.notify_all();
+        }
     }
 
     fn recent_compaction(&self, now: Instant) -> Option<String> {
         let (at, cause) = self.compaction.lock().clone()?;
         (now.saturating_duration_since(at) < REPORTED_FOR).then_some(cause)
-    }
-
-    /// When the latest compaction of the state has failed.
-    pub(super) fn compaction_failed_at(&self) -> Option<Instant> {
-        self.compaction.lock().as_ref().map(|(at, _)| *at)
     }
 
     /// Whether the database of this family had a lasting error at the last check.
@@ -96,7 +104,7 @@ impl Failures {
 
 fn cause_in<'a>(line: &'a str, prefix: &str) -> Option<&'a str> {
     let (_, rest) = line.split_once(prefix)?;
-    rest.split("Accumulated background error counts").next().map(|cause| cause.trim_end_matches([',', ' ']))
+    rest.split(COUNT_LABEL).next().map(|cause| cause.trim_end_matches([',', ' ']))
 }
 
 impl Rocks {
@@ -117,6 +125,17 @@ impl Rocks {
         // RocksDB does not retry the flush, so its callers would wait for ever.
         self.state.cancel_all_background_work(false);
         Err(io::Error::other(cause))
+    }
+
+    /// How many flushes and compactions have failed in the database of this family. RocksDB wakes the caller of a
+    /// compaction before it logs the cause, so this waits until the causes are known.
+    pub(super) fn failed_jobs(&self, family: Family) -> u64 {
+        let count = self.database(family).property_int_value(BACKGROUND_ERRORS).ok().flatten().unwrap_or(0);
+        if family == Family::State {
+            let mut logged = self.failures.logged.lock();
+            self.failures.has_logged.wait_while_for(&mut logged, |logged| *logged < count, LOG_LINE_TIMEOUT);
+        }
+        count
     }
 
     /// Only this call of RocksDB returns the error without a write.
