@@ -99,9 +99,11 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         yield await self.answer(request, context)
 
     async def watch_keyspace(self, request: Any, context: Any) -> AsyncIterator[Any]:
+        # A stream that is not cancelled yet must not take responses from the queue of the next one.
+        responses = self.further_responses
         yield await self.answer(request, context)
         while True:
-            yield (await self.further_responses.get()).SerializeToString()
+            yield (await responses.get()).SerializeToString()
 
     async def test_a_retry_keeps_its_number_owner_and_cluster(self) -> None:
         self.answers = [UNKNOWN, pb.WriteResponse(index=7)]
