@@ -81,6 +81,7 @@ impl Group {
             *proposed_at = Some(now);
         }
         let _use = self.keep_awake();
+        self.check_quorum()?;
         // A new leader takes no entry before a quorum has confirmed it.
         self.0.reads.permit(Consistency::Linearizable, now + ASK_TIMEOUT).await?;
         let proposed = self.raft().write(Commands { format, compares: true, ..Commands::default() }).await;
