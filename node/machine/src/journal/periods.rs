@@ -39,6 +39,11 @@ pub(super) fn first_of(period: &Period) -> Point {
     period.first.unwrap_or_default()
 }
 
+/// The group clock at which a period began.
+pub(super) fn clock_of(period: &Period) -> i64 {
+    signed(first_of(period).time_ms) - period.skew_max_ms
+}
+
 pub(super) fn new_period(kind: Kind, first: Point, skew_ms: i64) -> Period {
     Period { kind: kind.into(), first: Some(first), skew_min_ms: skew_ms, skew_max_ms: skew_ms }
 }
@@ -82,15 +87,26 @@ pub(super) fn observe(head: &mut JournalHead, index: u64, now: Clocks, term: u64
 }
 
 /// Drops a period from before the horizon, which was only kept as evidence about later ones. Otherwise it merges the
-/// periods around the shortest restart, whose times stay exact, or gives up the times of the oldest two. No change is lost.
+/// periods around the shortest restart, whose times stay exact, or gives up the times of the shortest two. No change is lost.
 fn limit_count(periods: &mut Vec<Period>, horizon: Point) {
     if periods.len() <= PERIODS_MAX {
         return;
     }
     if position_of(periods, horizon.index) > 0 {
         periods.remove(0);
-        return;
+    } else if let Some(later) = shortest_restart(periods) {
+        let removed = periods.remove(later);
+        periods[later - 1].skew_max_ms = removed.skew_max_ms;
+    } else if let Some(later) = shortest_pair(periods) {
+        let removed = periods.remove(later);
+        let merged = &mut periods[later - 1];
+        merged.skew_min_ms = merged.skew_min_ms.min(removed.skew_min_ms);
+        merged.set_kind(Kind::Unsorted);
     }
+}
+
+/// The position of the period after the restart that has lost the least time. It is not the last one.
+fn shortest_restart(periods: &[Period]) -> Option<usize> {
     let is_restart = |later: &usize| {
         let [before, after] = [&periods[later - 1], &periods[*later]];
         matches!(before.kind(), Kind::Resumed | Kind::Stepped)
@@ -98,15 +114,16 @@ fn limit_count(periods: &mut Vec<Period>, horizon: Point) {
             && before.skew_max_ms <= after.skew_min_ms
     };
     let merged_range = |later: &usize| periods[*later].skew_max_ms - periods[later - 1].skew_min_ms;
-    let restart = (1..periods.len() - 1).filter(is_restart).min_by_key(merged_range);
-    let later = restart.unwrap_or(1);
-    let removed = periods.remove(later);
-    let merged = &mut periods[later - 1];
-    merged.skew_min_ms = merged.skew_min_ms.min(removed.skew_min_ms);
-    merged.skew_max_ms = merged.skew_max_ms.max(removed.skew_max_ms);
-    if restart.is_none() {
-        merged.set_kind(Kind::Unsorted);
-    }
+    (1..periods.len() - 1).filter(is_restart).min_by_key(merged_range)
+}
+
+/// The position of the later one of the two neighbours that have the least usable time. It is not the last one.
+fn shortest_pair(periods: &[Period]) -> Option<usize> {
+    let usable_ms = |at: usize| match periods[at].kind() {
+        Kind::Unsorted => 0,
+        _ => clock_of(&periods[at + 1]) - clock_of(&periods[at]),
+    };
+    (1..periods.len() - 1).min_by_key(|later| usable_ms(later - 1) + usable_ms(*later))
 }
 
 /// Whether both the wall clock and the group clock say that a change is older than the age of the journal.

@@ -7,10 +7,11 @@
 //!   skew then rises to the earlier level again, either one may have been wrong.
 //!
 //! A rise alone looks like a restart. Only within a term is it a step of the clock, and the times that it skips are unusable.
+//! Soon after a restart, a step may correct a clock that was behind by less than the downtime.
 //!
 //! Nothing of this is stored, so each verdict is revised when the clock is corrected.
 
-use super::periods::{first_of, new_period, signed};
+use super::periods::{clock_of, first_of, new_period, signed};
 use dtkv_contract::history::CLOCK_TOLERANCE_MS;
 use dtkv_node_base::peer_v1::period::Kind;
 use dtkv_node_base::peer_v1::{JournalHead, Period, Point};
@@ -21,6 +22,9 @@ pub(super) const TOLERANCE_MS: i64 = CLOCK_TOLERANCE_MS.cast_signed();
 const DRIFT_DIVISOR: i64 = 1_000;
 /// The restarts around an excursion may have lost this fraction of the jump that ends it.
 const LOSS_DIVISOR: i64 = 4;
+/// A clock that is wrong from a restart on is expected to be corrected within this time. A later step forward is more
+/// likely a suspended machine, which leaves the earlier times exact.
+const CORRECTED_WITHIN_MS: i64 = 3_600_000;
 /// Stands for a time or an error without a bound.
 const UNBOUNDED_MS: i64 = 1 << 60;
 
@@ -115,18 +119,19 @@ impl Timeline {
     }
 
     fn new(periods: &[Period], is_disputed: bool) -> Timeline {
-        // Only the first period can be one without usable skews.
-        let unmeasured =
-            periods.iter().take_while(|it| matches!(it.kind(), Kind::Unmeasured | Kind::Unsorted));
-        let (unmeasured, measured) = periods.split_at(unmeasured.count());
+        let measured = &measured_of(periods);
         let verdicts = verdicts(measured);
-        let mut spans = Vec::from_iter(unmeasured.iter().map(unmeasured_span));
-        spans.extend((0..measured.len()).map(|at| measured_span(measured, &verdicts, at)));
+        let mut spans = Vec::from_iter((0..measured.len()).map(|at| measured_span(measured, &verdicts, at)));
         // The last jump may be the error that the nodes dispute, and nothing has corrected it.
         let last_jump = (1..measured.len()).rfind(|at| jump_at(measured, *at).abs() > TOLERANCE_MS);
         if let Some(at) = last_jump.filter(|_| is_disputed) {
             let before_ms = signed(first_of(&measured[at]).time_ms) - jump_at(measured, at).max(0);
-            spans[unmeasured.len() + at].skipped = before_ms..UNBOUNDED_MS;
+            spans[at].skipped = before_ms..UNBOUNDED_MS;
+        }
+        for (position, period) in periods.iter().enumerate().filter(|(_, period)| !is_measured(period)) {
+            let earlier = measured.partition_point(|other| first_of(other).index < first_of(period).index);
+            let trusted = (0..earlier).rfind(|at| verdicts[*at] == Verdict::Trusted);
+            spans.insert(position, unmeasured_span(period, trusted.map(|at| &measured[at])));
         }
         bound_by_later(periods, &mut spans);
         Timeline { spans }
@@ -150,9 +155,20 @@ fn periods_of(head: &JournalHead) -> Vec<Period> {
     }
 }
 
-/// The group clock at which a period began.
-fn clock_of(period: &Period) -> i64 {
-    signed(first_of(period).time_ms) - period.skew_max_ms
+fn is_measured(period: &Period) -> bool {
+    matches!(period.kind(), Kind::Resumed | Kind::Stepped)
+}
+
+/// The periods that have usable skews.
+fn measured_of(periods: &[Period]) -> Vec<Period> {
+    let mut marked = periods.to_vec();
+    // Merged periods may have hidden a restart.
+    for later in (1..periods.len()).filter(|at| is_measured(&periods[*at]) && !is_measured(&periods[at - 1]))
+    {
+        marked[later].set_kind(Kind::Resumed);
+    }
+    marked.retain(is_measured);
+    marked
 }
 
 /// By how much the skew has risen at the start of a period; negative for a fall.
@@ -237,13 +253,17 @@ fn find_other_falls(periods: &[Period], verdicts: &mut [Verdict]) {
     }
 }
 
-fn unmeasured_span(period: &Period) -> Span {
+fn unmeasured_span(period: &Period, trusted_before: Option<&Period>) -> Span {
     let span = Span::exact(first_of(period).index..u64::MAX, period.kind());
     match period.kind() {
         // All its changes are shown at the start of the next period.
-        Kind::Unsorted => {
-            Span { ahead_ms: UNBOUNDED_MS, behind_ms: UNBOUNDED_MS, error_ms: -UNBOUNDED_MS, ..span }
-        }
+        Kind::Unsorted => Span {
+            ahead_ms: UNBOUNDED_MS,
+            behind_ms: UNBOUNDED_MS,
+            floor_ms: trusted_before.map_or(-UNBOUNDED_MS, |before| clock_of(period) + before.skew_min_ms),
+            error_ms: -UNBOUNDED_MS,
+            ..span
+        },
         _ => span,
     }
 }
@@ -256,11 +276,11 @@ fn measured_span(periods: &[Period], verdicts: &[Verdict], at: usize) -> Span {
     let before = (0..at).rfind(is_trusted);
     let after = (at..periods.len()).find(is_trusted).unwrap_or(at);
     if after == at {
-        let follows_trusted = before.is_some_and(|before| before + 1 == at);
-        if follows_trusted && own.kind() == Kind::Stepped && jump_at(periods, at) > TOLERANCE_MS {
+        if let Some(step_ms) = lasting_step_at(periods, verdicts, at) {
             let first_ms = signed(first_of(own).time_ms);
-            span.skipped = first_ms - jump_at(periods, at)..first_ms;
+            span.skipped = first_ms - step_ms..first_ms;
         }
+        span.behind_ms = corrected_after_restart(periods, verdicts, at);
         return span;
     }
     let has_lost_no_time = periods[at + 1..=after].iter().all(|period| period.kind() == Kind::Stepped);
@@ -276,6 +296,27 @@ fn measured_span(periods: &[Period], verdicts: &[Verdict], at: usize) -> Span {
         span.error_ms = own.skew_min_ms - periods[after].skew_min_ms;
     }
     span
+}
+
+/// The step forward with which a period begins, unless it starts or ends a wrong period.
+fn lasting_step_at(periods: &[Period], verdicts: &[Verdict], at: usize) -> Option<i64> {
+    let is_trusted = verdicts[at.checked_sub(1)?..=at] == [Verdict::Trusted; 2];
+    let step_ms = jump_at(periods, at);
+    (is_trusted && periods[at].kind() == Kind::Stepped && step_ms > TOLERANCE_MS).then_some(step_ms)
+}
+
+/// By how much later steps may have corrected the clock that a period has had since its restart.
+fn corrected_after_restart(periods: &[Period], verdicts: &[Verdict], at: usize) -> i64 {
+    let Some(restart) = (1..=at).rfind(|other| periods[*other].kind() == Kind::Resumed) else {
+        return 0;
+    };
+    let is_soon =
+        |later: &usize| clock_of(&periods[*later]) - clock_of(&periods[restart]) <= CORRECTED_WITHIN_MS;
+    let steps = (at + 1..periods.len()).take_while(is_soon);
+    steps
+        .filter_map(|later| lasting_step_at(periods, verdicts, later))
+        .fold(0, i64::saturating_add)
+        .min(UNBOUNDED_MS)
 }
 
 /// No entry came after one with a higher index.

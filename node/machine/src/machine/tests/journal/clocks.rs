@@ -237,6 +237,46 @@ fn a_clock_that_is_behind_by_an_earlier_downtime_gives_no_wrong_answer() {
 }
 
 #[test]
+fn a_clock_that_a_restart_has_put_behind_gives_no_wrong_answer_once_it_is_corrected() {
+    let mut lone = Lone::new(30 * DAY);
+    let before = lone.write();
+    lone.crash(HOUR, -60_000);
+    let affected = [(); 12].map(|()| lone.write());
+    lone.set_clock(0);
+    let after = lone.write();
+    assert!(affected.iter().all(|ms| lone.is_refused(*ms)));
+    assert!([before, before + HOUR / 2, after].iter().all(|ms| lone.is_exact(*ms)));
+}
+
+#[test]
+fn a_machine_that_is_suspended_long_after_a_restart_keeps_its_earlier_times() {
+    let mut lone = Lone::new(30 * DAY);
+    lone.crash(HOUR, 0);
+    let before = [lone.write(), lone.write()];
+    lone.pass(2 * HOUR);
+    lone.true_ms += DAY;
+    let after = lone.write();
+    assert!(before.iter().all(|ms| lone.is_exact(*ms)) && lone.is_exact(after));
+}
+
+#[test]
+fn a_clock_that_keeps_jumping_costs_no_moment_before_or_after_that() {
+    for error_ms in [600, -600, 60_000, -60_000] {
+        let (mut lone, mut affected) = (Lone::new(30 * DAY), Vec::new());
+        let before = [lone.write(), lone.write()];
+        lone.pass(HOUR);
+        for error_ms in [error_ms, 0].repeat(100) {
+            lone.set_clock(error_ms);
+            affected.push(lone.write());
+        }
+        let after = lone.write();
+        assert!(before.iter().all(|ms| lone.is_exact(*ms)) && lone.is_exact(after), "{error_ms}");
+        assert!(affected.iter().all(|ms| lone.is_right_or_refused(*ms)), "{error_ms}");
+        assert_eq!(lone.listed().len(), lone.writes.len());
+    }
+}
+
+#[test]
 fn a_history_that_began_under_a_wrong_clock_gets_usable_times() {
     for error_ms in errors() {
         let mut lone = Lone::starting(30 * DAY, error_ms, disk_format::FORMAT_VERSION);
