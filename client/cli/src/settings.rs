@@ -107,6 +107,8 @@ pub struct Settings {
     pub timeout: Duration,
     /// Timeout of changes to the cluster, and other requests that may take long: a minute unless the user set a timeout.
     pub patience: Duration,
+    /// Whether the user has set a timeout.
+    pub has_timeout: bool,
     pub freshness: Freshness,
     pub layout: Layout,
     /// Client id; None = random.
@@ -126,6 +128,7 @@ impl Settings {
             group: file.group.unwrap_or(1),
             timeout: file.timeout.unwrap_or(Duration::from_secs(5)),
             patience: file.timeout.unwrap_or(Duration::from_secs(60)),
+            has_timeout: file.timeout.is_some(),
             freshness: file.consistency.unwrap_or_default(),
             layout: file.output.unwrap_or_default(),
             owner: None,
@@ -152,6 +155,7 @@ impl Settings {
             group: global.group.unwrap_or(self.group),
             timeout: global.timeout.unwrap_or(self.timeout),
             patience: global.timeout.unwrap_or(self.patience),
+            has_timeout: global.timeout.is_some() || self.has_timeout,
             freshness: global.consistency.unwrap_or(self.freshness),
             layout: global.output.unwrap_or(self.layout),
             owner: global.owner.clone().or_else(|| self.owner.clone()),

@@ -12,6 +12,7 @@ use crate::v1::{self, IdentityResponse, KnownGroup};
 use dtkv_health::KnownGroups;
 use futures::future::join_all;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// The nodes and all groups at one time.
 pub(super) struct Census {
@@ -218,7 +219,8 @@ impl Admin {
         }
     }
 
-    /// Succeeds if any node has stored them.
+    /// Succeeds if any node has stored the records. A node with a stalled disk would only delay the caller, and gets them
+    /// from its peers later.
     pub(super) async fn send_records(
         &self,
         nodes: &[IdentityResponse],
@@ -233,7 +235,13 @@ impl Admin {
                     .map(drop)
             }
         };
-        let answers = join_all(nodes.iter().map(|node| send(node.node_id))).await;
+        let is_stalled = |node: &&IdentityResponse| {
+            node.health.as_ref().is_some_and(|it| Duration::from_millis(it.disk_wait_ms) >= self.timeout)
+        };
+        let (stalled, working): (Vec<_>, Vec<_>) = nodes.iter().partition(is_stalled);
+        let receivers = if working.is_empty() { stalled } else { working };
+        let ids: Vec<u64> = receivers.iter().map(|node| node.node_id).collect();
+        let answers = join_all(ids.into_iter().map(send)).await;
         answers.into_iter().reduce(Result::or).unwrap_or(Ok(()))
     }
 }

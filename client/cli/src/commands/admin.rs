@@ -38,8 +38,8 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Minimum wait for the elections of many groups, or for a learner to catch up. Both take longer than a request.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Minimum wait for a learner to catch up, which takes longer than a request.
+const CATCH_UP_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 /// How often to retry the removal of a replica, and the pause between attempts.
 const CLEAN_UP_ATTEMPTS: u32 = 10;
@@ -54,10 +54,6 @@ pub fn patient(context: &Context) -> Admin {
 async fn overruling(context: &Context) -> Result<Admin, Error> {
     let nodes = context.admin().nodes().await?.into_iter().flat_map(|node| node.identity);
     Ok(patient(context).with_epoch(nodes.map(|node| node.operator_epoch).max().unwrap_or(0)))
-}
-
-fn step_timeout(context: &Context) -> Duration {
-    context.settings.timeout.max(STEP_TIMEOUT)
 }
 
 pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, CommandError> {
@@ -102,7 +98,7 @@ async fn create(
         }
         placement
     } else {
-        create_on(&admin, id, members, leader).await?
+        create_on(context, id, members, leader).await?
     };
     let text = format!("group {id} is ready on {}", nodes(&placement.members));
     context.print(&Confirmation::new(text, json!({ "group_id": id, "members": placement.members })))?;
@@ -122,7 +118,7 @@ fn belongs(node: &NodeInfo) -> bool {
 
 /// Creates a group on the nodes that the user named.
 async fn create_on(
-    admin: &Admin,
+    context: &Context,
     id: u32,
     mut members: Vec<u64>,
     leader: Option<u64>,
@@ -136,10 +132,11 @@ async fn create_on(
             "the leader n{preferred_leader} is not one of the members {named}"
         )));
     }
-    let cluster_id = cluster_id(admin).await?;
+    let admin = patient(context);
+    let cluster_id = cluster_id(&admin).await?;
     let placement = GroupPlacement { group_id: id, members, preferred_leader };
     admin.bootstrap_group(&cluster_id, &placement).await?;
-    let ready = admin.wait_ready(&[id], STEP_TIMEOUT, |_, _| {}).await;
+    let ready = admin.wait_ready(&[id], context.settings.patience, |_, _| {}).await;
     ready.map_err(|error| CommandError::after(&error, format!("group {id} is created")))?;
     Ok(placement)
 }
@@ -192,7 +189,7 @@ async fn catch_up(context: &Context, id: u32, learner: NodeAddress) -> Result<u6
     let admin = patient(context);
     let status = context.admin().with_timeout(context.settings.patience).group_status(id, true).await?;
     let (from, to) = (admin.node(status.node_id), admin.node(learner.node_id));
-    let admin = admin.with_change_timeout(step_timeout(context));
+    let admin = admin.with_change_timeout(context.settings.timeout.max(CATCH_UP_TIMEOUT_MIN));
     tokio::select! {
         added = admin.add_learner(id, learner, None, true) => added,
         error = from.stalled() => Err(error),

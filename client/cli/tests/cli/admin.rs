@@ -336,3 +336,25 @@ fn the_timeout_ends_a_change_but_a_copy_only_if_a_node_stalls() {
     user.fails("--timeout 1s group add-learner 1 1", 4, "the disk of n1 has stalled");
     user.fails(&format!("--timeout 1s group destroy 2 --confirm {CLUSTER_ID}"), 4, "within 1000 ms");
 }
+
+#[test]
+fn the_timeout_ends_the_wait_for_the_leaders_of_new_groups() {
+    let user = User::new();
+    user.world.rumours.lock().extend([(3, 2), (9, 2)]);
+    for line in ["cluster init --groups 3", "group create 9 --members 1"] {
+        user.fails(&format!("--timeout 1s {line}"), 4, "no leader after 1000 ms");
+    }
+}
+
+#[test]
+fn a_rebalance_waits_only_once_for_a_stalled_node() {
+    let user = User::new();
+    let stalled = FakeNode::start(2, &user.world, 0);
+    user.world.cluster_ids.lock().insert(2, CLUSTER_ID.into());
+    stalled.settings().identity.health.get_or_insert_default().disk_wait_ms = 9_000;
+    let ran = user.run("--timeout 5s cluster rebalance --replicas 2 --yes");
+    assert!(ran.code == 4 && ran.err.contains("the disk of n2 has stalled"), "{ran:?}");
+    assert!(!ran.err.contains("planning again"), "{ran:?}");
+    assert!(!user.fake.settings().identity.known_groups.is_empty());
+    assert!(stalled.settings().identity.known_groups.is_empty(), "a record would wait for its disk");
+}

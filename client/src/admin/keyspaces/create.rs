@@ -227,8 +227,13 @@ impl Catalog {
         let replicas = new.replicas.unwrap_or((self.nodes.len() + self.silent.len()).min(3));
         let loads = self.loads();
         if loads.len() < replicas {
-            let why = format!("each shard needs {replicas} nodes unless you ask for fewer with --replicas");
-            self.check_all_answer(&why)?;
+            // Fewer voters tolerate fewer failures, so only the caller may choose them.
+            let possible = loads.len().max(1);
+            let way_out = format!(
+                "begin with --replicas {possible}, and repeat the command with --replicas {replicas} later"
+            );
+            let checked = self.check_all_answer(&format!("each shard needs {replicas} nodes"));
+            checked.map_err(|error| refused(format!("{}, or {way_out}", error.message())))?;
         }
         let layout = place_shards(&loads, &Vec::from_iter(entry.group_ids()), replicas)
             .map_err(|error| Error::invalid(error.to_string()))?;

@@ -2,7 +2,7 @@
 
 use crate::cluster::backups::command::{Shell, value};
 use anyhow::{Result, ensure};
-use dtkv_client::admin::{Admin, Catalog, GroupInfo, NewKeyspace};
+use dtkv_client::admin::{Admin, Catalog, ClusterInit, GroupInfo, NewKeyspace};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::{GroupPlacement, keyspace_layout_hash};
 use dtkv_client::v1::{FirstMembers, Keyspace};
@@ -105,9 +105,11 @@ async fn an_empty_cluster_creates_its_first_keyspace_while_a_node_is_down() -> R
     let mut cluster =
         Cluster::start("keyspace-first", "the test kills a node of a new cluster", options).await?;
     let shell = Shell::new(&cluster)?;
+    // As if the command had been interrupted before it created the catalog.
+    admin(&cluster).cluster_init(ClusterInit::new(0, 3), |_| {}).await?;
     shell.run("dtkv cluster init --groups 0").await?;
     cluster.node_mut(3).kill()?;
-    shell.fails("dtkv keyspace create config", 1, "ask for fewer with --replicas").await?;
+    shell.fails("dtkv keyspace create config", 1, "begin with --replicas 2").await?;
     shell.run("dtkv keyspace create config --replicas 2; dtkv -K config put key value").await?;
     cluster.restart(3).await?;
     shell.run("dtkv keyspace create config --replicas 3").await?;

@@ -8,7 +8,8 @@ use crate::output::nodes;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
-use dtkv_client::admin::{Catalog, ClusterInit, InitProgress, NodeAdmin, NodeInfo};
+use dtkv_client::admin::{Admin, Catalog, ClusterInit, InitProgress, NodeAdmin, NodeInfo};
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{IdentityResponse, NodeAddress};
 use futures::TryFutureExt;
@@ -42,11 +43,11 @@ async fn init(
     let plan = ClusterInit {
         endpoints: context.settings.endpoints.clone(),
         cluster_id,
-        ready_timeout: super::STEP_TIMEOUT,
+        ready_timeout: context.settings.patience,
         ..ClusterInit::new(groups, replicas)
     };
     let mut ready = 0;
-    let report = patient(context)
+    let mut report = patient(context)
         .cluster_init(plan, |step| {
             // Print only changes.
             match &step {
@@ -57,15 +58,25 @@ async fn init(
             eprintln!("{}", progress_line(&step));
         })
         .await?;
-    // The catalog can only be created while all nodes answer. Keyspaces then need no more than a majority.
-    if groups == 0 && report.created {
-        let catalog = Catalog::open_or_create(&patient(context)).await;
-        catalog.map_err(|error| {
-            error.after("the cluster is created, and its first keyspace will add the catalog")
-        })?;
+    if groups == 0 {
+        let unfinished = |error: Error| {
+            error.after("the nodes have joined, but the catalog is not ready; repeat the command")
+        };
+        report.created |= create_catalog(&patient(context)).await.map_err(unfinished)?;
     }
     context.print(&InitTable(&report))?;
     Ok(Exit::Done)
+}
+
+/// Creates or completes the catalog of a cluster that has no other group, and returns whether it is new. That needs all
+/// nodes, whereas keyspaces then need only a majority.
+async fn create_catalog(admin: &Admin) -> Result<bool, Error> {
+    let groups = admin.groups().await?.groups;
+    if groups.iter().any(|group| group.group_id != CATALOG_GROUP) {
+        return Ok(false);
+    }
+    Catalog::open_or_create(admin).await?;
+    Ok(groups.is_empty())
 }
 
 fn progress_line(step: &InitProgress) -> String {

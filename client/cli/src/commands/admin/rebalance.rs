@@ -38,7 +38,7 @@ pub async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result<Exit, 
         return report(context, &plan, describe(&plan), &[]);
     }
     confirm(args.plan.yes || plan.steps.is_empty(), &describe(&plan))?;
-    carry_out(&admin, &plan).await?;
+    carry_out(context, &admin, &plan).await?;
     let text = if plan.steps.is_empty() {
         "nothing to move".into()
     } else {
@@ -89,7 +89,7 @@ pub async fn remove(
     for node in leaving.iter().filter(|node| node.identity.is_ok()) {
         admin.node(node.address.node_id).set_draining(true).await?;
     }
-    carry_out(&admin, &plan).await?;
+    carry_out(context, &admin, &plan).await?;
     for id in &ids {
         tombstone(&admin, *id, given_up, &ids).await?;
     }
@@ -104,10 +104,15 @@ pub async fn remove(
     )
 }
 
-async fn carry_out(admin: &Admin, plan: &Plan) -> Result<(), CommandError> {
+async fn carry_out(context: &Context, admin: &Admin, plan: &Plan) -> Result<(), CommandError> {
     let mut outcome = take_steps(admin, plan).await;
     for _ in 1..PLANS_MAX {
         let Err(error) = &outcome else { break };
+        // These errors end a wait for a node or a leader, which another plan would begin again.
+        let has_waited = matches!(error.reason(), Reason::Timeout | Reason::GroupNotReady);
+        if has_waited && context.settings.has_timeout {
+            break;
+        }
         eprintln!("{}; planning again", error.message());
         tokio::time::sleep(FOLLOW_INTERVAL).await;
         if let Some(rest) =
