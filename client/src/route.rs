@@ -30,7 +30,9 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(1000);
 /// How long to wait for further nodes once one has answered.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 /// These errors carry no information about the node's groups.
-const REFUSALS: [Reason; 6] = [
+const REFUSALS: [Reason; 7] = [
+    // The process is fenced as a clone.
+    Reason::GroupNotReady,
     Reason::Stopping,
     Reason::Internal,
     Reason::ClusterMismatch,

@@ -1,12 +1,15 @@
 //! Readiness, the health path and findings, with faults that real nodes have.
 
-use crate::harness::{Running, exchange, with_plot};
+use crate::harness::{GROUP, Running, config, exchange, failure, new_directory, with_plot};
 use dtkv_checker::wait::eventually;
+use dtkv_client::Client;
 use dtkv_client::admin::NodeAdmin;
 use dtkv_client::admin::health::{FindingKind, Reports, assess};
-use dtkv_contract::v1::NodeAddress;
+use dtkv_contract::v1::{NodeAddress, PutRequest};
 use dtkv_node_base::config::Config;
 use dtkv_node_base::planted::Mistake;
+use std::process::Command;
+use std::time::Duration;
 
 const CLUSTER: &str = "c";
 
@@ -100,4 +103,39 @@ fn a_node_that_cannot_open_connections_is_named_and_not_ready() {
         eventually("the mistake to hide the link", || async { !is_found().await }).await;
         tokio::join!(n1.stop(), n2.stop());
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clone_is_not_ready_and_its_clients_learn_why() {
+    const WHY: &str = "n1 reports that two processes";
+    let [n1, n2] = pair(|_| {}).await;
+    let (settings, copy) = (n2.config.clone(), new_directory());
+    let directory = n2.stop().await;
+    let copied = Command::new("cp").arg("-a").arg(directory.join(".")).arg(&copy).status();
+    assert!(copied.expect("cp runs").success());
+    let n2 = Running::again(directory, settings).await;
+    // Until n1 has accepted the original again, the clone could take its place.
+    let original = admin(&n2).await;
+    eventually("the link to n1", || async {
+        let nodes = original.list_nodes().await.expect("a list").nodes;
+        nodes.iter().any(|node| !node.self_ && node.connected)
+    })
+    .await;
+
+    let mut settings = config(&copy);
+    settings.node.id = Some(2);
+    let clone = Running::again(copy, settings).await;
+    readiness_becomes(&clone, 503, WHY).await;
+    let put = PutRequest { group_id: GROUP, key: "k".into(), value: "v".into(), ..Default::default() };
+    let refusal = failure(&clone.kv().await.put(put).await.expect_err("it is fenced"));
+    assert!(refusal.message.contains(WHY) && !refusal.outcome_unknown, "{refusal:?}");
+    eventually("the reason in the error of the library", || async {
+        let builder = Client::builder().connect_timeout(Duration::from_millis(500));
+        let error = builder.connect([clone.config.client_address()]).await.expect_err("it is fenced");
+        if error.message().contains(WHY) { Ok(()) } else { Err(error.to_string()) }
+    })
+    .await;
+    for node in [clone, n1, n2] {
+        node.stop().await;
+    }
 }
