@@ -104,8 +104,13 @@ groups:
     rules:
       - alert: DtkvClusterDown
         # A node that is down serves no metrics, so its targets are recognized by those of the last week.
+        # Pods that are pending or have new addresses are not among them. The operator then shows that the cluster
+        # still exists.
         expr: >-
           max by (namespace, cluster, job) (up and on (job, instance) last_over_time(dtkv_node_groups[7d])) == 0
+          or (max by (namespace, cluster, job) (last_over_time(dtkv_node_groups[7d]))
+          and on (namespace, cluster) dtkv_operator_condition{type="Available"} == -1
+          unless on (namespace, cluster) dtkv_node_groups)
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -162,6 +162,24 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{job="down"}', value: 1}]
 
+  - name: a cluster whose pods are pending or have new addresses is down, and a deleted one is not
+    interval: 30s
+    input_series:
+      - {series: 'dtkv_node_groups{namespace="n", cluster="pending", job="j", instance="a"}', values: 9x3 stale}
+      - {series: 'dtkv_operator_condition{namespace="n", cluster="pending", type="Available"}', values: 1x3 -1x30}
+      - {series: 'dtkv_node_groups{namespace="n", cluster="moved", job="j", instance="b"}', values: 9x3 stale}
+      - {series: 'up{namespace="n", cluster="moved", job="j", instance="c"}', values: _x4 0x30}
+      - {series: 'dtkv_operator_condition{namespace="n", cluster="moved", type="Available"}', values: 1x3 -1x30}
+      - {series: 'dtkv_node_groups{namespace="n", cluster="deleted", job="j", instance="d"}', values: 9x3 stale}
+      - {series: 'dtkv_operator_condition{namespace="n", cluster="deleted", type="Available"}', values: 1x3 stale}
+      - {series: 'dtkv_node_groups{namespace="n", cluster="unobserved", job="j", instance="e"}', values: 9x34}
+      - {series: 'dtkv_operator_condition{namespace="n", cluster="unobserved", type="Available"}', values: -1x34}
+      - {series: 'dtkv_operator_condition{namespace="n", cluster="never-scraped", type="Available"}', values: -1x34}
+    promql_expr_test:
+      - expr: sum by (cluster) (ALERTS{alertname="DtkvClusterDown", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{cluster="pending"}', value: 1}, {labels: '{cluster="moved"}', value: 1}]
+
   - name: a lost peer raises one alert, and a restart none
     interval: 30s
     input_series:
