@@ -247,7 +247,9 @@ fn replicas_that_lag_are_cut_off_or_have_failed_are_named() {
 fn a_starved_follower_is_a_finding_although_it_lacks_nothing_yet() {
     let mut cluster = Cluster::new();
     (cluster.replica(1, 3).starved, cluster.replica(1, 3).ready) = (true, false);
-    cluster.check(true, &[(ReplicaStarved, "n3 gets no entries of g1 from n1.")]);
+    let health = cluster.check(true, &[(ReplicaStarved, "n3 gets no entries of g1 from n1.")]);
+    // A replica that an accepted loss has left behind refuses the entries of its leader, and looks the same.
+    assert!(health.findings[0].advice.contains("accept-loss --without`, replace it"));
 }
 
 #[test]

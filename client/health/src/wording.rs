@@ -233,17 +233,26 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         }
         ReplicaStarved => warning(
             format!("{node} gets no entries of {groups} from {detail}"),
-            specific("check its disk, and the connections that the leader opens to it"),
+            specific(
+                "if you have named the node in `dtkv cluster accept-loss --without`, replace it. Otherwise check its \
+                 disk, and the connections that the leader opens to it",
+            ),
         )
         .group(format!("{node} gets no entries from {detail}")),
         ReplicaNotReady => warning(
             format!("{node} is not ready in {groups}"),
-            specific("a node becomes ready by itself after a start. If this lasts, check its disk and network"),
+            specific(
+                "a node becomes ready by itself after a start. If this lasts, check its disk and network, or \
+                 replace it if you have named it in `dtkv cluster accept-loss --without`",
+            ),
         )
         .group(format!("{node} is not ready and {detail}")),
         ReplicaBehind => warning(
             format!("{node} is behind in {groups}"),
-            specific("a node catches up by itself after a start or a move. If this lasts, check its disk and network"),
+            specific(
+                "a node catches up by itself after a start or a move. If this lasts, check its disk and network, or \
+                 replace it if you have named it in `dtkv cluster accept-loss --without`",
+            ),
         )
         .group(format!("{node} {detail}")),
         ReplicaLeftOver => warning(
