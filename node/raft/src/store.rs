@@ -195,6 +195,7 @@ impl Store {
 
     async fn start(self) -> Result<Store, StoreError> {
         self.begin_run().await?;
+        self.set_rescue();
         self.spawn_loop("disk-stamps", disks::run);
         self.spawn_loop("capacity-reports", room::report);
         self.spawn_loop("page-release", room::memory::release);

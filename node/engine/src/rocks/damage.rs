@@ -1,8 +1,8 @@
 //! Notes that RocksDB has found a damaged table.
 //!
 //! Only a compaction drops a table, and one that meets a damaged block fails. In the database of the log, RocksDB then
-//! refuses all writes. So compactions stop, and a file in the folder of the database makes the next start rewrite it
-//! (`salvage`).
+//! refuses all writes (see [`crate::Engine::set_rescue`]). So compactions stop, and a file in the folder of the database
+//! makes the next start rewrite it (`salvage`).
 
 use super::{Rocks, io_error};
 use crate::directory::advice::REWRITTEN_AT_START;
@@ -39,8 +39,11 @@ pub(super) fn is_marked(folder: &Path) -> bool {
     folder.join(MARKER).exists()
 }
 
-pub(super) fn is_damage(error: &rocksdb::Error) -> bool {
-    error.kind() == rocksdb::ErrorKind::Corruption
+/// Whether an error of RocksDB means a wrong checksum, or a block that the disk cannot read, as on a bad sector. Only the text
+/// tells the latter from other I/O errors: RocksDB reads nothing but tables with `pread`.
+pub(super) fn is_damage(error: &(impl AsRef<str> + ?Sized)) -> bool {
+    let error = error.as_ref();
+    error.starts_with("Corruption") || error.contains("While pread")
 }
 
 /// Reads every record of a family, which verifies the checksums of their blocks.

@@ -6,7 +6,7 @@
 use crate::databases::Databases;
 use crate::health::sync_time::SyncTimes;
 use crate::write::flush::Flusher;
-use crate::{Completion, Durability, EngineMetrics, EngineOptions, FailStop, Write, WriteOp};
+use crate::{Completion, Durability, EngineMetrics, EngineOptions, FailStop, Rescue, Write, WriteOp};
 use dtkv_host::thread::{Condvar, Thread};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::Family;
@@ -33,6 +33,8 @@ pub(crate) struct Commit {
     batch_bytes_max: usize,
     queue_bytes_max: usize,
     fail_stop: FailStop,
+    pub(crate) rescue: Mutex<Option<Rescue>>,
+    rescue_began: tokio::sync::Notify,
     state: Mutex<State>,
     wake: Condvar,
     /// Held while completions run, and taken before the sync role is released: this keeps their order.
@@ -59,6 +61,8 @@ struct State {
     /// Waiting threads that have not been woken.
     idle: usize,
     stopping: bool,
+    /// RocksDB refuses all writes. `queue` has the refused ones, and all earlier ones are durable.
+    is_rescuing: bool,
     failed: bool,
 }
 
@@ -105,6 +109,8 @@ impl Commit {
             batch_bytes_max: options.batch_bytes_max,
             queue_bytes_max: options.queue_bytes_max,
             fail_stop: options.fail_stop.clone(),
+            rescue: Mutex::default(),
+            rescue_began: tokio::sync::Notify::new(),
             state: Mutex::default(),
             wake: Condvar::default(),
             completing: Mutex::new(()),
@@ -143,6 +149,24 @@ impl Commit {
             }
             freed.await;
         }
+    }
+
+    /// Waits until a rescue has begun, which usually never happens.
+    pub(crate) async fn until_rescue(&self) {
+        let began = self.rescue_began.notified();
+        let is_rescuing = self.state.lock().is_rescuing;
+        if !is_rescuing {
+            began.await;
+        }
+    }
+
+    /// During a rescue: whether a submitted entry of a log is durable, and with it all earlier writes.
+    pub(crate) fn has_written(&self, entry: &[u8]) -> bool {
+        let state = self.state.lock();
+        let is_entry =
+            |op: &WriteOp| matches!(op, WriteOp::Put { family: Family::Log, key, .. } if key == entry);
+        // A failure empties the queue.
+        !state.failed && !state.queue.iter().flat_map(|queued| &queued.write.ops).any(is_entry)
     }
 
     /// Sequence number of the last operation that is known to be durable.
@@ -263,11 +287,11 @@ impl Commit {
         let result = self.write_batch(&batch, bytes);
         timer.observe_duration();
         let writes = batch.len();
-        let mut done: Vec<_> = batch.into_iter().filter_map(|write| write.done).collect();
         let sequence = match result {
             Ok(sequence) => sequence,
-            Err(cause) => return self.fail(&format!("write of {bytes} bytes: {cause}"), done),
+            Err(cause) => return self.fail_write(batch, bytes, &cause),
         };
+        let mut done: Vec<_> = batch.into_iter().filter_map(|write| write.done).collect();
         self.metrics.writes.inc_by(writes as u64);
         if self.durability == Durability::Os && !done.is_empty() {
             self.acknowledged.fetch_max(sequence, Ordering::Release);
@@ -287,6 +311,36 @@ impl Commit {
         written.writes += writes;
         written.bytes += bytes;
         written.sequence = sequence;
+    }
+
+    /// The thread keeps the write role, so nothing is written after this batch.
+    fn fail_write(&self, batch: Vec<Write>, bytes: usize, cause: &io::Error) {
+        let mut state = self.state.lock();
+        state.unwritten_bytes += bytes;
+        for write in batch.into_iter().rev() {
+            let bytes = write.ops.iter().map(WriteOp::bytes).sum();
+            state.queue.push_front(Queued { write, bytes });
+        }
+        drop(state);
+        if cause.kind() == io::ErrorKind::InvalidData && self.databases.damage(Family::Log).is_some() {
+            self.run_rescue();
+        }
+        self.fail(&format!("write of {bytes} bytes: {cause}"), Vec::new());
+    }
+
+    /// RocksDB refuses writes after a compaction has met a damaged block. Its write-ahead log and the database of the state
+    /// still work, so the replicas can save what the block may have. To them, the disk only seems to stall.
+    fn run_rescue(&self) {
+        let Some(rescue) = self.rescue.lock().clone() else { return };
+        if self.sync_log().is_err() {
+            return;
+        }
+        tracing::error!(
+            "a damaged table stops all writes to the logs; saving the states before the node ends"
+        );
+        self.state.lock().is_rescuing = true;
+        self.rescue_began.notify_waiters();
+        rescue();
     }
 
     /// Returns the sequence number of the last operation.

@@ -13,7 +13,7 @@ use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::storage_v1 as pb;
 use dtkv_node_base::supervisor::Task;
 use std::io;
-use std::sync::Weak;
+use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 /// Replicas that may begin work in one round. After an upgrade all groups are due, and each comparison wakes one.
@@ -26,6 +26,8 @@ const READ_BACK_ROUNDS: u32 = 8;
 const DAMAGED_RUN_MIN: Duration = Duration::from_secs(60);
 /// How often such a node looks whether its replicas are repaired.
 const REPAIRED_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest wait for checkpoints after the log has refused a write. One that needs the log's database never ends.
+const RESCUE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn round_time(store: &Weak<Inner>) -> Option<Duration> {
     store.upgrade().map(|inner| Duration::from_millis(inner.options.group.heartbeat_interval_ms))
@@ -126,11 +128,37 @@ impl Store {
             );
             return std::future::pending().await;
         }
-        for group in self.groups() {
-            // An error has stopped the engine, and with it the node.
-            let _ = group.store_applied().await;
-        }
+        self.store_applied().await;
         Some(format!("a table is damaged, and the next start rewrites it ({damage})"))
+    }
+
+    /// A damaged table of the log may end the node before [`Store::save_from_damaged_table`] is done. This lets the engine
+    /// wait for the checkpoints first.
+    pub(super) fn set_rescue(&self) {
+        let (store, runtime) = (Arc::downgrade(&self.0), tokio::runtime::Handle::current());
+        self.0.engine.set_rescue(Arc::new(move || {
+            let (store, (running, ended)) = (store.clone(), mpsc::channel::<()>());
+            runtime.spawn(async move {
+                if let Some(store) = store.upgrade().map(Store) {
+                    store.store_applied().await;
+                }
+                drop(running);
+            });
+            if ended.recv_timeout(RESCUE_TIMEOUT) == Err(mpsc::RecvTimeoutError::Timeout) {
+                tracing::error!("some replicas could not save their states in time");
+            }
+        }));
+    }
+
+    /// Makes the stored states contain all applied entries. All at once, so that a stuck replica delays no other.
+    async fn store_applied(&self) {
+        let groups = self.groups();
+        let results = futures::future::join_all(groups.iter().map(Group::store_applied)).await;
+        for (group, result) in groups.iter().zip(results) {
+            if let Err(error) = result {
+                tracing::warn!(group = %group.id(), %error, "cannot save the state of the replica");
+            }
+        }
     }
 
     /// A digest over the state of a replica.

@@ -1,7 +1,8 @@
 use super::*;
 use crate::crash::{copy_unsynced_lost, flip_bit};
-use crate::{Engine, EngineError, EngineMetrics, WriteOp, advice};
-use dtkv_checker::wait::eventually;
+use crate::{Completion, Engine, EngineError, EngineMetrics, Write, WriteOp, advice};
+use dtkv_checker::wait::{eventually, eventually_blocking};
+use dtkv_host::thread::block_on;
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -154,6 +155,42 @@ fn a_compaction_that_finds_damage_among_deleted_records_fails_only_once() {
         assert_eq!(counts(&engine, family), [(RECORDS, 0), (0, 0), (RECORDS, 0)]);
         assert!(!directory.path().join(ORIGINALS).exists());
     }
+}
+
+#[test]
+fn states_are_saved_after_an_automatic_compaction_has_made_the_log_refuse_writes() {
+    let (directory, engine) = filled();
+    flip_bit(directory.path(), "db", b"<g2:50>");
+    let entry = |id, bytes| WriteOp::put(Family::Log, disk_format::log_key(id, RECORDS), vec![1u8; bytes]);
+    // RocksDB merges all tables once the newer ones are twice as large as the oldest.
+    let rocks = engine.rocks();
+    let trigger = [("level0_file_num_compaction_trigger", "2")];
+    rocks.log.set_options_cf(rocks.family(Family::Log), &trigger).unwrap();
+    engine.write_blocking(vec![entry(GROUPS[0], 1 << 20)]).unwrap();
+    // The flush may already return the error of the compaction.
+    let _ = rocks.flush(Family::Log);
+    eventually_blocking("the damage is found", || engine.damage(Family::Log).is_some());
+
+    let (end_rescue, rescue_ended) = crossbeam_channel::bounded::<()>(0);
+    engine.set_rescue(Arc::new(move || _ = rescue_ended.recv()));
+    let (done, result) = crossbeam_channel::bounded(1);
+    let done: Completion = Box::new(move |written| drop(done.send(written)));
+    engine.submit(Write { ops: vec![entry(GROUPS[1], 1)], done: Some(done) });
+    let save = |id, index| {
+        let progress = WriteOp::put(Family::State, disk_format::progress_key(id), format!("up to {index}"));
+        engine.write_state_after_log([progress], || Some(disk_format::log_key(id, index).to_vec()))
+    };
+    let mark = save(GROUPS[1], RECORDS - 1).unwrap();
+    assert!(save(GROUPS[1], RECORDS).is_err(), "a state must not get ahead of its log");
+    block_on(engine.settle(mark)).unwrap();
+    assert!(result.is_empty());
+    drop(end_rescue);
+    assert!(result.recv().unwrap().is_err());
+
+    drop(engine);
+    let engine = open(directory.path()).unwrap();
+    let progress = engine.get(Family::State, &disk_format::progress_key(GROUPS[1])).unwrap();
+    assert_eq!(progress, Some(b"up to 99".to_vec()));
 }
 
 #[test]

@@ -132,7 +132,8 @@ impl Database {
     }
 
     /// Like [`Database::write_blocking`], for a write with a progress record. That must not reach the disk before the log
-    /// does: after a crash, the log could still have entries that the stored state contradicts.
+    /// does: after a crash, the log could still have entries that the stored state contradicts. For `last_entry`, see
+    /// [`Engine::write_state_after_log`].
     ///
     /// # Errors
     /// When the engine fails.
@@ -140,9 +141,12 @@ impl Database {
         self,
         engine: &Engine,
         ops: impl IntoIterator<Item = WriteOp>,
+        last_entry: impl FnOnce() -> Option<Vec<u8>>,
     ) -> io::Result<Mark> {
         match self {
-            Database::State if !planted::has(Mistake::StateAheadOfLog) => engine.write_state_after_log(ops),
+            Database::State if !planted::has(Mistake::StateAheadOfLog) => {
+                engine.write_state_after_log(ops, last_entry)
+            }
             _ => self.write_blocking(engine, ops),
         }
     }

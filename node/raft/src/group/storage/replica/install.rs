@@ -193,7 +193,7 @@ impl Replica {
             if let Loaded::Machine(machine) = &loaded {
                 read_back::check(&metrics, machine.tally(), received.tally)?;
             }
-            io::Result::Ok((loaded, database.write_with_progress(&engine, switch)?))
+            io::Result::Ok((loaded, database.write_with_progress(&engine, switch, || None)?))
         });
         let (mut loaded, mark) = load.await.map_err(io::Error::other)??;
         if let Loaded::Machine(machine) = &mut loaded {
