@@ -28,7 +28,7 @@ pub use directory::advice::advice;
 pub use directory::foreign::foreign_files;
 pub use dtkv_node_base::config::Durability;
 pub use error::EngineError;
-pub use health::space::{DISK_COPIES, DiskProbe, DiskSize, DiskSpace, Logs, disk_size};
+pub use health::space::{CheckpointRoom, DISK_COPIES, DiskProbe, DiskSize, DiskSpace, Logs, disk_size};
 pub use metrics::EngineMetrics;
 pub use options::{EngineOptions, FailStop, OPEN_TABLES_MAX};
 pub use write::settle::Mark;
@@ -407,6 +407,11 @@ impl Engine {
     /// leave it the room until it returns.
     pub fn with_room_for_copy<T>(&self, bytes: u64, copy: impl FnOnce() -> T) -> Option<T> {
         self.0.space.with_room_for_copy(bytes, copy)
+    }
+
+    /// Room for a checkpoint that writes so much earlier data again, and for its compaction. None if it has to wait.
+    pub fn room_for_checkpoint(&self, rewritten_bytes: u64) -> Option<CheckpointRoom> {
+        self.0.space.room_for_checkpoint(rewritten_bytes)
     }
 
     /// Notes what the logs contain, for which the reserve must have room. To be called regularly.

@@ -400,13 +400,14 @@ impl Tree {
     fn overwrite(&mut self, at: ApplyContext, slot: Slot, value: &[u8]) {
         self.record_overwrite(slot);
         let node = self.change(slot);
-        let before = node.heap_bytes();
+        let (before, renewal_before) = (node.heap_bytes(), node.renewal_bytes());
         node.set_value(value);
         let prev_index = std::mem::replace(&mut node.meta.update_index, at.index);
         node.meta.update_time_ms = at.time_ms;
         let (parent, after) = (node.parent, node.heap_bytes());
         self.events.written(&self.slab[slot], Some(value), prev_index);
         self.bytes = self.bytes - before + after;
+        self.ttls.renewal_bytes = self.ttls.renewal_bytes + self.slab[slot].renewal_bytes() - renewal_before;
         self.touch(at, parent);
     }
 

@@ -3,6 +3,7 @@
 //! A write that fails for lack of space ends the process, so growth has to stop earlier. The reserve is what the node still
 //! has to write for the data that it has taken, and a margin for votes, removes and the writes that are on their way. A
 //! filling disk stops the growth of its groups first, then takes no entries that grow the data, and at last no snapshots.
+//! Renewals and removes are never refused, so a checkpoint that they have made large waits until it fits.
 
 use crate::{EngineMetrics, EngineOptions};
 use dtkv_node_base::counter::Subtract;
@@ -25,6 +26,8 @@ const MARGIN_BYTES: u64 = 32 << 20;
 const MARGIN_PART: u64 = 8;
 /// Growth is accepted again when this part of the reserve is free beyond it. This prevents flapping.
 const RELIEF_PART: u64 = 8;
+/// A checkpoint that rewrites at most this much never waits, because it may be the one that frees the disk.
+const SMALL_REWRITE_BYTES_MAX: u64 = 128 << 10;
 
 /// Total and free size of a disk, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +73,29 @@ pub struct Logs {
     pub bytes: u64,
     /// Those that no checkpoint contains yet, or their changes to the state if these are larger.
     pub unsaved_bytes: u64,
+    /// How much of the states renewals and removes can make a checkpoint write again.
+    pub rewritable_bytes: u64,
+}
+
+/// The room of a checkpoint, which no other one gets until this is dropped.
+pub struct CheckpointRoom {
+    watch: Arc<SpaceWatch>,
+    bytes: u64,
+}
+
+impl CheckpointRoom {
+    /// Gives the room back after the checkpoint was written, once a measurement has seen it.
+    pub fn release(self) {
+        if self.bytes > STATE_COPIES * SMALL_REWRITE_BYTES_MAX {
+            self.watch.look();
+        }
+    }
+}
+
+impl Drop for CheckpointRoom {
+    fn drop(&mut self) {
+        self.watch.promised.subtract(self.bytes, Ordering::Relaxed);
+    }
 }
 
 /// What the engine has yet to write.
@@ -91,6 +117,7 @@ pub(crate) enum Limit {
     Growth,
     Entries,
     Snapshots,
+    Checkpoints,
 }
 
 /// What the limits were last computed from.
@@ -121,8 +148,10 @@ pub(crate) struct SpaceWatch {
     taken: AtomicU64,
     /// The size of the states that are being copied.
     copied: AtomicU64,
+    /// The size of every [`CheckpointRoom`].
+    promised: AtomicU64,
     /// For each [`Limit`], the value of `taken` at which it is reached.
-    limits: [AtomicU64; 3],
+    limits: [AtomicU64; 4],
 }
 
 impl SpaceWatch {
@@ -140,7 +169,8 @@ impl SpaceWatch {
             taken_at_look: Mutex::default(),
             taken: AtomicU64::new(0),
             copied: AtomicU64::new(0),
-            limits: [u64::MAX; 3].map(AtomicU64::new),
+            promised: AtomicU64::new(0),
+            limits: [u64::MAX; 4].map(AtomicU64::new),
         };
         watch.look();
         watch
@@ -161,6 +191,15 @@ impl SpaceWatch {
         self.take(bytes);
         self.copied.subtract(bytes, Ordering::Relaxed);
         Some(result)
+    }
+
+    /// See [`crate::Engine::room_for_checkpoint`].
+    pub(crate) fn room_for_checkpoint(self: &Arc<Self>, rewritten_bytes: u64) -> Option<CheckpointRoom> {
+        let (bytes, room) = (STATE_COPIES * rewritten_bytes, self.room(Limit::Checkpoints));
+        let is_small = rewritten_bytes <= SMALL_REWRITE_BYTES_MAX;
+        let promise = |promised: u64| (is_small || promised + bytes <= room).then_some(promised + bytes);
+        self.promised.fetch_update(Ordering::Relaxed, Ordering::Relaxed, promise).ok()?;
+        Some(CheckpointRoom { watch: self.clone(), bytes })
     }
 
     /// How much is left before a limit.
@@ -218,13 +257,16 @@ impl SpaceWatch {
         };
         *self.measurement.lock() =
             Measurement { seen, free, total, owed, compaction_bytes, unsaved_bytes: logs.unsaved_bytes };
-        let floors @ [reserve, for_entries, _] = self.floors(total, owed, debt.removal_bytes);
+        let possible = debt.removal_bytes + STATE_COPIES * logs.rewritable_bytes;
+        let [reserve, for_entries, for_snapshots] = self.floors(total, owed, possible);
+        // Compactions can wait, and that of the log may fit only after a checkpoint.
+        let floors = [reserve, for_entries, for_snapshots, debt.bytes - compaction_bytes];
         let was_low = self.state().is_low;
         let is_low = free < reserve.saturating_add(if was_low { reserve / RELIEF_PART } else { 0 });
         let is_exhausted = free < for_entries;
         *self.state.lock() =
             DiskSpace { free_bytes: free, total_bytes: total, reserve_bytes: reserve, is_low, is_exhausted };
-        let free_for = [if is_low { 0 } else { free }, free, free];
+        let free_for = [if is_low { 0 } else { free }, free, free, free];
         for ((limit, floor), free) in self.limits.iter().zip(floors).zip(free_for) {
             let room = if self.configured_reserve == Some(0) { u64::MAX } else { free.saturating_sub(floor) };
             limit.store(seen.saturating_add(room), Ordering::Relaxed);
@@ -241,11 +283,11 @@ impl SpaceWatch {
         }
     }
 
-    /// For each [`Limit`], the free space below which it applies.
-    fn floors(&self, total: u64, owed: u64, removal: u64) -> [u64; 3] {
+    /// The free space below which growth, entries and snapshots stop. Renewals and removes may add `possible` to the debt.
+    fn floors(&self, total: u64, owed: u64, possible: u64) -> [u64; 3] {
         let (usual, margin) = (usual_reserve(total), margin(total));
         match self.configured_reserve.or(planted::has(Mistake::ReserveIgnoresOwed).then_some(usual)) {
-            None => [usual.max(owed + removal + margin), owed + margin / 2, owed + margin / 4],
+            None => [usual.max(owed + possible + margin), owed + margin / 2, owed + margin / 4],
             Some(reserve) => {
                 [reserve, (owed + margin / 2).min(reserve / 2), (owed + margin / 4).min(reserve / 4)]
             }
@@ -314,7 +356,7 @@ mod tests {
     fn the_reserve_covers_what_is_owed_unless_it_is_set() {
         for (configured, reserve) in [(None, 12_500 + 30_000), (Some(700), 700), (Some(0), 0)] {
             let (free, watch) = watch(configured);
-            watch.set_logs(Logs { bytes: 20_000, unsaved_bytes: 5_000 });
+            watch.set_logs(Logs { bytes: 20_000, unsaved_bytes: 5_000, ..Logs::default() });
             free.store(0, Ordering::Relaxed);
             watch.look();
             let (state, stops) = (watch.state(), reserve > 0);
@@ -328,7 +370,7 @@ mod tests {
     #[test]
     fn a_snapshot_may_use_the_room_for_the_checkpoint_that_it_replaces() {
         let (_, watch) = watch(None);
-        watch.set_logs(Logs { bytes: 20_000, unsaved_bytes: 15_000 });
+        watch.set_logs(Logs { bytes: 20_000, unsaved_bytes: 15_000, ..Logs::default() });
         watch.look();
         let rooms = [0, 1_000, 15_000, 99_000].map(|replaced_bytes| watch.room_for_snapshot(replaced_bytes));
         assert_eq!(rooms, [0, 0, 26_875, 26_875]);
@@ -339,7 +381,7 @@ mod tests {
     #[test]
     fn a_small_snapshot_may_use_the_space_for_compactions_but_not_that_for_flushes() {
         let (_, watch) = watch(None);
-        watch.set_logs(Logs { bytes: 60_000, unsaved_bytes: 0 });
+        watch.set_logs(Logs { bytes: 60_000, ..Logs::default() });
         watch.look();
         assert_eq!(
             (watch.room_for_snapshot(0), watch.room_for_small_snapshot(0)),
@@ -374,6 +416,31 @@ mod tests {
         assert!(watch.with_room_for_copy(15_000, copy).is_some());
         look_twice();
         assert!(fits(15_000));
+    }
+
+    #[test]
+    fn what_renewals_and_removes_may_rewrite_stops_only_growth() {
+        let (_, watch) = watch(None);
+        watch.set_logs(Logs { rewritable_bytes: 20_000, ..Logs::default() });
+        watch.look();
+        let state = watch.state();
+        assert_eq!((state.reserve_bytes, state.is_low, state.is_exhausted), (12_500 + 40_000, true, false));
+    }
+
+    #[test]
+    fn checkpoints_do_not_share_their_room_and_small_ones_need_none() {
+        let (free, watch) = watch(None);
+        let watch = Arc::new(watch);
+        let fits = |bytes| watch.room_for_checkpoint(bytes).is_some();
+        assert!(fits(SMALL_REWRITE_BYTES_MAX) && !fits(SMALL_REWRITE_BYTES_MAX + 1));
+        free.store(3_000_000, Ordering::Relaxed);
+        watch.set_logs(Logs { bytes: 4_000_000, ..Logs::default() });
+        watch.look();
+        assert!(!fits(1_000_001));
+        let room = watch.room_for_checkpoint(1_000_000).expect("only flushes come first");
+        assert!(!fits(200_000));
+        room.release();
+        assert!(fits(1_000_000));
     }
 
     #[test]

@@ -60,6 +60,12 @@ impl Journal {
         self.exists().then(|| encode_record(&self.head))
     }
 
+    /// The size of the blocks that the next freeze takes.
+    pub(crate) fn changed_bytes(&self) -> u64 {
+        let blocks = self.stored.changed.iter().filter_map(|number| self.blocks.get(number));
+        blocks.map(|block| block.bytes()).sum()
+    }
+
     pub(crate) fn freeze_dirty(&mut self) {
         debug_assert_eq!(
             self.bytes,

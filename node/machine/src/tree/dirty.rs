@@ -85,6 +85,8 @@ pub(super) struct NodeChanges {
     /// Always the sum over the checksums of all nodes. A rollback need not restore either: a node that was put aside is
     /// still to be drained, which replaces its checksum.
     tally: Tally,
+    /// The size of the nodes that a renewal has added to `dirty`. Some may have been removed since.
+    renewed_bytes: u64,
 }
 
 /// Size of the pending changes at a savepoint.
@@ -117,7 +119,15 @@ impl NodeChanges {
 impl Default for NodeChanges {
     fn default() -> NodeChanges {
         let (aside, tally) = Default::default();
-        NodeChanges { current: Mark(1), frozen_sets: 0, dirty: Vec::new(), frozen: Vec::new(), aside, tally }
+        NodeChanges {
+            current: Mark(1),
+            frozen_sets: 0,
+            dirty: Vec::new(),
+            frozen: Vec::new(),
+            aside,
+            tally,
+            renewed_bytes: 0,
+        }
     }
 }
 
@@ -141,6 +151,7 @@ impl Tree {
         self.debug_assert_totals();
         // Nodes that were put aside have changed since, so they are in `dirty`.
         self.changes.aside = Dirty::default();
+        self.changes.renewed_bytes = 0;
         // Reset the marks before they wrap around to one that is still in use.
         if self.changes.frozen_sets == u8::MAX - 1 {
             self.thaw();
@@ -234,6 +245,26 @@ impl Tree {
     /// Upper bound for the number of nodes still to be drained.
     pub fn dirty_count(&self) -> u64 {
         (self.changes.dirty.len() + self.changes.frozen.len()) as u64
+    }
+
+    /// To be called before the TTL of a node changes.
+    pub(super) fn note_renewal(&mut self, slot: Slot) {
+        if self.slab[slot].mark != self.changes.current {
+            self.changes.renewed_bytes += self.slab[slot].renewal_bytes();
+        }
+    }
+
+    /// About how much of the next frozen set is a copy of earlier data: renewed nodes, and blocks of the journal. Tiny
+    /// entries can make this large.
+    pub fn rewritten_bytes(&self) -> u64 {
+        self.changes.renewed_bytes.min(self.ttls.renewal_bytes) + self.journal.changed_bytes()
+    }
+
+    /// How large renewals and removals can make [`Tree::rewritten_bytes`]. A full disk refuses neither.
+    pub fn rewritable_bytes(&self) -> u64 {
+        let share = if self.journal.is_on() { self.journal.share_at(self.journal_level()) } else { 0 };
+        let permanent = self.bytes.saturating_sub(self.ttls.renewal_bytes);
+        self.ttls.renewal_bytes + permanent.min(share)
     }
 
     fn is_frozen(&self, slot: Slot) -> bool {

@@ -87,6 +87,9 @@ const NODE_BYTES: u64 = (size_of::<Node>() + 2 * 16 + 16 + 40) as u64;
 /// Memory of a TTL: the struct, and its entries in the TTL indexes.
 const TTL_BYTES: u64 = (size_of::<Ttl>() + 16 + 2 * 32 + 24) as u64;
 
+/// About what the record of a node with a TTL takes on the disk besides its key and value.
+const TTL_RECORD_BYTES: u64 = 128;
+
 impl Node {
     #[inline]
     pub(super) fn is_dir(&self) -> bool {
@@ -129,6 +132,12 @@ impl Node {
     pub(super) fn heap_bytes(&self) -> u64 {
         let ttl = self.ttl.as_ref().map_or(0, |ttl| TTL_BYTES + ttl.label_len() as u64);
         NODE_BYTES + ttl + (self.key.len() + self.body.value_len()) as u64
+    }
+
+    /// About how much a checkpoint writes after a renewal: the record has the value beside the TTL. 0 without a TTL.
+    #[inline]
+    pub(super) fn renewal_bytes(&self) -> u64 {
+        self.ttl.as_ref().map_or(0, |_| TTL_RECORD_BYTES + (self.key.len() + self.body.value_len()) as u64)
     }
 
     /// Replaces the value, in place if the length is the same and no other reference to the old value exists.

@@ -69,6 +69,8 @@ pub(super) struct Ttls {
     waiting: BTreeMap<ClientId, BTreeSet<Slot>>,
     /// The clients whose keep-alive the current log entry has applied, with what it has found.
     pub(super) renewed: BTreeMap<ClientId, owner::Exceptions>,
+    /// What a checkpoint writes after a renewal of all nodes in `owned`.
+    pub(super) renewal_bytes: u64,
 }
 
 impl Ttls {
@@ -176,7 +178,9 @@ impl Tree {
         let node = &self.slab[slot];
         let Some(ttl) = &node.ttl else { return };
         self.ttls.deadlines.insert((ttl.deadline_ms(), slot));
-        self.ttls.owned.entry(ttl.owner).or_default().insert(Arc::clone(&node.key), slot);
+        if self.ttls.owned.entry(ttl.owner).or_default().insert(Arc::clone(&node.key), slot).is_none() {
+            self.ttls.renewal_bytes += node.renewal_bytes();
+        }
         if let Some(entry) = node.lock_entry() {
             self.ttls.queues.insert((node.parent, entry.ticket, slot));
             self.ttls.entry_keys.insert(Arc::clone(&node.key));
@@ -192,7 +196,9 @@ impl Tree {
         let Some(ttl) = &node.ttl else { return };
         self.ttls.deadlines.remove(&(ttl.deadline_ms(), slot));
         if let Some(owned) = self.ttls.owned.get_mut(&ttl.owner) {
-            owned.remove(&node.key);
+            if owned.remove(&node.key).is_some() {
+                self.ttls.renewal_bytes -= node.renewal_bytes();
+            }
             if owned.is_empty() {
                 self.ttls.owned.remove(&ttl.owner);
             }
@@ -208,6 +214,7 @@ impl Tree {
     /// neither the update index nor the update time of the node. Without a new label, the old one stays.
     pub(super) fn set_ttl(&mut self, slot: Slot, ttl: Ttl) {
         work::add(1);
+        self.note_renewal(slot);
         let deadline = ttl.deadline_ms();
         if let Some(current) = &mut self.change(slot).ttl {
             let (before, old_len) = (current.deadline_ms(), current.label_len() as u64);

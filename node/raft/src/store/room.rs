@@ -217,10 +217,14 @@ impl Store {
         }
     }
 
-    fn logs(&self) -> Logs {
+    pub(super) fn logs(&self) -> Logs {
         let groups = self.0.groups.read();
         let unsaved = groups.values().filter(|group| !group.is_parked()).map(Group::owed_bytes);
-        Logs { bytes: self.0.options.group.log_budget.disk_bytes(), unsaved_bytes: unsaved.sum() }
+        Logs {
+            bytes: self.0.options.group.log_budget.disk_bytes(),
+            unsaved_bytes: unsaved.sum(),
+            rewritable_bytes: groups.values().map(Group::rewritable_bytes).sum(),
+        }
     }
 }
 

@@ -195,6 +195,23 @@ fn a_removal_that_is_too_large_is_quick_and_costs_only_its_own_past() {
     assert_eq!((value_at(&machine, "other", 1), value_at(&machine, "big.7", 2)), (Ok(None), Ok(None)));
 }
 
+#[test]
+fn what_removals_write_to_the_journal_is_known_in_advance() {
+    let mut machine = recording(LONG_MS, 1 << 20);
+    (2..32).for_each(|index| put(&mut machine, index, &format!("big.{index}"), &[0; 100_000]));
+    assert_eq!(machine.tree.rewritable_bytes(), 1 << 20);
+    machine.freeze_dirty();
+    assert_eq!(machine.tree.rewritten_bytes(), 0);
+    (2..29).for_each(|number| remove_all(&mut machine, 30 + number, &format!("big.{number}")));
+    assert_eq!(machine.tree.rewritten_bytes() / 100_000, 10);
+    assert_eq!(machine.tree.rewritable_bytes() / 100_000, 3);
+    machine.freeze_dirty();
+    remove_all(&mut machine, 60, "big");
+    assert_eq!(machine.tree.rewritten_bytes() / 100_000, 3);
+    set_limits(&mut machine, 61, 0, 0);
+    assert_eq!((machine.tree.rewritten_bytes(), machine.tree.rewritable_bytes()), (0, 0));
+}
+
 /// Puts the keys `big.0` and so on, in one batch or as operations of their own.
 fn put_many(machine: &mut Machine, index: u64, count: usize, value: &[u8], is_batch: bool) {
     let keys = Vec::from_iter((0..count).map(|number| format!("big.{number}")));

@@ -323,3 +323,26 @@ fn readers_see_owner_and_what_is_left() {
     assert_eq!((listed.temp, listed.ttl_remaining_ms), (true, Some(60)));
     assert_eq!(listed.owner.as_deref(), Some(&ME[..]));
 }
+
+#[test]
+fn what_renewals_write_again_is_known_in_advance() {
+    let (mut fixture, value) = (Fixture::new(), "v".repeat(100_000));
+    let sizes = |tree: &Tree| [tree.rewritten_bytes(), tree.rewritable_bytes()].map(|bytes| bytes / 100_000);
+    fixture.put("permanent", &value);
+    for (owner, key, value) in
+        [(ME, "a", "small"), (ME, "a", &value[..]), (ME, "b", &value[..]), (OTHER, "c", &value[..])]
+    {
+        fixture.apply(&by(owner, with_ttl(1_000, op(Kind::Put, key, value))));
+    }
+    assert_eq!(sizes(&fixture.tree), [0, 3]);
+    for _ in 0..2 {
+        fixture.tree.take_dirty();
+        assert_eq!(sizes(&fixture.tree), [0, 3]);
+        fixture.apply_all(&[by(ME, op(Kind::KeepAlive, "", ""))]);
+        fixture.apply_all(&[by(ME, op(Kind::KeepAlive, "", ""))]);
+        assert_eq!(sizes(&fixture.tree), [2, 3]);
+    }
+    fixture.clock_ms += 2_000;
+    fixture.expire();
+    assert_eq!((fixture.tree.rewritten_bytes(), fixture.tree.rewritable_bytes()), (0, 0));
+}

@@ -81,12 +81,15 @@ impl Group {
         damage.is_some_and(|damage| damage.remedy == Remedy::Memory || self.0.receiving.try_lock().is_err())
     }
 
-    /// Makes everything durable that the replica has applied, so that it needs none of these entries after a restart.
+    /// Makes everything durable that the replica has applied, so that it needs none of these entries after a restart. Waits
+    /// until the disk has room for that.
     ///
     /// # Errors
     /// When the engine fails.
     pub async fn store_applied(&self) -> io::Result<()> {
-        self.0.replica.checkpoint_now().await?;
+        while !self.0.replica.checkpoint_if_room().await? {
+            tokio::time::sleep(self.0.options.checkpoint_interval).await;
+        }
         self.0.replica.settle().await
     }
 

@@ -71,6 +71,8 @@ pub struct State {
     database: Database,
     checkpointed: Checkpointed,
     frozen: Option<Frozen>,
+    /// Whether the last attempt to freeze found no room on the disk.
+    lacks_room: bool,
     /// Whether a compaction is running, or waits for its turn.
     is_compacting: bool,
     /// The last comparisons of this epoch.
@@ -169,6 +171,7 @@ impl State {
             database,
             checkpointed,
             frozen: None,
+            lacks_room: false,
             is_compacting: false,
             compared: Vec::new(),
             damage: None,

@@ -100,6 +100,11 @@ impl Group {
         self.unsaved_log_bytes().max(self.0.replica.unwritten_bytes())
     }
 
+    /// How much renewals and removes can add to that.
+    pub(crate) fn rewritable_bytes(&self) -> u64 {
+        self.0.replica.rewritable_bytes()
+    }
+
     /// Whether a snapshot would replace a stored state.
     pub(crate) fn has_checkpoint(&self) -> bool {
         self.0.replica.checkpointed().is_some()

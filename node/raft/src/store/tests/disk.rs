@@ -93,6 +93,33 @@ async fn remembered_answers_count_for_the_disk_of_a_member_before_their_checkpoi
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn renewed_values_count_for_the_reserve_and_their_checkpoint_waits_for_room() {
+    let (cluster, free) = with_options_and_small_disk(Options::no_checkpoints(), 3).await;
+    let (value, session) = (vec![1; 500_000], Some(([1; 16], 0)));
+    for key in [b"a", b"b"] {
+        let put = Op { ttl_ms: Some(3_600_000), session, ..Op::new(Kind::Put, key, &value) };
+        cluster.write(1, 1, put).await.unwrap();
+    }
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    let (replica, engine) = (cluster.store(3).group(GroupId(1)).unwrap(), cluster.store(3).0.engine.clone());
+    replica.digest_of_disk().await.unwrap();
+    assert_eq!(cluster.store(3).logs().rewritable_bytes / 500_000, 2);
+
+    free.store(1_500_000, Ordering::Relaxed);
+    engine.look_at_space();
+    let apply = async |kind: Kind| {
+        let index = cluster.write(1, 1, Op { session, ..Op::new(kind, b"", b"") }).await.unwrap().index;
+        eventually("n3 has applied it", || async { replica.applied_index() >= index }).await;
+    };
+    apply(Kind::KeepAlive).await;
+    let refusal = replica.digest_of_disk().await.map(drop).unwrap_err().message;
+    assert!(refusal.contains("no room yet for a checkpoint"), "{refusal}");
+    apply(Kind::DropOwner).await;
+    replica.digest_of_disk().await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_refuses_growth_while_the_disk_of_a_member_is_low() {
     let (cluster, free) = with_small_disk(3).await;
     free.store(LOW_BYTES, Ordering::Relaxed);

@@ -7,7 +7,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::planted::{self, Mistake, Spot};
 use dtkv_node_base::tally::Tally;
-use dtkv_node_engine::{Mark, WriteOp};
+use dtkv_node_engine::{CheckpointRoom, Mark, WriteOp};
 use dtkv_node_machine::machine::Changes;
 use std::cell::OnceCell;
 use std::io;
@@ -26,10 +26,20 @@ const COMPARED_MAX: usize = 4;
 /// How often an awaited checkpoint checks whether the detached nodes have been freed.
 const DETACHED_PAUSE: Duration = Duration::from_millis(10);
 
+/// A checkpoint waits for room on the disk. The log keeps its changes meanwhile.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the disk has no room yet for a checkpoint of renewed values and of the history. If that lasts, remove large temporary \
+     values, shrink the history or turn it off with dtkv keyspace set, or enlarge the disk"
+)]
+struct NoRoom;
+
 /// A consistent set of changes: frozen in the machine, and still to be written.
 pub(super) struct Frozen {
-    /// Bytes of the commands that led to them.
+    /// Bytes of the commands that led to them, or of what they rewrite if that is more.
     bytes: u64,
+    /// One for each freeze that they consist of.
+    rooms: Vec<CheckpointRoom>,
     position: Position,
     /// Whether the replicas compare their tallies at this position.
     is_compared: bool,
@@ -58,14 +68,32 @@ impl Replica {
         }
     }
 
-    /// Does nothing while detached nodes wait to be freed: that would take too long here.
+    /// Does nothing while detached nodes wait to be freed: that would take too long here. Nor while the disk has no room: a
+    /// flush that fails ends the node.
     pub(super) fn freeze(&self, state: &mut State, is_compared: bool) {
+        let lacked_room = std::mem::take(&mut state.lacks_room);
         let is_usable = !state.is_dropped && state.damage.is_none() && !state.machine.tree.has_detached();
-        if is_usable && state.applied != state.checkpointed.position.log_id {
-            let bytes = self.unsaved_bytes.swap(0, Ordering::Relaxed);
-            state.machine.freeze_dirty();
-            state.frozen = Some(Frozen { bytes, position: state.position(), is_compared });
+        if !is_usable || state.applied == state.checkpointed.position.log_id {
+            return;
         }
+        let rewritten_bytes = state.machine.tree.rewritten_bytes();
+        let Some(room) = self.engine.room_for_checkpoint(rewritten_bytes) else {
+            if !lacked_room {
+                tracing::warn!(group = %self.id, rewritten_bytes, "{NoRoom}");
+            }
+            state.lacks_room = true;
+            return;
+        };
+        let mut rooms = state.frozen.take().map_or_else(Vec::new, |frozen| frozen.rooms);
+        rooms.push(room);
+        let bytes = self.unsaved_bytes.swap(0, Ordering::Relaxed).max(rewritten_bytes);
+        state.machine.freeze_dirty();
+        state.frozen = Some(Frozen { bytes, rooms, position: state.position(), is_compared });
+    }
+
+    /// How much of the state renewals and removes can make a checkpoint write again.
+    pub fn rewritable_bytes(&self) -> u64 {
+        self.state.read().machine.tree.rewritable_bytes()
     }
 
     /// About how much checkpoints have yet to write, including the one that has begun.
@@ -84,7 +112,7 @@ impl Replica {
     /// Brings the stored state up to the entry that is applied now, unless the replica is damaged or stops.
     ///
     /// # Errors
-    /// When the engine fails.
+    /// When the engine fails, or the disk has no room for the checkpoint.
     pub async fn checkpoint_now(self: &Arc<Self>) -> io::Result<()> {
         let (replica, index) = (self.clone(), self.applied_index());
         // A task of its own, which keeps `disk` locked even if the caller goes away.
@@ -97,12 +125,26 @@ impl Replica {
                 }
                 replica.begin_checkpoint();
                 if !replica.write_locked().await? {
+                    if replica.state.read().lacks_room {
+                        return Err(io::Error::other(NoRoom));
+                    }
                     drop(disk);
                     tokio::time::sleep(DETACHED_PAUSE).await;
                 }
             }
         });
         task.await.map_err(io::Error::other)?
+    }
+
+    /// Like [`Replica::checkpoint_now`], but returns false if the disk has no room for the checkpoint.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn checkpoint_if_room(self: &Arc<Self>) -> io::Result<bool> {
+        match self.checkpoint_now().await {
+            Err(error) if error.get_ref().is_some_and(|cause| cause.is::<NoRoom>()) => Ok(false),
+            result => result.map(|()| true),
+        }
     }
 
     /// Writes the frozen changes, if there are any.
@@ -146,14 +188,17 @@ impl Replica {
             pieces.try_for_each(|piece| database.write_blocking(&self.engine, piece).map(drop))?;
         }
         let progress = std::iter::once_with(|| {
-            let checkpointed = drained.get().filter(|_| !planted::has(Mistake::ProgressSkipped))?;
+            let (checkpointed, _) = drained.get().filter(|_| !planted::has(Mistake::ProgressSkipped))?;
             Some(database.progress_op(self.id, &progress_record(epoch, checkpointed)))
         });
         // Each piece goes into the batch as it is collected, so the changes are in memory only once more.
         let ops =
             pieces.flatten().chain(progress.flatten()).filter(|_| !planted::has(Mistake::CheckpointSkipped));
         let mark = database.write_with_progress(&self.engine, ops)?;
-        Ok((mark, drained.into_inner().ok_or_else(|| io::Error::other("no changes were frozen"))?))
+        let (checkpointed, rooms) =
+            drained.into_inner().ok_or_else(|| io::Error::other("no changes were frozen"))?;
+        rooms.into_iter().for_each(CheckpointRoom::release);
+        Ok((mark, checkpointed))
     }
 
     /// The frozen changes, a few at a time, with pauses in between. The last piece sets `drained`.
@@ -161,7 +206,7 @@ impl Replica {
         &self,
         database: Database,
         epoch: u64,
-        drained: &OnceCell<Checkpointed>,
+        drained: &OnceCell<(Checkpointed, Vec<CheckpointRoom>)>,
     ) -> impl Iterator<Item = Vec<WriteOp>> {
         let mut last = None::<(Instant, u64)>;
         std::iter::from_fn(move || {
@@ -179,7 +224,7 @@ impl Replica {
             let mut state = self.state.write();
             last = Some((began, state.frozen.as_ref()?.bytes));
             if state.machine.drain_frozen(DRAINED_AT_ONCE, &mut changes) {
-                let (Frozen { position, is_compared, .. }, tally) =
+                let (Frozen { position, is_compared, rooms, .. }, tally) =
                     (state.frozen.take()?, state.machine.tally());
                 if is_compared {
                     let (index, members) = (position.index(), position.membership.membership().clone());
@@ -187,7 +232,7 @@ impl Replica {
                     let forgotten = state.compared.len().saturating_sub(COMPARED_MAX);
                     state.compared.drain(..forgotten);
                 }
-                drained.set(Checkpointed { position, tally }).ok()?;
+                drained.set((Checkpointed { position, tally }, rooms)).ok()?;
             }
             drop(state);
             // The changes were collected under the lock; they are encoded without it.

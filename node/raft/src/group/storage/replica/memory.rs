@@ -39,7 +39,8 @@ impl Replica {
             return self.unload().await;
         }
         if self.unsaved_bytes() > memory.unsaved_bytes_max() && !planted::has(Mistake::CatchUpNotPaced) {
-            self.checkpoint_now().await?;
+            // It must not wait for room on the disk: later entries renew locks, and may be those that make it fit.
+            self.checkpoint_if_room().await?;
             memory.look();
         }
         Ok(())
