@@ -47,6 +47,9 @@ use write::settle::{self, Settler};
 /// cheap.
 pub type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
 
+/// Saves the states from memory; see [`Engine::set_rescue`].
+pub type Rescue = Arc<dyn Fn() + Send + Sync>;
+
 /// Operations that reach the disk together or not at all.
 pub struct Write {
     /// The operations, in this order. An empty write is done as soon as all earlier writes are.
@@ -237,14 +240,37 @@ impl Engine {
     }
 
     /// Like [`Engine::write_state_blocking`], but only when everything is done that was queued before the last operation
-    /// was taken from `ops`.
+    /// was taken from `ops`. During a [rescue](Engine::set_rescue) the queue stands still, and it is enough that the log has
+    /// the last entry that the state contains. `last_entry` returns its key, if the log is to have it.
     ///
     /// # Errors
     /// When the disk failed or the engine was shut down.
-    pub fn write_state_after_log(&self, ops: impl IntoIterator<Item = WriteOp>) -> io::Result<Mark> {
+    pub fn write_state_after_log(
+        &self,
+        ops: impl IntoIterator<Item = WriteOp>,
+        last_entry: impl FnOnce() -> Option<Vec<u8>>,
+    ) -> io::Result<Mark> {
         let batch = self.0.databases.state_batch(&mut ops.into_iter());
-        self.write_blocking(Vec::new())?;
+        thread::block_on(self.wait_for_log(last_entry()))?;
         self.write_state_batch(batch)
+    }
+
+    async fn wait_for_log(&self, last_entry: Option<Vec<u8>>) -> io::Result<()> {
+        let commit = &self.0.commit;
+        tokio::select! {
+            biased;
+            done = self.write(Vec::new()) => done,
+            () = commit.until_rescue() => {
+                let is_logged = last_entry.is_some_and(|key| commit.has_written(&key));
+                if is_logged { Ok(()) } else { Err(commit::stopped()) }
+            }
+        }
+    }
+
+    /// Sets what runs before the node ends because a damaged table makes RocksDB refuse writes to the log. It runs on a thread
+    /// of the engine, and must limit its time. Meanwhile state can be written, and all other writes wait.
+    pub fn set_rescue(&self, rescue: Rescue) {
+        *self.0.commit.rescue.lock() = Some(rescue);
     }
 
     fn write_state_batch(&self, batch: StateBatch<'_>) -> io::Result<Mark> {

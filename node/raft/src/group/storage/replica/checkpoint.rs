@@ -194,7 +194,8 @@ impl Replica {
         // Each piece goes into the batch as it is collected, so the changes are in memory only once more.
         let ops =
             pieces.flatten().chain(progress.flatten()).filter(|_| !planted::has(Mistake::CheckpointSkipped));
-        let mark = database.write_with_progress(&self.engine, ops)?;
+        let last_entry = || Some(disk_format::log_key(self.id, drained.get()?.0.position.index()).to_vec());
+        let mark = database.write_with_progress(&self.engine, ops, last_entry)?;
         let (checkpointed, rooms) =
             drained.into_inner().ok_or_else(|| io::Error::other("no changes were frozen"))?;
         rooms.into_iter().for_each(CheckpointRoom::release);
