@@ -248,7 +248,7 @@ impl Tree {
     }
 
     /// To be called before the TTL of a node changes.
-    pub(super) fn note_renewal(&mut self, slot: Slot) {
+    pub(super) fn count_renewal(&mut self, slot: Slot) {
         if self.slab[slot].mark != self.changes.current {
             self.changes.renewed_bytes += self.slab[slot].renewal_bytes();
         }

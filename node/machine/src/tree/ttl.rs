@@ -214,7 +214,7 @@ impl Tree {
     /// neither the update index nor the update time of the node. Without a new label, the old one stays.
     pub(super) fn set_ttl(&mut self, slot: Slot, ttl: Ttl) {
         work::add(1);
-        self.note_renewal(slot);
+        self.count_renewal(slot);
         let deadline = ttl.deadline_ms();
         if let Some(current) = &mut self.change(slot).ttl {
             let (before, old_len) = (current.deadline_ms(), current.label_len() as u64);
