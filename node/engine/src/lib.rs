@@ -437,7 +437,9 @@ impl Engine {
 
     /// Room for a checkpoint that writes so much earlier data again, and for its compaction. None if it has to wait.
     pub fn room_for_checkpoint(&self, rewritten_bytes: u64) -> Option<CheckpointRoom> {
-        self.0.space.room_for_checkpoint(rewritten_bytes)
+        // The entries of a damaged log survive only in a checkpoint.
+        let is_urgent = self.damage(Family::Log).is_some();
+        self.0.space.room_for_checkpoint(rewritten_bytes, is_urgent)
     }
 
     /// Notes what the logs contain, for which the reserve must have room. To be called regularly.
@@ -527,11 +529,11 @@ impl Engine {
         Some(self.path().join(rocks::salvage::ORIGINALS)).filter(|folder| folder.exists())
     }
 
-    /// Measures how much of the disk is free beyond the reserve. Unlimited if the disk cannot be measured.
+    /// Measures how much of the disk is free beyond the base reserve. Unlimited if the disk cannot be measured.
     pub fn spare_disk_bytes(&self) -> u64 {
         self.look_at_space();
-        let DiskSpace { free_bytes, total_bytes, reserve_bytes, .. } = self.disk_space();
-        if total_bytes == 0 { u64::MAX } else { free_bytes.saturating_sub(reserve_bytes) }
+        let DiskSpace { free_bytes, total_bytes, base_reserve_bytes, .. } = self.disk_space();
+        if total_bytes == 0 { u64::MAX } else { free_bytes.saturating_sub(base_reserve_bytes) }
     }
 
     /// Measures how much of the disk a state may take that is stored again. A damaged replica applies no removal and keeps

@@ -60,6 +60,8 @@ pub struct DiskSpace {
     pub total_bytes: u64,
     /// Growth is refused when less than this is free.
     pub reserve_bytes: u64,
+    /// The reserve without [`Logs::rewritable_bytes`], whose checkpoints can wait for other work to give its space back.
+    pub base_reserve_bytes: u64,
     /// Whether growth is refused now.
     pub is_low: bool,
     /// Whether so little of the reserve is left that entries of other leaders are refused too.
@@ -193,9 +195,14 @@ impl SpaceWatch {
         Some(result)
     }
 
-    /// See [`crate::Engine::room_for_checkpoint`].
-    pub(crate) fn room_for_checkpoint(self: &Arc<Self>, rewritten_bytes: u64) -> Option<CheckpointRoom> {
-        let (bytes, room) = (STATE_COPIES * rewritten_bytes, self.room(Limit::Checkpoints));
+    /// See [`crate::Engine::room_for_checkpoint`]. An urgent one needs no room for its compaction.
+    pub(crate) fn room_for_checkpoint(
+        self: &Arc<Self>,
+        rewritten_bytes: u64,
+        is_urgent: bool,
+    ) -> Option<CheckpointRoom> {
+        let copies = if is_urgent { 1 } else { STATE_COPIES };
+        let (bytes, room) = (copies * rewritten_bytes, self.room(Limit::Checkpoints));
         let is_small = rewritten_bytes <= SMALL_REWRITE_BYTES_MAX;
         let promise = |promised: u64| (is_small || promised + bytes <= room).then_some(promised + bytes);
         self.promised.fetch_update(Ordering::Relaxed, Ordering::Relaxed, promise).ok()?;
@@ -259,13 +266,20 @@ impl SpaceWatch {
             Measurement { seen, free, total, owed, compaction_bytes, unsaved_bytes: logs.unsaved_bytes };
         let possible = debt.removal_bytes + STATE_COPIES * logs.rewritable_bytes;
         let [reserve, for_entries, for_snapshots] = self.floors(total, owed, possible);
+        let [base_reserve_bytes, ..] = self.floors(total, owed, debt.removal_bytes);
         // Compactions can wait, and that of the log may fit only after a checkpoint.
         let floors = [reserve, for_entries, for_snapshots, debt.bytes - compaction_bytes];
         let was_low = self.state().is_low;
         let is_low = free < reserve.saturating_add(if was_low { reserve / RELIEF_PART } else { 0 });
         let is_exhausted = free < for_entries;
-        *self.state.lock() =
-            DiskSpace { free_bytes: free, total_bytes: total, reserve_bytes: reserve, is_low, is_exhausted };
+        *self.state.lock() = DiskSpace {
+            free_bytes: free,
+            total_bytes: total,
+            reserve_bytes: reserve,
+            base_reserve_bytes,
+            is_low,
+            is_exhausted,
+        };
         let free_for = [if is_low { 0 } else { free }, free, free, free];
         for ((limit, floor), free) in self.limits.iter().zip(floors).zip(free_for) {
             let room = if self.configured_reserve == Some(0) { u64::MAX } else { free.saturating_sub(floor) };
@@ -425,19 +439,20 @@ mod tests {
         watch.look();
         let state = watch.state();
         assert_eq!((state.reserve_bytes, state.is_low, state.is_exhausted), (12_500 + 40_000, true, false));
+        assert_eq!(state.base_reserve_bytes, 12_500);
     }
 
     #[test]
     fn checkpoints_do_not_share_their_room_and_small_ones_need_none() {
         let (free, watch) = watch(None);
         let watch = Arc::new(watch);
-        let fits = |bytes| watch.room_for_checkpoint(bytes).is_some();
+        let fits = |bytes| watch.room_for_checkpoint(bytes, false).is_some();
         assert!(fits(SMALL_REWRITE_BYTES_MAX) && !fits(SMALL_REWRITE_BYTES_MAX + 1));
         free.store(3_000_000, Ordering::Relaxed);
         watch.set_logs(Logs { bytes: 4_000_000, ..Logs::default() });
         watch.look();
-        assert!(!fits(1_000_001));
-        let room = watch.room_for_checkpoint(1_000_000).expect("only flushes come first");
+        assert!(!fits(1_000_001) && watch.room_for_checkpoint(2_000_000, true).is_some());
+        let room = watch.room_for_checkpoint(1_000_000, false).expect("only flushes come first");
         assert!(!fits(200_000));
         room.release();
         assert!(fits(1_000_000));

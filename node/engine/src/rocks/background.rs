@@ -33,8 +33,8 @@ pub(super) struct Failures {
     flush: OnceLock<String>,
     /// Of the first compaction of the state that has met a damaged block.
     damage: OnceLock<String>,
-    /// Of the first compaction of the state that has failed otherwise, but not for lack of space: on a write error,
-    /// for example. RocksDB would retry it for ever, and block all writes once the new tables have piled up.
+    /// Of the first compaction of the state that has failed otherwise, but not for lack of space: on a bad sector, for
+    /// example. RocksDB would retry it for ever, and block all writes once the new tables have piled up.
     io_error: OnceLock<String>,
     /// Of the latest compaction of the state that has failed.
     compaction: Mutex<Option<(Instant, String)>>,
@@ -57,7 +57,7 @@ impl Failures {
         })
     }
 
-    pub(super) fn observe(&self, line: &str) {
+    fn observe(&self, line: &str) {
         if let Some(cause) = cause_in(line, "Waiting after background flush error: ") {
             self.flush.get_or_init(|| cause.to_owned());
         }
@@ -66,7 +66,7 @@ impl Failures {
             if self.recent_compaction(now).is_none() {
                 tracing::error!(cause, "a compaction of the state has failed");
             }
-            if is_damage(cause) {
+            if cause.starts_with("Corruption") {
                 self.damage.get_or_init(|| cause.to_owned());
             } else if !cause.contains("No space left") && !cause.contains("quota exceeded") {
                 self.io_error.get_or_init(|| cause.to_owned());

@@ -39,11 +39,9 @@ pub(super) fn is_marked(folder: &Path) -> bool {
     folder.join(MARKER).exists()
 }
 
-/// Whether an error of RocksDB means a wrong checksum, or a block that the disk cannot read, as on a bad sector. Only the text
-/// tells the latter from other I/O errors: RocksDB reads nothing but tables with `pread`.
-pub(super) fn is_damage(error: &(impl AsRef<str> + ?Sized)) -> bool {
-    let error = error.as_ref();
-    error.starts_with("Corruption") || error.contains("While pread")
+/// An I/O error is no damage: it may pass, and a rewrite would drop what a later attempt can read.
+pub(super) fn is_damage(error: &rocksdb::Error) -> bool {
+    error.kind() == rocksdb::ErrorKind::Corruption
 }
 
 /// Reads every record of a family, which verifies the checksums of their blocks.

@@ -172,11 +172,9 @@ fn write_copy(
 fn copy_error(database: &DB, family: Family, error: rocksdb::Error) -> io::Error {
     let bytes = database.property_int_value_cf(handle(database, family), LIVE_SST_FILES_SIZE);
     match bytes {
-        Ok(Some(bytes)) if error.kind() == rocksdb::ErrorKind::IOError && !is_damage(&error) => {
-            io::Error::other(format!(
-                "{error}; the rewrite of a damaged table needs up to {bytes} free bytes"
-            ))
-        }
+        Ok(Some(bytes)) if error.kind() == rocksdb::ErrorKind::IOError => io::Error::other(format!(
+            "{error}; the rewrite of a damaged table needs up to {bytes} free bytes"
+        )),
         _ => io_error(error),
     }
 }

@@ -259,24 +259,6 @@ fn an_automatic_compaction_that_meets_damage_in_the_state_reports_it_and_writes_
 }
 
 #[test]
-fn a_table_that_the_disk_cannot_read_counts_as_damaged() {
-    let disk = Disk::new();
-    // A directory stands in for a bad sector: it opens, and each read fails. Its entries make it larger than a footer.
-    let table = tempfile::tempdir().unwrap();
-    (0..100).for_each(|name| std::fs::write(table.path().join(name.to_string()), "").unwrap());
-    let rocks = disk.engine.rocks();
-    let error =
-        rocks.state.ingest_external_file_cf(rocks.family(Family::State), vec![table.path()]).unwrap_err();
-    assert_eq!(error.kind(), rocksdb::ErrorKind::IOError, "{error}");
-
-    rocks.failures.observe(&format!("Waiting after background compaction error: {error}"));
-    rocks.check_background().unwrap();
-    assert!(disk.engine.damage(Family::State).is_some(), "{error}");
-    assert_eq!(rocks.failed(Family::Log, error).kind(), std::io::ErrorKind::InvalidData);
-    assert!(disk.engine.damage(Family::Log).is_some());
-}
-
-#[test]
 fn the_tables_with_the_deletions_of_destroyed_groups_do_not_pile_up() {
     let disk = Disk::new();
     for id in 1..=24 {

@@ -37,8 +37,8 @@ impl Group {
             (known.verdict.epoch, &*known.verdict.release) == (epoch, RELEASE) && !known.is_inconclusive;
         let is_open = latest > known.closed_index;
         drop(known);
-        // Earlier releases would apply the entry differently, and could not answer.
-        let can_request = || replica.entry_format() > 0 && self.has_leader();
+        // Earlier releases would apply the entry differently, and could not answer. Without a checkpoint, there is no tally.
+        let can_request = || replica.entry_format() > 0 && self.has_leader() && !replica.lacks_room();
         if (is_regular || !is_open && !is_judged) && can_request() {
             return Some(Work::Request(latest));
         }

@@ -278,7 +278,7 @@ impl Group {
         let confirmed = self.ask_index(leader, Body::CommittedQuery(false)).await.ok()?.index;
         if !self.fits_log_of(leader, own).await? {
             // So that its own last writes are among those that are set aside.
-            self.0.replica.checkpoint_now().await.ok()?;
+            self.0.replica.checkpoint_if_room().await.ok()?;
             rollback_guard.is_contradicted.store(true, Ordering::SeqCst);
             rollback_guard.in_era(era, |recovery| recovery.source = None);
             // It serves no stale reads or watches either, also after a restart.

@@ -35,8 +35,8 @@ impl Group {
             tokio::time::sleep(LAG_CHECK_INTERVAL).await;
         }
         let is_skipped = planted::has(Mistake::BackupOfOldCheckpoint);
-        if !is_skipped {
-            replica.checkpoint_now().await.map_err(internal)?;
+        if !is_skipped && !replica.checkpoint_if_room().await.map_err(internal)? {
+            return Err(not_ready("has no room for a checkpoint yet; if that lasts, enlarge its disk"));
         }
         let snapshot = replica.current_snapshot().await.map_err(internal)?;
         replica.check_sound()?;

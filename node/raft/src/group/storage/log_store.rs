@@ -269,7 +269,7 @@ impl LogStore {
     /// Whether the disk has space for more log than usual.
     pub fn has_disk_space(&self) -> bool {
         let disk = self.0.engine.disk_space();
-        disk.free_bytes > 2 * disk.reserve_bytes
+        disk.free_bytes > 2 * disk.base_reserve_bytes
     }
 
     /// The highest index, at most `upto`, up to which the log can be purged if the newest `keep_bytes` stay.

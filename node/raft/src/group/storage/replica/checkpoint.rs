@@ -91,6 +91,11 @@ impl Replica {
         state.frozen = Some(Frozen { bytes, rooms, position: state.position(), is_compared });
     }
 
+    /// Whether the last checkpoint could not begin, because the disk had no room for it.
+    pub fn lacks_room(&self) -> bool {
+        self.state.read().lacks_room
+    }
+
     /// How much of the state renewals and removes can make a checkpoint write again.
     pub fn rewritable_bytes(&self) -> u64 {
         self.state.read().machine.tree.rewritable_bytes()
@@ -125,7 +130,7 @@ impl Replica {
                 }
                 replica.begin_checkpoint();
                 if !replica.write_locked().await? {
-                    if replica.state.read().lacks_room {
+                    if replica.lacks_room() {
                         return Err(io::Error::other(NoRoom));
                     }
                     drop(disk);

@@ -38,8 +38,9 @@ impl Replica {
         if has_grown && memory.is_overrun() && !planted::has(Mistake::ReplicaNeverUnloaded) {
             return self.unload().await;
         }
-        if self.unsaved_bytes() > memory.unsaved_bytes_max() && !planted::has(Mistake::CatchUpNotPaced) {
-            // It must not wait for room on the disk: later entries renew locks, and may be those that make it fit.
+        // It must not wait for room on the disk: later entries renew locks, and may be those that make it fit.
+        let is_due = self.unsaved_bytes() > memory.unsaved_bytes_max() && !self.lacks_room();
+        if is_due && !planted::has(Mistake::CatchUpNotPaced) {
             self.checkpoint_if_room().await?;
             memory.look();
         }
