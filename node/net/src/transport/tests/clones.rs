@@ -163,7 +163,12 @@ async fn the_original_keeps_its_place_while_it_and_its_peer_and_its_clone_restar
     let a = of_a.start(1, &a.stop().await).await;
     refuses_again(&a).await;
     assert_accepts(&a, &of_b.start(2, &address).await).await;
-    assert!(clone.ask(a.id()).await.unwrap_err().message.contains(&address));
+    // The last refusal may be an undecided one, which names no address.
+    eventually("a refusal that names the original", || async {
+        assert!(clone.transport.is_fenced());
+        clone.ask(a.id()).await.unwrap_err().message.contains(&address)
+    })
+    .await;
 }
 
 #[tokio::test]
