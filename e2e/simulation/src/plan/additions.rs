@@ -96,7 +96,8 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
             Addition::Splits => let_grow(setup),
             Addition::History => keep_history(setup, rng),
             Addition::SlowLookups => advertise_names(setup),
-            Addition::NoDial | Addition::SlowSyncs | Addition::Clones => {}
+            Addition::SlowSyncs => fit_slow_syncs(setup),
+            Addition::NoDial | Addition::Clones => {}
         }
     }
 }
@@ -147,6 +148,13 @@ fn fit_bursts(setup: &mut Setup) {
     }
     for config in &mut setup.configs {
         config.limits.inflight_bytes_max = QUEUE_BYTES_MIN;
+    }
+}
+
+/// A sync takes only a few batches. With the smallest ones, a slow disk would write less than the light load needs.
+fn fit_slow_syncs(setup: &mut Setup) {
+    for config in &mut setup.configs {
+        config.engine.batch_bytes_max = ByteSize(64 << 10).max(config.engine.batch_bytes_max);
     }
 }
 
