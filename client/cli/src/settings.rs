@@ -106,7 +106,7 @@ pub struct Settings {
     pub group: u32,
     pub timeout: Duration,
     /// Timeout of changes to the cluster, and other requests that may take long: a minute unless the user set a timeout.
-    pub patience: Duration,
+    pub change_timeout: Duration,
     /// Whether the user has set a timeout.
     pub has_timeout: bool,
     pub freshness: Freshness,
@@ -127,7 +127,7 @@ impl Settings {
             keyspace: file.keyspace,
             group: file.group.unwrap_or(1),
             timeout: file.timeout.unwrap_or(Duration::from_secs(5)),
-            patience: file.timeout.unwrap_or(Duration::from_secs(60)),
+            change_timeout: file.timeout.unwrap_or(Duration::from_secs(60)),
             has_timeout: file.timeout.is_some(),
             freshness: file.consistency.unwrap_or_default(),
             layout: file.output.unwrap_or_default(),
@@ -154,7 +154,7 @@ impl Settings {
                 .or_else(|| self.keyspace.clone().filter(|_| global.group.is_none())),
             group: global.group.unwrap_or(self.group),
             timeout: global.timeout.unwrap_or(self.timeout),
-            patience: global.timeout.unwrap_or(self.patience),
+            change_timeout: global.timeout.unwrap_or(self.change_timeout),
             has_timeout: global.timeout.is_some() || self.has_timeout,
             freshness: global.consistency.unwrap_or(self.freshness),
             layout: global.output.unwrap_or(self.layout),

@@ -47,7 +47,7 @@ const CLEAN_UP_PAUSE: Duration = Duration::from_millis(300);
 
 /// An admin client whose changes have a longer timeout, unless the user has set one. It sees shards too.
 pub fn patient(context: &Context) -> Admin {
-    context.admin().with_shards().with_change_timeout(context.settings.patience)
+    context.admin().with_shards().with_change_timeout(context.settings.change_timeout)
 }
 
 /// Like [`patient`], with the epoch of the operator, for the repairs that an operator leaves to people.
@@ -136,7 +136,7 @@ async fn create_on(
     let cluster_id = cluster_id(&admin).await?;
     let placement = GroupPlacement { group_id: id, members, preferred_leader };
     admin.bootstrap_group(&cluster_id, &placement).await?;
-    let ready = admin.wait_ready(&[id], context.settings.patience, |_, _| {}).await;
+    let ready = admin.wait_ready(&[id], context.settings.change_timeout, |_, _| {}).await;
     ready.map_err(|error| CommandError::after(&error, format!("group {id} is created")))?;
     Ok(placement)
 }
@@ -187,7 +187,7 @@ async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Resul
 /// Adds a learner and waits for its copy. That may exceed the timeout, unless the leader or the learner stalls.
 async fn catch_up(context: &Context, id: u32, learner: NodeAddress) -> Result<u64, Error> {
     let admin = patient(context);
-    let status = context.admin().with_timeout(context.settings.patience).group_status(id, true).await?;
+    let status = context.admin().with_timeout(context.settings.change_timeout).group_status(id, true).await?;
     let (from, to) = (admin.node(status.node_id), admin.node(learner.node_id));
     let admin = admin.with_change_timeout(context.settings.timeout.max(CATCH_UP_TIMEOUT_MIN));
     tokio::select! {
@@ -206,7 +206,7 @@ async fn change(
 ) -> Result<Exit, CommandError> {
     let admin = patient(context);
     // The group may be electing a leader.
-    let before = context.admin().with_timeout(context.settings.patience).group_status(id, true).await?;
+    let before = context.admin().with_timeout(context.settings.change_timeout).group_status(id, true).await?;
     let expected = config_index.unwrap_or(before.config_index);
     let successor = successor(&before, &voters).filter(|_| expected == before.config_index);
     if let Some(successor) = successor {

@@ -180,7 +180,7 @@ impl Run<'_> {
             key: self.key.clone(),
         };
         // A node that pauses for a few seconds must not fail the backup.
-        let admin = self.connect().await?.admin().with_change_timeout(self.settings.patience);
+        let admin = self.connect().await?.admin().with_change_timeout(self.settings.change_timeout);
         let created = create::create(&admin, &root, &options, self.progress).await;
         let backup = created.map_err(|error| CommandError::from(error).at("the backup has failed"))?;
         if let Some(id) = &backup.manifest.key_id {

@@ -43,7 +43,7 @@ async fn init(
     let plan = ClusterInit {
         endpoints: context.settings.endpoints.clone(),
         cluster_id,
-        ready_timeout: context.settings.patience,
+        ready_timeout: context.settings.change_timeout,
         ..ClusterInit::new(groups, replicas)
     };
     let mut ready = 0;

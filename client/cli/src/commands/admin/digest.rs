@@ -36,7 +36,7 @@ pub async fn digest(context: &Context, args: DigestArgs) -> Result<Exit, Command
     let listed = if args.groups.is_empty() { note_silence(&report) } else { Exit::Done };
     let wanted = |id: u32| args.groups.is_empty() || args.groups.contains(&id);
     let groups = report.groups.into_iter().filter(|group| wanted(group.group_id)).map(GroupView::from);
-    let admin = context.admin().with_timeout(context.settings.patience);
+    let admin = context.admin().with_timeout(context.settings.change_timeout);
     let until = Instant::now() + MEETING_TIME.min(context.settings.timeout);
     let compared: Vec<_> = groups.map(|group| compare(&admin, group, until)).collect();
     let compared: Vec<Samples> = stream::iter(compared).buffered(GROUPS_AT_ONCE).try_collect().await?;

@@ -213,7 +213,7 @@ fn revived_by<'a>(proposal: &Proposal, group: &'a GroupInfo) -> Option<&'a Group
 /// Until then, a create could give the name and the group ids of a forgotten keyspace to a new one.
 async fn repair_catalog(context: &Context, revived: &[u32]) -> Result<Vec<Keyspace>, Error> {
     let admin = overruling(context).await?;
-    admin.wait_ready(revived, context.settings.patience, |_, _| {}).await?;
+    admin.wait_ready(revived, context.settings.change_timeout, |_, _| {}).await?;
     admin.catalog_repair().await
 }
 

@@ -163,7 +163,7 @@ fn settings_for(cluster: &Cluster, settings: &Settings) -> Settings {
         credentials: Credentials::None,
         keyspace: None,
         group: GROUP,
-        timeout: settings.patience.min(TIMEOUT_MAX),
+        timeout: settings.change_timeout.min(TIMEOUT_MAX),
         owner: None,
         ..settings.clone()
     }
