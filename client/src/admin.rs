@@ -292,7 +292,7 @@ impl Admin {
             let way = shared.find_way(group, Wanted::Leader, deadline).await?;
             let outcome = tokio::select! {
                 outcome = self.call_once(&way.address, request.clone(), deadline, &call) => outcome,
-                () = shared.served_elsewhere(group, Wanted::Leader, &way.address), if is_read => continue,
+                () = shared.served_elsewhere(group, Wanted::Leader, &way), if is_read => continue,
             };
             let error = match outcome {
                 Ok(answer) => return Ok(answer),

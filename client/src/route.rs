@@ -49,6 +49,8 @@ pub(crate) struct Topology {
     groups: FxHashMap<u32, GroupRoute>,
     /// The nodes that have answered and not failed since. The first one gets the calls that any node can answer.
     responsive: Vec<Address>,
+    /// The nodes that have answered the last [review](Router::review).
+    reviewed: Vec<Address>,
 }
 
 struct GroupRoute {
@@ -58,13 +60,15 @@ struct GroupRoute {
     trouble: Trouble,
     /// While the client cannot reach the leader: the nodes that may forward requests. The first one does.
     relays: Vec<Address>,
+    /// The term of the leader to which the last detour has led.
+    relayed_term: u64,
 }
 
 impl Default for GroupRoute {
     /// Starts at a random replica, to distribute the reads of many clients.
     fn default() -> GroupRoute {
         let (turn, trouble) = (rand::random_range(0..1024), Trouble::default());
-        GroupRoute { leader: None, replicas: Vec::new(), turn, trouble, relays: Vec::new() }
+        GroupRoute { leader: None, replicas: Vec::new(), turn, trouble, relays: Vec::new(), relayed_term: 0 }
     }
 }
 

@@ -27,6 +27,8 @@ use tonic::Streaming;
 /// If a node does not answer for this time, the client looks for another one, see [`silence`](super::silence). The
 /// stream is closed once an unanswered frame has reached its deadline, too.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// The same for a stream on which other frames still wait. Closing it discards their answers, which may only be slow.
+const AWAITED_SILENCE_MAX: Duration = Duration::from_secs(5);
 const RECONNECT_DELAY_MAX: Duration = Duration::from_millis(250);
 /// The deadline for the node is earlier than that of the client, so that the answer of a slow node still arrives in
 /// time.
@@ -56,7 +58,10 @@ struct State {
     is_closed: bool,
     /// The node does not respond, and the stream must be closed.
     is_stalled: bool,
-    last_answer: Instant,
+    /// When the first frame after the last answer was sent.
+    unanswered_since: Option<Instant>,
+    /// One of those frames has reached its deadline, and no transfer explains that.
+    has_missed_deadline: bool,
     /// When the node last answered a frame of each lane, by group and kind.
     answered: FxHashMap<(u32, LaneKind), Instant>,
     /// Since when the node has taken no frame although there are some, and the next id at that time.
@@ -72,6 +77,20 @@ impl State {
     fn next_lane(&mut self) -> Option<Arc<Lane>> {
         let at = self.ready.iter().position(|lane| !self.overdue.contains_key(&(lane.group, lane.kind)))?;
         self.ready.remove(at)
+    }
+
+    fn is_after_last_answer(&self, sent: &Sent) -> bool {
+        self.unanswered_since.is_some_and(|since| sent.at >= since)
+    }
+
+    fn is_silent_for_too_long(&self, now: Instant) -> bool {
+        let silence_max = if self.sent.is_empty() { SILENCE_MAX } else { AWAITED_SILENCE_MAX };
+        self.has_missed_deadline && self.unanswered_since.is_some_and(|since| since + silence_max <= now)
+    }
+
+    fn end_silence(&mut self) {
+        self.unanswered_since = None;
+        self.has_missed_deadline = false;
     }
 }
 
@@ -91,7 +110,8 @@ impl Pipe {
             is_open: false,
             is_closed: false,
             is_stalled: false,
-            last_answer: Instant::now(),
+            unanswered_since: None,
+            has_missed_deadline: false,
             answered: FxHashMap::default(),
             stuck: (Instant::now(), 0),
             read_up_to: 0,
@@ -137,15 +157,19 @@ impl Pipe {
         let mut state = self.state.lock();
         let expired: Vec<(u64, Sent)> = state.sent.extract_if(|_, sent| sent.frame.deadline <= now).collect();
         self.sent_frames.store(state.sent.len(), Ordering::Relaxed);
-        let (last_answer, read_up_to) = (state.last_answer, state.read_up_to);
+        let read_up_to = state.read_up_to;
         if is_transferring {
+            state.has_missed_deadline = false;
             for (id, Sent { lane, .. }) in expired.iter().filter(|(id, _)| *id > read_up_to) {
                 let last = state.overdue.entry((lane.group, lane.kind)).or_default();
                 *last = (*last).max(*id);
             }
         } else {
             self.end_overdue(&mut state, u64::MAX);
-            if last_answer + SILENCE_MAX <= now && expired.iter().any(|(_, sent)| sent.at >= last_answer) {
+            if expired.iter().any(|(_, sent)| state.is_after_last_answer(sent)) {
+                state.has_missed_deadline = true;
+            }
+            if state.is_silent_for_too_long(now) {
                 state.is_stalled = true;
                 self.owner.notify_one();
             }
@@ -164,7 +188,7 @@ impl Pipe {
     fn take_answered(&self, id: u64) -> Option<Sent> {
         let now = Instant::now();
         let mut state = self.state.lock();
-        state.last_answer = now;
+        state.end_silence();
         state.read_up_to = state.read_up_to.max(id);
         self.end_overdue(&mut state, id);
         let sent = state.sent.remove(&id)?;
@@ -222,6 +246,7 @@ impl Pipe {
         }
         let id = state.next_id;
         state.next_id += 1;
+        state.unanswered_since.get_or_insert(at);
         state.sent.insert(id, Sent { lane: lane.clone(), frame, at });
         self.sent_frames.store(state.sent.len(), Ordering::Relaxed);
         if more {
@@ -240,10 +265,7 @@ impl Pipe {
     }
 
     fn open_stream(&self) {
-        let mut state = self.state.lock();
-        state.is_open = true;
-        state.last_answer = Instant::now();
-        drop(state);
+        self.state.lock().is_open = true;
         self.sender.wake();
     }
 
@@ -252,6 +274,7 @@ impl Pipe {
         let mut state = self.state.lock();
         state.is_open = false;
         state.stream += 1;
+        state.end_silence();
         let next_id = state.next_id;
         drop(state);
         self.sender.wake();
@@ -270,6 +293,7 @@ impl Pipe {
         let mut state = self.state.lock();
         state.is_open = false;
         state.stream += 1;
+        state.end_silence();
         self.sent_frames.store(0, Ordering::Relaxed);
         let sent = std::mem::take(&mut state.sent).into_values().collect();
         let ready = std::mem::take(&mut state.ready).into();

@@ -7,9 +7,8 @@
 use super::Shared;
 use super::lane::{Lane, of_kind};
 use super::pipe::{Pipe, SILENCE_MAX};
-use crate::channel::Address;
 use crate::error::Error;
-use crate::route::{Wanted, is_hung};
+use crate::route::{Wanted, Way, is_hung};
 use crate::v1::failure::Reason;
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
@@ -89,7 +88,7 @@ impl Shared {
     /// Moves a lane with its requests from a node that does not answer, if another one can serve it.
     fn leave_silent(self: &Arc<Self>, pipe: &Arc<Pipe>, lane: &Arc<Lane>) {
         let wanted = Wanted::of(lane.kind.any_replica());
-        let Some(next) = self.router.way_elsewhere(lane.group, wanted, &pipe.way.address) else { return };
+        let Some(next) = self.router.way_elsewhere(lane.group, wanted, &pipe.way) else { return };
         let next = self.pipe(&next);
         lane.move_route(pipe, &next);
         let (frames, was_queued) = pipe.release(lane);
@@ -104,8 +103,9 @@ impl Shared {
         }
     }
 
-    /// Resolves when another node can serve a unary call that `asked` does not answer.
-    pub async fn served_elsewhere(&self, group: u32, wanted: Wanted, asked: &Address) {
+    /// Resolves when another node can serve a unary call that gets no answer on its way.
+    pub async fn served_elsewhere(&self, group: u32, wanted: Wanted, way: &Way) {
+        let asked = &way.address;
         let (begun, silent) = (Instant::now(), FxHashSet::from_iter([asked.clone()]));
         sleep(SILENCE_MAX).await;
         loop {
@@ -118,7 +118,7 @@ impl Shared {
             } else {
                 self.router.ask_others(&self.channels, &silent, begun.elapsed()).await;
             }
-            let has_other_way = self.router.way_elsewhere(group, wanted, asked).is_some();
+            let has_other_way = self.router.way_elsewhere(group, wanted, way).is_some();
             if has_other_way && !self.channels.is_transferring(asked) {
                 return;
             }

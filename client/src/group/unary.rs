@@ -259,7 +259,7 @@ impl Group {
             Attempt { way: way.clone(), left, deadline, metadata, reason: self.reason.clone(), session };
         let outcome = tokio::select! {
             outcome = tokio::time::timeout_at(deadline, call(kv, attempt)) => outcome.ok(),
-            () = shared.served_elsewhere(self.id(), wanted, address), if is_repeatable => None,
+            () = shared.served_elsewhere(self.id(), wanted, &way), if is_repeatable => None,
         };
         let error = match outcome {
             Some(Ok(response)) => return Ok(Ok(response.into_inner())),

@@ -101,6 +101,7 @@ impl GroupRoute {
         if is_complete || answers.iter().any(leads) {
             return self.relays.clear();
         }
+        self.relayed_term = self.leader.as_ref().map_or(0, |claim| claim.term);
         // The current relay stays. Next come ready replicas, which are in contact with the leader.
         let mut relays: Vec<_> = answers.iter().collect();
         relays.shuffle(&mut rand::rng());
@@ -182,9 +183,10 @@ impl Router {
         for route in self.topology.lock().groups.values_mut() {
             if route.relays.first().or(route.leader.as_ref().map(|claim| &claim.address)) == Some(address) {
                 route.trouble.needs_review = true;
-                self.troubled.notify_one();
             }
         }
+        // Also without such a group: requests can still wait at the relay of a detour that has ended.
+        self.troubled.notify_one();
     }
 
     /// Asks all nodes, and decides for the groups with trouble or a detour. Returns whether there are detours now.
@@ -198,6 +200,7 @@ impl Router {
             topology.absorb(&address, &nodes, &groups);
             answers.push((address, groups));
         }
+        topology.reviewed = answers.iter().map(|(address, _)| address.clone()).collect();
         for (group, route) in &mut topology.groups {
             if route.trouble.needs_review || !route.relays.is_empty() {
                 route.review(*group, &answers, answers.len() == addresses.len());

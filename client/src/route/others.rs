@@ -28,6 +28,16 @@ impl Topology {
             }
         }
     }
+
+    /// Whether requests on this way can expect an answer: its node answers questions, and no other leader is known.
+    fn is_only_slow(&self, group: u32, way: &Way) -> bool {
+        let Some(route) = self.groups.get(&group) else { return false };
+        let has_other_leader = route.leader.as_ref().is_some_and(|claim| match way.is_relayed {
+            true => claim.term > route.relayed_term,
+            false => claim.address != way.address,
+        });
+        self.reviewed.contains(&way.address) && !has_other_leader
+    }
 }
 
 impl Router {
@@ -54,11 +64,15 @@ impl Router {
         silent.iter().for_each(|address| self.note_silence(address));
     }
 
-    /// A way for a request to another node than `here`.
-    pub fn way_elsewhere(&self, group: u32, wanted: Wanted, here: &Address) -> Option<Way> {
+    /// A way to another node for a request that waits `here`. Moving discards its answer, so a detour that begins or ends
+    /// is no reason: with slow commits, the request would move again before each answer.
+    pub fn way_elsewhere(&self, group: u32, wanted: Wanted, here: &Way) -> Option<Way> {
+        if wanted != Wanted::AnyReplica && self.topology.lock().is_only_slow(group, here) {
+            return None;
+        }
         // Replicas take turns, so the second one differs.
         let mut ways = (0..2).filter_map(|_| self.way(group, wanted));
-        ways.find(|way| way.address != *here)
+        ways.find(|way| way.address != here.address)
     }
 }
 
@@ -93,6 +107,21 @@ mod tests {
         assert_eq!(followed(same, "n1:9332").as_deref(), Some("n1:9332"));
         let nobody = topology(&[status(2, Role::Candidate, 8, 0), status(3, Role::Follower, 8, 0)]);
         assert_eq!(followed(nobody, "n1:9332").as_deref(), Some("n1:9332"));
+    }
+
+    #[test]
+    fn requests_stay_with_a_leader_or_relay_that_answers_questions() {
+        let mut known = topology(&[status(1, Role::Leader, 7, 1)]);
+        let way = |node: u64, is_relayed| Way { address: format!("n{node}:9332").into(), is_relayed };
+        known.reviewed = vec!["n1:9332".into(), "n2:9332".into()];
+        assert!(!known.is_only_slow(1, &way(2, true)), "it has forwarded to an earlier leader");
+        known.groups.get_mut(&1).unwrap().relayed_term = 7;
+        assert!(known.is_only_slow(1, &way(1, false)));
+        assert!(known.is_only_slow(1, &way(2, true)));
+        assert!(!known.is_only_slow(1, &way(2, false)), "it does not lead");
+        assert!(!known.is_only_slow(1, &way(3, true)), "it has not answered");
+        known.forget_leader(1, &"n1:9332".into());
+        assert!(known.is_only_slow(1, &way(1, false)), "another request has failed there");
     }
 
     #[test]

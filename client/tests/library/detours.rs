@@ -2,8 +2,9 @@
 
 use crate::until;
 use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, Group};
-use dtkv_fake_node::{Act, FakeNode, World};
+use dtkv_fake_node::{Act, FakeNode, World, failure};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,6 +43,25 @@ async fn writes_go_around_a_leader_that_refuses_connections_and_around_a_relay_t
     nodes[relay].hang();
     group.put("c", "1").await.unwrap();
     assert!(nodes[3 - relay].relayed() > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_stays_with_a_slow_leader_while_other_calls_take_a_detour() {
+    let (world, mut nodes, group) = three_nodes(true).await;
+    nodes[2].kill();
+    nodes[0].script(|frame| match frame.read {
+        true => Act::Fail(failure(Reason::GroupNotReady)),
+        false => Act::Delay(Duration::from_secs(6)),
+    });
+    // The relay is chosen at random, and can be the leader.
+    for round in 1..=6 {
+        let before = nodes[0].relayed() + nodes[1].relayed();
+        let (put, get) = tokio::join!(group.put("b", "1"), group.get("a"));
+        put.unwrap();
+        get.unwrap();
+        assert_eq!(nodes[0].relayed() + nodes[1].relayed() - before, 1, "only the read was relayed");
+        assert_eq!(world.puts.lock()[&b"b"[..]], round);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -74,6 +74,33 @@ async fn a_slow_leader_gets_nothing_twice_and_others_few_questions() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_call_with_a_short_timeout_does_not_cost_others_their_slow_answers() {
+    let (_world, nodes, client) = three_nodes().await;
+    let group = client.group(1);
+    group.put("a", "1").await.unwrap();
+    nodes[0].script(|_| Act::Delay(SLOW));
+    let hasty = group.clone().with_timeout(SLOW / 2);
+    let (put, get) = tokio::join!(group.put("b", "1"), hasty.get("a"));
+    put.unwrap();
+    get.unwrap_err();
+    let writes = nodes[0].seen().iter().filter(|seen| !seen.read).count();
+    assert_eq!(writes, 2, "each put was sent once");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_stays_silent_is_replaced_although_calls_wait_on_it() {
+    let (_world, nodes, client) = three_nodes().await;
+    let group = client.group(1);
+    nodes[0].script(|frame| if frame.id <= 2 { Act::Swallow } else { Act::Serve });
+    let hasty = group.clone().with_timeout(SLOW / 2);
+    let (put, get) = tokio::join!(in_time(group.put("b", "1")), hasty.get("a"));
+    put.unwrap();
+    get.unwrap_err();
+    let writes = nodes[0].seen().iter().filter(|seen| !seen.read).count();
+    assert_eq!(writes, 2, "the put was sent again");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_write_that_may_not_be_repeated_waits_for_its_answer() {
     let (world, nodes, _) = three_nodes().await;
     let client = Client::builder().exactly_once(false).request_timeout(DEADLINE);
