@@ -396,8 +396,10 @@ impl Store {
         let disk = self.0.engine.disk_space();
         let message = format!(
             "the disk of this node is nearly full: {} bytes are free, node.disk_reserve_bytes is {}; writes \
-             that grow the data are refused until space is available again",
-            disk.free_bytes, disk.reserve_bytes
+             that grow the data are refused until space is available again. {}",
+            disk.free_bytes,
+            disk.reserve_bytes,
+            room::disk_advice(Some(disk))
         );
         Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS))
     }

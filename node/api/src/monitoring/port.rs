@@ -87,6 +87,7 @@ impl MonitoringPort {
         let mut notices = self.notices.clone();
         notices.extend(access.entrance.tls.problem().into_iter().chain(access.problem()));
         notices.extend(store.check_space().err().map(|failure| failure.message));
+        notices.extend(store.checkpoint_problem());
         let catalog = store.catalog();
         let keyspaces: Vec<_> = catalog.all().map(Arc::as_ref).collect();
         Page::new(&store.identity(), &nodes, &statuses(store), &keyspaces, self.service.is_ready(), notices)

@@ -68,6 +68,14 @@ pub struct DiskSpace {
     pub is_exhausted: bool,
 }
 
+impl DiskSpace {
+    /// Whether the disk would also be low without the reserve for histories and renewals.
+    pub fn is_low_at_base_reserve(&self) -> bool {
+        let base = self.base_reserve_bytes;
+        self.is_low && self.free_bytes < base.saturating_add(base / RELIEF_PART)
+    }
+}
+
 /// What the logs of all groups contain.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Logs {
@@ -361,6 +369,7 @@ mod tests {
             watch.look();
             let state = watch.state();
             assert_eq!((state.free_bytes, state.reserve_bytes, state.is_low), (now, 8_000, is_low));
+            assert_eq!(state.is_low_at_base_reserve(), is_low);
             assert_eq!(watch.metrics.disk_low.get(), i64::from(is_low));
             assert_eq!(watch.room(Limit::Growth), if is_low { 0 } else { now - 8_000 });
         }
@@ -439,7 +448,7 @@ mod tests {
         watch.look();
         let state = watch.state();
         assert_eq!((state.reserve_bytes, state.is_low, state.is_exhausted), (12_500 + 40_000, true, false));
-        assert_eq!(state.base_reserve_bytes, 12_500);
+        assert_eq!((state.base_reserve_bytes, state.is_low_at_base_reserve()), (12_500, false));
     }
 
     #[test]

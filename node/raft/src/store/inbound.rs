@@ -122,6 +122,8 @@ impl Inbound for StoreInbound {
             match group.is_damaged() {
                 // It applies no removal, so only a new state frees its disk. Nothing has to be set aside.
                 true if group.unloaded_bytes().is_some() => {}
+                // A repair may use the reserve for histories and renewals.
+                true if !store.0.engine.disk_space().is_low_at_base_reserve() => {}
                 true => store.check_disk_space().map_err(|failure| group.note_repair_failure(failure))?,
                 false if planted::has(Mistake::FullNodeRefusesSnapshot) => store.check_space()?,
                 // Likewise for the disk, which is checked for each chunk.

@@ -15,7 +15,7 @@ use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::peer_v1::{self as pb, DiskReport, MemoryReport};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::supervisor::Task;
-use dtkv_node_engine::{DISK_COPIES, Logs};
+use dtkv_node_engine::{DISK_COPIES, DiskSpace, Logs};
 use dtkv_node_machine::tree::Demand;
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
@@ -143,7 +143,8 @@ impl Store {
             // The engine of this node has counted the writes itself.
             let unreported = if node == self.node_id() { 0 } else { admitted };
             let disk = report.disk.map(|disk| after_writes(disk, unreported));
-            disk.map_or(Ok(()), |disk| judge_disk((node, disk), demand, DISK_COPIES * in_flight))
+            let own_disk = (node == self.node_id()).then(|| self.0.engine.disk_space());
+            disk.map_or(Ok(()), |disk| judge_disk((node, disk), own_disk, demand, DISK_COPIES * in_flight))
         };
         judge((self.node_id(), &self.report()))?;
         let nodes = group.member_nodes();
@@ -175,6 +176,20 @@ impl Store {
         let exhausted =
             reports.iter().filter(|(_, (_, report))| report.disk.is_some_and(|disk| disk.is_exhausted));
         exhausted.map(|(node, _)| *node).find(|node| group.member_nodes().contains(node))
+    }
+
+    /// Names the groups whose checkpoints wait for disk space; None if there are none.
+    pub fn checkpoint_problem(&self) -> Option<String> {
+        let waiting = self.groups().into_iter().filter(Group::is_checkpoint_waiting);
+        let names: Vec<String> = waiting.map(|group| group.id().to_string()).collect();
+        if names.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "checkpoints of {} wait for disk space, so these replicas keep their logs and cannot be backed up. If that \
+             lasts, remove large temporary values, shrink the history, or enlarge the disk",
+            names.join(", ")
+        ))
     }
 
     /// Checks that this node has memory for more data.
@@ -258,16 +273,21 @@ fn judge_memory(
     }
 }
 
-/// Likewise for its disk.
-fn judge_disk((node, disk): (NodeId, DiskReport), demand: Demand, needed: u64) -> Result<(), Failure> {
+/// Likewise for its disk. `own_disk` is given if the member is this node.
+fn judge_disk(
+    (node, disk): (NodeId, DiskReport),
+    own_disk: Option<DiskSpace>,
+    demand: Demand,
+    needed: u64,
+) -> Result<(), Failure> {
     let DiskReport { room_bytes, free_bytes, reserve_bytes, .. } = disk;
     match demand {
         Demand::Nothing => Ok(()),
         _ if disk.is_exhausted || (disk.is_low && demand == Demand::Growth) => {
-            let served = served(!disk.is_exhausted);
+            let (served, advice) = (served(!disk.is_exhausted), disk_advice(own_disk));
             let message = format!(
                 "the disk of {node} is nearly full: {free_bytes} bytes are free, node.disk_reserve_bytes is \
-                 {reserve_bytes}; {served} until there is more. Remove keys, move groups to other nodes, or enlarge the disk"
+                 {reserve_bytes}; {served} until there is more. {advice}"
             );
             Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS))
         }
@@ -281,6 +301,25 @@ fn judge_disk((node, disk): (NodeId, DiskReport), demand: Demand, needed: u64) -
             Err(Failure::overloaded(message, IN_FLIGHT_RETRY_AFTER_MS))
         }
         _ => Ok(()),
+    }
+}
+
+/// What helps a low disk. The reports of other nodes do not say what their reserves consist of, so `own_disk` is None for them.
+pub(super) fn disk_advice(own_disk: Option<DiskSpace>) -> String {
+    const FREE_SPACE: &str = "Remove keys, move groups to other nodes, or enlarge the disk";
+    const LOWER_RESERVE: &str =
+        "shrink a history or turn it off with dtkv keyspace set, or remove large temporary values";
+    match own_disk {
+        Some(disk) if disk.is_low && !disk.is_low_at_base_reserve() => format!(
+            "The cause is the reserve for histories and for renewals of temporary values, which takes {} bytes. To lower \
+             it, {LOWER_RESERVE}. Otherwise move groups to other nodes, or enlarge the disk",
+            disk.reserve_bytes.saturating_sub(disk.base_reserve_bytes)
+        ),
+        Some(_) => FREE_SPACE.to_owned(),
+        None => format!(
+            "{FREE_SPACE}. If histories or temporary values have raised the reserve, which /readyz of that node shows, \
+             {LOWER_RESERVE}"
+        ),
     }
 }
 
@@ -406,13 +445,26 @@ mod tests {
         ];
         for (disk, needed, most) in cases {
             for demand in [Demand::Nothing, Demand::Reserve, Demand::Growth] {
-                let refusal = judge_disk((NodeId(3), disk), demand, needed).err();
+                let refusal = judge_disk((NodeId(3), disk), None, demand, needed).err();
                 assert_eq!(refusal.is_none(), demand <= most, "{disk:?} {needed} {demand:?}");
                 assert!(
                     refusal.is_none_or(|it| it.message.contains("the disk of n3") && !it.outcome_unknown)
                 );
             }
         }
+    }
+
+    #[test]
+    fn a_refusal_names_the_reserve_for_histories_if_that_is_the_cause() {
+        let low = DiskReport { is_low: true, ..DiskReport::default() };
+        let refusal =
+            |own_disk| judge_disk((NodeId(3), low), own_disk, Demand::Growth, 0).unwrap_err().message;
+        let full =
+            DiskSpace { reserve_bytes: 900, base_reserve_bytes: 100, is_low: true, ..DiskSpace::default() };
+        let reserved = refusal(Some(DiskSpace { free_bytes: 500, ..full }));
+        assert!(reserved.contains("takes 800 bytes") && !reserved.contains("Remove keys"), "{reserved}");
+        assert!(refusal(Some(full)).contains("Remove keys"));
+        assert!(refusal(None).contains("shrink a history"));
     }
 
     #[test]

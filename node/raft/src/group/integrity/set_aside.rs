@@ -131,7 +131,7 @@ impl SetAside {
             BufWriter::new(File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?);
         writeln!(file, "{}", json!(head))?;
         for item in records {
-            if self.engine.is_disk_low() {
+            if self.engine.disk_space().is_low_at_base_reserve() {
                 return Err(io::Error::other(
                     "the disk is too full to set the old state aside; free some space",
                 ));
@@ -211,7 +211,7 @@ fn line(key: &[u8], record: &[u8]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dtkv_node_engine::{EngineMetrics, EngineOptions};
+    use dtkv_node_engine::{DiskSize, EngineMetrics, EngineOptions, Logs};
     use dtkv_node_machine::tree::Meta;
 
     fn record(value: &[u8]) -> Bytes {
@@ -219,6 +219,23 @@ mod tests {
         NodeRecord { meta: Meta::default(), lock: false, ttl: None, value: Some(value.into()) }
             .encode(&mut bytes);
         bytes.into()
+    }
+
+    #[test]
+    fn a_state_may_use_the_reserve_for_histories_and_renewals() {
+        for (free, fits) in [(500 << 20, true), (20 << 20, false)] {
+            let dir = tempfile::tempdir().unwrap();
+            let disk_probe = std::sync::Arc::new(move |_: &_| Ok(DiskSize { free, total: 1 << 30 }));
+            let options = EngineOptions { disk_probe, ..EngineOptions::new(dir.path()) };
+            let metrics = EngineMetrics::register(&prometheus::Registry::new());
+            let engine = Engine::open(options, metrics).unwrap();
+            engine.note_logs(Logs { rewritable_bytes: 300 << 20, ..Logs::default() });
+            engine.look_at_space();
+            assert!(engine.is_disk_low());
+            let viewed = Viewed { epoch: 2, index: 1, tally: Default::default() };
+            let records = std::iter::once(Ok((Bytes::from("a"), record(b"1"))));
+            assert_eq!(SetAside::new(engine).write(GroupId(7), viewed, "why", records).is_ok(), fits);
+        }
     }
 
     #[test]

@@ -105,6 +105,11 @@ impl Group {
         self.0.replica.rewritable_bytes()
     }
 
+    /// Whether the next checkpoint waits for disk space.
+    pub(crate) fn is_checkpoint_waiting(&self) -> bool {
+        self.0.replica.lacks_room()
+    }
+
     /// Whether a snapshot would replace a stored state.
     pub(crate) fn has_checkpoint(&self) -> bool {
         self.0.replica.checkpointed().is_some()

@@ -114,8 +114,11 @@ async fn renewed_values_count_for_the_reserve_and_their_checkpoint_waits_for_roo
     apply(Kind::KeepAlive).await;
     let refusal = replica.digest_of_disk().await.map(drop).unwrap_err().message;
     assert!(refusal.contains("no room yet for a checkpoint"), "{refusal}");
+    let problem = cluster.store(3).checkpoint_problem().unwrap();
+    assert!(problem.contains(&format!("checkpoints of {} wait", GroupId(1))), "{problem}");
     apply(Kind::DropOwner).await;
     replica.digest_of_disk().await.unwrap();
+    assert_eq!(cluster.store(3).checkpoint_problem(), None);
     cluster.stop().await;
 }
 
