@@ -614,6 +614,7 @@ impl Inner {
         let threads = std::mem::take(&mut *self.threads.lock());
         threads.into_iter().for_each(housekeeping::join);
         self.housekeeping.iter().for_each(Housekeeping::stop);
+        self.databases.save_log_ends();
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod background;
 pub(crate) mod cursor;
 pub(crate) mod damage;
 pub(crate) mod levels;
+mod log_ends;
 pub(crate) mod room;
 pub(crate) mod salvage;
 pub(crate) mod scan;
@@ -17,6 +18,7 @@ use crate::directory::inspect::incomplete;
 use crate::directory::manifest::DATABASES;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{Family, KeyRange, MetaKey};
+use log_ends::LogEnds;
 use parking_lot::Mutex;
 use rocksdb::properties::{
     CUR_SIZE_ACTIVE_MEM_TABLE, CUR_SIZE_ALL_MEM_TABLES, NUM_IMMUTABLE_MEM_TABLE, PropName,
@@ -45,6 +47,8 @@ pub(super) struct Rocks {
     state: DB,
     /// Held during a write to the log. RocksDB would merge concurrent batches into one record, which has no valid seal.
     seal: Mutex<Seal>,
+    /// None if they are unknown. Held during a write, so that they fit the sequence number.
+    log_ends: Mutex<Option<LogEnds>>,
     log_buffer_bytes: usize,
     log_buffers_max: u8,
     logged_bytes: AtomicU64,
@@ -74,11 +78,13 @@ impl Rocks {
         let (mut log, mut state) = (open(Family::Log)?, open(Family::State)?);
         let kept = salvage::run(&mut log, &mut state, options, &cache)
             .map_err(|e| EngineError::io(&options.path, e))?;
+        let log_ends = log.cf_handle(Family::Log.name()).and_then(|family| LogEnds::find(&log, family));
         Ok(Rocks {
             path: options.path.clone(),
             log,
             state,
             seal: Mutex::new(Seal::random()),
+            log_ends: Mutex::new(log_ends),
             log_buffer_bytes: options.write_buffer_bytes,
             log_buffers_max: options.write_buffers_max,
             logged_bytes: AtomicU64::new(0),
@@ -276,11 +282,16 @@ impl Databases for Rocks {
     fn write(&self, writes: &[Write], bytes: usize) -> io::Result<usize> {
         // Three lookups instead of one for each of thousands of operations.
         let handles = self.logged_families();
+        let mut log_ends = self.log_ends.lock();
         let size = self.write_sealed(bytes, |batch| {
             for op in writes.iter().flat_map(|write| &write.ops) {
                 add(batch, handles[op.family() as usize], op);
             }
         })?;
+        if let Some(ends) = log_ends.as_mut() {
+            writes.iter().flat_map(|write| &write.ops).for_each(|op| ends.apply(op));
+        }
+        drop(log_ends);
         self.logged_bytes.fetch_add(size as u64, Ordering::Relaxed);
         writes
             .iter()
@@ -371,6 +382,17 @@ impl Databases for Rocks {
 
     fn damage(&self, family: Family) -> Option<&str> {
         self.damage.of(family).get().map(String::as_str)
+    }
+
+    fn save_log_ends(&self) {
+        if self.damage(Family::Log).is_none() {
+            return;
+        }
+        let log_ends = self.log_ends.lock();
+        let Some(ends) = log_ends.as_ref() else { return };
+        if let Err(error) = ends.save(&self.log) {
+            tracing::warn!(%error, "cannot record where the logs end; replicas may report lost entries after the start");
+        }
     }
 
     fn rewrite_bytes(&self) -> u64 {

@@ -13,6 +13,7 @@
 //! | a vote, a descriptor or another small record | there is no copy, and the node does not start |
 
 use super::damage::{self, is_damage};
+use super::log_ends::LogEnds;
 use super::{io_error, range_options, tuning};
 use crate::EngineOptions;
 use crate::directory::format::sync_directory;
@@ -23,6 +24,7 @@ use rocksdb::checkpoint::Checkpoint;
 use rocksdb::properties::LIVE_SST_FILES_SIZE;
 use rocksdb::{Cache, ColumnFamily, DB, IngestExternalFileOptions, IteratorMode, Options, SstFileWriter};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -35,8 +37,8 @@ const UNREADABLE_ENTRIES_MAX: u64 = 2_048;
 /// The end of a damaged block is searched among keys that are this much longer than the last readable one.
 const SEARCHED_BYTES: usize = 256;
 
-/// The replicas of the node, and the index of the first entry in each log.
-type Replicas = BTreeMap<GroupId, u64>;
+/// The replicas of the node, and the indexes that each log may have.
+type Replicas = BTreeMap<GroupId, Range<u64>>;
 
 /// Rewrites the databases that are marked as damaged. Their compactions must be off. Returns the families whose originals
 /// it has kept.
@@ -48,7 +50,8 @@ pub(super) fn run(
 ) -> io::Result<Vec<Family>> {
     let settings = |family| tuning::family(family, options, cache);
     let (mut resumed, mut kept) = (Vec::new(), Vec::new());
-    // First, because the rewrite of another family may count as a write.
+    // Both come first, because the rewrite of a family may count as a write.
+    let ends = LogEnds::load(log);
     for family in Family::ALL {
         let database = if family == Family::State { &mut *state } else { &mut *log };
         if has_current_copy(database, family, &options.path)? {
@@ -67,9 +70,13 @@ pub(super) fn run(
     };
     if damage::is_marked(log.path()) {
         rewrite(log, Family::Meta, &Replicas::new())?;
-        let replicas = replicas(log)?;
+        let mut replicas = replicas(log)?;
+        if let Some(ends) = &ends {
+            replicas.iter_mut().for_each(|(id, indexes)| indexes.end = ends.of(*id));
+        }
         rewrite(log, Family::State1, &replicas)?;
         rewrite(log, Family::Log, &replicas)?;
+        LogEnds::remove(log)?;
         finish(log.path())?;
     }
     if damage::is_marked(state.path()) {
@@ -126,9 +133,9 @@ fn replicas(log: &DB) -> io::Result<Replicas> {
         match MetaKey::decode(&key) {
             Some(MetaKey::Group(id, GroupKind::LogMeta)) => {
                 let LogMeta { purged } = disk_format::decode_record(&record)?;
-                replicas.insert(id, purged.map_or(0, |id| id.index + 1));
+                replicas.insert(id, purged.map_or(0, |id| id.index + 1)..u64::MAX);
             }
-            Some(MetaKey::Group(id, _)) => _ = replicas.entry(id).or_default(),
+            Some(MetaKey::Group(id, _)) => _ = replicas.entry(id).or_insert(0..u64::MAX),
             _ => {}
         }
     }
@@ -234,7 +241,9 @@ impl Copier<'_> {
                     self.put(&key, &record)
                 })
             }
-            Family::Log => replicas.iter().try_for_each(|(id, first)| self.log(*id, *first)),
+            Family::Log => {
+                replicas.iter().try_for_each(|(id, indexes)| self.log(*id, indexes.start, indexes.end))
+            }
             Family::State1 | Family::State => replicas.keys().try_for_each(|id| {
                 if family == Family::State {
                     self.record(&disk_format::progress_key(*id))?;
@@ -283,13 +292,16 @@ impl Copier<'_> {
             .or_else(|error| if is_damage(&error) { Ok(false) } else { Err(error) })
     }
 
-    fn log(&mut self, id: GroupId, first: u64) -> Copied {
+    fn log(&mut self, id: GroupId, first: u64, end: u64) -> Copied {
         let (mut from, to) = (disk_format::log_key(id, first).to_vec(), disk_format::group_log_range(id).1);
         let mut unreadable = 0;
         while !self.range(&mut from, &to)? {
             let (key, after) = from.split_at(size_of_val(&disk_format::log_key(id, 0)));
             let next =
                 disk_format::decode_log_key(key).map_or(first, |(_, index)| index + after.len() as u64);
+            if next >= end {
+                break;
+            }
             match self.record(&disk_format::log_key(id, next))? {
                 // A log has no holes.
                 None => break,

@@ -338,6 +338,7 @@ impl Commit {
         tracing::error!(
             "a damaged table stops all writes to the logs; saving the states before the node ends"
         );
+        self.databases.save_log_ends();
         self.state.lock().is_rescuing = true;
         self.rescue_began.notify_waiters();
         rescue();

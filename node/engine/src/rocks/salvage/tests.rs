@@ -1,5 +1,6 @@
 use super::*;
 use crate::crash::{copy_unsynced_lost, flip_bit};
+use crate::rocks::log_ends;
 use crate::{Completion, Engine, EngineError, EngineMetrics, Write, WriteOp, advice};
 use dtkv_checker::wait::{eventually, eventually_blocking};
 use dtkv_host::thread::block_on;
@@ -85,6 +86,60 @@ fn a_block_between_two_groups_leaves_the_end_of_a_log_and_a_progress_unknown() {
     for family in [Family::Log, Family::State] {
         let counts = counts(&engine, family);
         assert!(matches!(counts, [(80..RECORDS, _), (80..RECORDS, 1..), (RECORDS, 0)]), "{counts:?}");
+    }
+}
+
+/// A rescue after damage to the block with the end of the first log. That log has got the entry `RECORDS`
+/// since the start, and the next one was refused.
+fn rescued() -> TempDir {
+    let (directory, engine) = filled();
+    drop(engine);
+    let engine = open(directory.path()).unwrap();
+    engine.set_rescue(Arc::new(|| {}));
+    let id = GROUPS[0];
+    let entry = |index| WriteOp::put(Family::Log, disk_format::log_key(id, index), value(id, index));
+    engine.write_blocking(vec![entry(RECORDS)]).unwrap();
+    flip_bit(directory.path(), "db", b"<g1:99>");
+    engine.rocks().compact(Family::Log, &(vec![0], vec![1]));
+    assert!(engine.write_blocking(vec![entry(RECORDS + 1)]).is_err());
+    assert!(LogEnds::load(&engine.rocks().log).is_some());
+    directory
+}
+
+#[test]
+fn after_a_rescue_a_start_knows_where_a_damaged_log_ends() {
+    let directory = rescued();
+    let engine = open(directory.path()).unwrap();
+    let counts = counts(&engine, Family::Log);
+    // Each entry is there or is marked as lost, and nothing after them is.
+    assert_eq!(counts.map(|(whole, empty)| whole + empty), [RECORDS; 3]);
+    let last = engine.get(Family::Log, &disk_format::log_key(GROUPS[0], RECORDS)).unwrap();
+    assert_eq!(last, Some(value(GROUPS[0], RECORDS).into_bytes()));
+    assert!(counts[0].1 > 0 && counts[1].1 > 0, "{counts:?}");
+    assert!(!directory.path().join("db").join(log_ends::FILE).exists());
+}
+
+#[test]
+fn a_start_ignores_ends_of_logs_that_are_outdated_or_damaged() {
+    for is_outdated in [true, false] {
+        let directory = rescued();
+        let path = directory.path();
+        if is_outdated {
+            let (folder, settings, families) =
+                crate::rocks::layout(&options(path), Family::Log, &Cache::new_lru_cache(0)).unwrap();
+            let log = DB::open_cf_descriptors(&settings, folder, families).unwrap();
+            assert!(LogEnds::load(&log).is_some());
+            log.put_cf(handle(&log, Family::Log), disk_format::log_key(GROUPS[2], RECORDS), "later").unwrap();
+            log.flush_cf(handle(&log, Family::Log)).unwrap();
+        } else {
+            let file = path.join("db").join(log_ends::FILE);
+            let mut bytes = fs::read(&file).unwrap();
+            // In the end of the first log.
+            bytes[19] ^= 1;
+            fs::write(file, bytes).unwrap();
+        }
+        let unknown_end = disk_format::log_key(GROUPS[0], u64::MAX);
+        assert_eq!(open(path).unwrap().get(Family::Log, &unknown_end).unwrap(), Some(Vec::new()));
     }
 }
 
