@@ -19,6 +19,7 @@ mod panics;
 mod placement;
 mod recovery;
 mod removal;
+mod replay;
 
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::delivery::DeliveryKind;

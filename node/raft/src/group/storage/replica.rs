@@ -501,7 +501,7 @@ impl Replica {
         if let Some(step) = commands.filter(|commands| commands.is_split_step()) {
             self.written_index.store(index, Ordering::Relaxed);
             if is_sound {
-                self.apply_split_step(&mut state.machine, index, step, &mut outcome);
+                self.apply_split_step(&mut state.machine, entry.log_id, step, &mut outcome);
             }
         } else if let Some(commands) = commands {
             let age = self.clock.age_of(commands.clock_ms, began);
@@ -512,8 +512,7 @@ impl Replica {
             self.written_index.store(index, Ordering::Relaxed);
             if is_sound {
                 outcome.results.reserve(commands.count as usize);
-                state.machine.set_term(term_of(Some(entry.log_id)));
-                apply_commands(self.id, &mut state.machine, index, commands, &mut outcome);
+                apply_commands(self.id, &mut state.machine, entry.log_id, commands, &mut outcome);
             }
             self.may_displace_owners.store(state.machine.may_displace_owners(), Ordering::Relaxed);
             // Without TTLs nobody checks on the group, which would look like an endless outage.
@@ -662,15 +661,18 @@ impl Replica {
     }
 }
 
+/// Everything that an entry does to the machine. A repair replays the log through this alone, and must get the same records.
 fn apply_commands(
     id: GroupId,
     machine: &mut Machine,
-    index: u64,
+    log_id: LogId,
     commands: &Commands,
     outcome: &mut EntryResult,
 ) {
     let Commands { time_ms, clock_ms, format, compares, .. } = *commands;
+    let index = log_id.index();
     let at = ApplyContext { index, time_ms, clock_ms, format };
+    machine.set_term(term_of(Some(log_id)));
     if commands.is_split_step() {
         let applied = shard::unpack_step(&commands.ops).and_then(|step| machine.apply_step(at, step));
         return outcome.results.push(applied.is_some().into());

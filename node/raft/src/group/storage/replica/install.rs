@@ -231,7 +231,7 @@ impl Replica {
                 at = entry.log_id.index();
                 let (before, mut bytes) = (machine.bytes(), 0);
                 if let EntryPayload::Normal(commands) = &entry.payload {
-                    apply_commands(self.id, machine, at, commands, &mut EntryResult::default());
+                    apply_commands(self.id, machine, entry.log_id, commands, &mut EntryResult::default());
                     drop((
                         machine.tree.take_events(),
                         machine.tree.take_event_gap(),
@@ -277,5 +277,20 @@ impl Replica {
             tokio::spawn(super::free_detached(Arc::downgrade(self)));
         }
         self.hub.reset(state.applied_index());
+    }
+}
+
+#[cfg(test)]
+impl crate::group::Group {
+    /// The records of the machine, and those that a replay of the whole log gives an empty one.
+    pub fn records_and_replayed(&self) -> [Vec<(Vec<u8>, Vec<u8>)>; 2] {
+        let replica = &self.0.replica;
+        let (records, applied) = {
+            let state = replica.state.read();
+            (state.machine.records().collect(), state.applied_index())
+        };
+        let mut machine = Machine::default();
+        assert!(replica.replay(&mut machine, &self.0.log, 0, applied).unwrap());
+        [records, machine.records().collect()]
     }
 }

@@ -1,7 +1,7 @@
 //! What a replica does when its machine becomes a shard, or another one by a split.
 
 use super::{Replica, apply_commands};
-use crate::group::consensus::types::Commands;
+use crate::group::consensus::types::{Commands, LogId};
 use bytes::Bytes;
 use dtkv_contract::keyspace::SHARDS_MAX;
 use dtkv_contract::packed;
@@ -107,12 +107,12 @@ impl Replica {
     pub(super) fn apply_split_step(
         &self,
         machine: &mut Machine,
-        index: u64,
+        log_id: LogId,
         step: &Commands,
         outcome: &mut EntryResult,
     ) {
         let before = machine.split().closed;
-        apply_commands(self.id, machine, index, step, outcome);
+        apply_commands(self.id, machine, log_id, step, outcome);
         if let Some(history) = machine.take_inherited() {
             self.hub.copy_in(history);
         }
