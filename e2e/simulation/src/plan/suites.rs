@@ -25,7 +25,7 @@ pub const SPARE_SEEDS: &[(u64, &[Addition])] = &[
 /// The planted mistakes that `--planted` searches for, with the additions that they need: those without a unit test, and
 /// those that show that the rules of an addition can fail.
 pub const SEARCHES: &[(&[Addition], &[Mistake])] = &[
-    (&[], &[EmptyReplicaAwaited, SeedNotSettled, GenerationKept, RevivalSkipsLog, ShorterLogRevived]),
+    (&[], &[SeedNotSettled, GenerationKept, RevivalSkipsLog, ShorterLogRevived]),
     (&[SmallDisks], &[ReserveIgnoresOwed, FollowerFillsDisk]),
     (&[NarrowLinks, Bursts], &[SlowReaderClosed]),
     (&[Greedy], &[QuotaIgnored, AnswersUnbounded, ShareIgnored]),

@@ -631,3 +631,29 @@ fn a_breakdown_after_a_wake_that_is_taken_for_one_at_the_start_is_found() {
         }
     });
 }
+
+/// The creation of a second group reaches n4, but not the node that was to lead it.
+#[test]
+fn a_replica_without_members_that_keeps_its_node_from_being_ready_is_found() {
+    finds(Mistake::EmptyReplicaAwaited, async |play: Play| {
+        play.plant();
+        let store = play.cluster.store(4).expect("it runs");
+        let request = v1::BootstrapRequest {
+            epoch: 0,
+            cluster_id: "c".into(),
+            group_id: GROUP.0 + 1,
+            members: vec![3, 4],
+            layout_hash: "layout".into(),
+            preferred_leader: 3,
+        };
+        store.bootstrap(request).await.expect("a new replica");
+        let ready = async {
+            while !store.is_ready() {
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        if timeout(play.patience(), ready).await.is_err() {
+            play.violation("n4 is not ready, although no group needs it");
+        }
+    });
+}
