@@ -17,6 +17,9 @@ use std::collections::BTreeMap;
 pub(super) const CROSSINGS_MAX: u64 = 2;
 /// A wait may take so many slow syncs longer. With syncs of 1 s, a write then has 30 s.
 const SYNCS_PER_WAIT: u64 = 10;
+/// A write may take so many more if a member needs a snapshot: to find the end of its log, to install the snapshot, and to
+/// store the entries after it.
+const SYNCS_PER_SNAPSHOT: u64 = 10;
 /// A write waits for the sync that is running, and then for its own.
 const SYNCS_PER_WRITE: u64 = 2;
 
@@ -27,6 +30,8 @@ pub(super) struct Owed {
     history: Vec<(Ms, Ms)>,
     /// By group and node: the largest state since that replica fell behind. A removal does not shrink a snapshot on its way.
     largest_states: BTreeMap<(u32, ProcessId), u64>,
+    /// By group: when a member last needed a snapshot while syncs were slow, and their delay.
+    slow_snapshots: BTreeMap<u32, (Ms, Ms)>,
 }
 
 impl Owed {
@@ -38,6 +43,11 @@ impl Owed {
         self.history.push((time::tick(), CROSSINGS_MAX * for_bytes + SYNCS_PER_WAIT * sync_delay));
         let backlog = if self.links.bytes_per_second.is_some() { for_bytes } else { 0 };
         cluster.records.backlog.set(backlog + SYNCS_PER_WRITE * sync_delay);
+        if sync_delay > 0 {
+            let lacks = replicas.groups().into_iter().flat_map(|group| lacks(cluster, replicas, group));
+            let groups = lacks.filter(|lack| lack.needs_snapshot).map(|lack| lack.group);
+            self.slow_snapshots.extend(groups.map(|group| (group, (time::tick(), sync_delay))));
+        }
     }
 
     fn time_for_bytes(&mut self, cluster: &Cluster, replicas: &Replicas) -> Ms {
@@ -66,6 +76,12 @@ impl Owed {
     pub fn allowance(&self, since: Ms) -> Ms {
         let during = self.history.iter().rev().take_while(|(at, _)| *at >= since);
         self.links.allowance(0) + during.map(|(_, time)| *time).max().unwrap_or(0)
+    }
+
+    /// The same for a write to this group.
+    pub fn allowance_for_write(&self, group: u32, since: Ms) -> Ms {
+        let snapshot = self.slow_snapshots.get(&group).filter(|(at, _)| *at >= since);
+        self.allowance(since) + snapshot.map_or(0, |(_, sync_delay)| SYNCS_PER_SNAPSHOT * sync_delay)
     }
 }
 

@@ -154,7 +154,7 @@ impl Progress {
                 let awaited = if is_quiet { cluster.records.probes.borrow().on_quiet_group } else { "write" };
                 self.longest_wait = self.longest_wait.max(now - since);
                 require!(
-                    now - since < WRITE_WITHIN + owed.allowance(*since),
+                    now - since < WRITE_WITHIN + owed.allowance_for_write(group, *since),
                     "a majority that can work serves",
                     "g{group}: no {awaited} since {}, although {nodes} can work{}",
                     time::show(*since),

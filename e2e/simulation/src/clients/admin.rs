@@ -164,10 +164,17 @@ impl Program {
     }
 
     async fn bootstrap(&self, group: u32, voters: &[u64], layout: &str) -> Result<(), Error> {
+        let create = async |node: &u64| {
+            let node = self.node(*node as ProcessId);
+            node.bootstrap(CLUSTER, group, voters.to_vec(), layout, Some(voters[0])).await
+        };
+        if self.setup().holds_format && !self.records.is_set_up.get() {
+            // Each node first waits some seconds for the one that never starts, which would add up.
+            try_join_all(voters[1..].iter().map(&create)).await?;
+            return create(&voters[0]).await.map(drop);
+        }
         for node in voters.iter().rev() {
-            self.node(*node as ProcessId)
-                .bootstrap(CLUSTER, group, voters.to_vec(), layout, Some(voters[0]))
-                .await?;
+            create(node).await?;
         }
         Ok(())
     }
