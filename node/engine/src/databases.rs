@@ -91,7 +91,7 @@ pub trait Databases: Send + Sync {
         None
     }
 
-    /// If the database of the log is damaged, tells the next start where each log ends. A later write makes that void.
+    /// If the database of the log is damaged, records for the next start where each log ends. A later write makes that void.
     fn save_log_ends(&self) {}
 
     /// The most room that the next start needs to rewrite the damaged databases.

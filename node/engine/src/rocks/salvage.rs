@@ -76,9 +76,10 @@ pub(super) fn run(
         }
         rewrite(log, Family::State1, &replicas)?;
         rewrite(log, Family::Log, &replicas)?;
-        LogEnds::remove(log)?;
         finish(log.path())?;
     }
+    // Also without damage, or its sequence number could match again after the folder was restored from a copy.
+    LogEnds::remove(log)?;
     if damage::is_marked(state.path()) {
         rewrite(state, Family::State, &replicas(log)?)?;
         finish(state.path())?;

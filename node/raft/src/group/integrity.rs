@@ -163,8 +163,8 @@ impl Group {
     /// log goes only if the disk has no room for a copy that is on offer.
     pub(super) fn keeps_whole_log(&self) -> bool {
         let replaceable_epoch = self.0.integrity.known.lock().replaceable_epoch;
-        let is_in_the_way = replaceable_epoch == Some(self.0.replica.epoch())
-            && self.0.log.engine().disk_space().is_low_at_base_reserve();
+        let is_in_the_way =
+            replaceable_epoch == Some(self.0.replica.epoch()) && self.0.log.engine().is_disk_low();
         self.has_damaged_records() && !is_in_the_way
     }
 
