@@ -32,7 +32,9 @@ use std::{fs, io};
 pub(crate) const ORIGINALS: &str = "damaged-tables";
 /// The file with the number of the last write that a copy contains. A database has one copy at a time.
 const SEQUENCE: &str = "copy.sequence";
-/// No block has this many entries. After so many unreadable ones, the end of the log is unknown.
+/// The end of a log that no rescue has recorded.
+const UNKNOWN_END: u64 = u64::MAX;
+/// No block has this many entries. After so many unreadable ones, the search for an unknown end gives up.
 const UNREADABLE_ENTRIES_MAX: u64 = 2_048;
 /// The end of a damaged block is searched among keys that are this much longer than the last readable one.
 const SEARCHED_BYTES: usize = 256;
@@ -134,9 +136,9 @@ fn replicas(log: &DB) -> io::Result<Replicas> {
         match MetaKey::decode(&key) {
             Some(MetaKey::Group(id, GroupKind::LogMeta)) => {
                 let LogMeta { purged } = disk_format::decode_record(&record)?;
-                replicas.insert(id, purged.map_or(0, |id| id.index + 1)..u64::MAX);
+                replicas.insert(id, purged.map_or(0, |id| id.index + 1)..UNKNOWN_END);
             }
-            Some(MetaKey::Group(id, _)) => _ = replicas.entry(id).or_insert(0..u64::MAX),
+            Some(MetaKey::Group(id, _)) => _ = replicas.entry(id).or_insert(0..UNKNOWN_END),
             _ => {}
         }
     }
@@ -309,7 +311,7 @@ impl Copier<'_> {
                 Some(true) => unreadable = 0,
                 Some(false) => unreadable += 1,
             }
-            if unreadable == UNREADABLE_ENTRIES_MAX {
+            if unreadable == UNREADABLE_ENTRIES_MAX && end == UNKNOWN_END {
                 return self.put(&disk_format::log_key(id, u64::MAX), b"");
             }
             from = disk_format::log_key(id, next + 1).to_vec();

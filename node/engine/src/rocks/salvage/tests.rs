@@ -89,26 +89,26 @@ fn a_block_between_two_groups_leaves_the_end_of_a_log_and_a_progress_unknown() {
     }
 }
 
-/// A rescue after damage to the block with the end of the first log. That log has got the entry `RECORDS`
+/// A rescue after damage to the block with the end of the first log. That log has got the entry `last`
 /// since the start, and the next one was refused.
-fn rescued() -> TempDir {
+fn rescued(last: u64) -> TempDir {
     let (directory, engine) = filled();
     drop(engine);
     let engine = open(directory.path()).unwrap();
     engine.set_rescue(Arc::new(|| {}));
     let id = GROUPS[0];
     let entry = |index| WriteOp::put(Family::Log, disk_format::log_key(id, index), value(id, index));
-    engine.write_blocking(vec![entry(RECORDS)]).unwrap();
+    engine.write_blocking(vec![entry(last)]).unwrap();
     flip_bit(directory.path(), "db", b"<g1:99>");
     engine.rocks().compact(Family::Log, &(vec![0], vec![1]));
-    assert!(engine.write_blocking(vec![entry(RECORDS + 1)]).is_err());
+    assert!(engine.write_blocking(vec![entry(last + 1)]).is_err());
     assert!(LogEnds::load(&engine.rocks().log).is_some());
     directory
 }
 
 #[test]
 fn after_a_rescue_a_start_knows_where_a_damaged_log_ends() {
-    let directory = rescued();
+    let directory = rescued(RECORDS);
     let engine = open(directory.path()).unwrap();
     let counts = counts(&engine, Family::Log);
     // Each entry is there or is marked as lost, and nothing after them is.
@@ -120,9 +120,19 @@ fn after_a_rescue_a_start_knows_where_a_damaged_log_ends() {
 }
 
 #[test]
+fn a_known_end_is_reached_after_any_number_of_unreadable_entries() {
+    let (id, last) = (GROUPS[0], RECORDS + 2 * UNREADABLE_ENTRIES_MAX);
+    let directory = rescued(last);
+    let engine = open(directory.path()).unwrap();
+    let entry = |index| engine.get(Family::Log, &disk_format::log_key(id, index)).unwrap();
+    assert_eq!(entry(last), Some(value(id, last).into_bytes()));
+    assert_eq!(entry(u64::MAX), None);
+}
+
+#[test]
 fn a_start_ignores_ends_of_logs_that_are_outdated_or_damaged() {
     for is_outdated in [true, false] {
-        let directory = rescued();
+        let directory = rescued(RECORDS);
         let path = directory.path();
         if is_outdated {
             let (folder, settings, families) =
