@@ -129,7 +129,7 @@ impl Service {
         }
         if access == Access::Write {
             check_reason(pass.reason()).map_err(|limit| Failure::invalid(limit).in_field(REASON))?;
-            if let Some(note) = note.as_mut().filter(|_| group.is_recording()) {
+            if let Some(note) = note.as_mut().filter(|_| group.needs_authors()) {
                 note.authors = vec![Authorship { offset: 0, author: pass.author() }];
             }
         }

@@ -2,6 +2,7 @@
 
 use super::Group;
 use bytes::Bytes;
+use dtkv_node_base::disk_format::FORMAT_JOURNAL;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::{JournalStep, ShardNote, journal_step};
 use dtkv_node_machine::journal::Clocks;
@@ -10,10 +11,19 @@ use prost::Message;
 use std::time::Instant;
 
 impl Group {
-    /// Whether this replica's journal is on, so that writes need their authors.
+    /// Whether this replica's journal is on.
     #[inline]
     pub fn is_recording(&self) -> bool {
         self.0.replica.is_recording()
+    }
+
+    /// Whether a write that is admitted now needs its author. Until a leader has applied the entries of earlier terms,
+    /// one of them may still turn the journal on.
+    #[inline]
+    pub fn needs_authors(&self) -> bool {
+        // In this order, the flag is at least as new as the term.
+        let is_caught_up = self.leads() == Some(self.0.replica.applied_term());
+        self.is_recording() || (!is_caught_up && self.0.replica.entry_format() >= FORMAT_JOURNAL)
     }
 
     /// Whether the replica has a journal, even one that is off and only has blocks to drop.

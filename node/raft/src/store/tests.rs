@@ -10,6 +10,7 @@ mod expiry;
 mod first_index;
 mod format;
 mod harness;
+mod journal;
 mod known_groups;
 mod leadership;
 mod memory;
@@ -19,7 +20,6 @@ mod panics;
 mod placement;
 mod recovery;
 mod removal;
-mod replay;
 
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::delivery::DeliveryKind;

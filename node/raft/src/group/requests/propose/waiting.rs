@@ -26,7 +26,7 @@ impl Waiting {
         self.count >= DIRECT_OPS_MIN || self.ops.len() >= DIRECT_BYTES_MIN
     }
 
-    /// The encoded author, while the shard keeps a journal.
+    /// The encoded author, if the shard may keep a journal.
     pub fn author(&self) -> Option<&Bytes> {
         Some(&self.shard.as_ref()?.authors.first()?.author)
     }
