@@ -1,11 +1,14 @@
 //! Nodes whose disks fill. The harness proposes without asking for room, as leaders of earlier releases do.
 
 use super::harness::{Cluster, Options};
+use crate::group::integrity::Work;
 use crate::store::inbound::StoreInbound;
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1;
+use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{Family, state_key};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -16,12 +19,15 @@ use futures::future::BoxFuture;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 const TOTAL_BYTES: u64 = 1 << 30;
 /// With this much free, the disk stops growth ...
 const LOW_BYTES: u64 = 40 << 20;
 /// ... and with this much, it takes a small snapshot, but no entries that grow the data.
 const EXHAUSTED_BYTES: u64 = 15 << 20;
+/// The owner of temporary values.
+const SESSION: Option<([u8; 16], u64)> = Some(([1; 16], 0));
 
 /// n1 leads group 1, which has the key "old". Returns the free bytes of this node's disk.
 async fn with_small_disk(node: u64) -> (Cluster, Arc<AtomicU64>) {
@@ -92,33 +98,83 @@ async fn remembered_answers_count_for_the_disk_of_a_member_before_their_checkpoi
     eventually("a refusal of answers", || async { admit_answer().is_err_and(names_n3) }).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn renewed_values_count_for_the_reserve_and_their_checkpoint_waits_for_room() {
+/// n3 has a checkpoint with two large temporary values of [`SESSION`]. Returns the free bytes of its disk.
+async fn with_temporary_values() -> (Cluster, Arc<AtomicU64>) {
     let (cluster, free) = with_options_and_small_disk(Options::no_checkpoints(), 3).await;
-    let (value, session) = (vec![1; 500_000], Some(([1; 16], 0)));
+    let value = vec![1; 500_000];
     for key in [b"a", b"b"] {
-        let put = Op { ttl_ms: Some(3_600_000), session, ..Op::new(Kind::Put, key, &value) };
+        let put = Op { ttl_ms: Some(3_600_000), session: SESSION, ..Op::new(Kind::Put, key, &value) };
         cluster.write(1, 1, put).await.unwrap();
     }
     cluster.wait_equal(1, &[1, 2, 3]).await;
-    let (replica, engine) = (cluster.store(3).group(GroupId(1)).unwrap(), cluster.store(3).0.engine.clone());
-    replica.digest_of_disk().await.unwrap();
+    cluster.store(3).group(GroupId(1)).unwrap().digest_of_disk().await.unwrap();
+    (cluster, free)
+}
+
+/// Writes an operation on [`SESSION`], and waits until n3 has applied it.
+async fn apply_to_session(cluster: &Cluster, kind: Kind) {
+    let index = cluster.write(1, 1, Op { session: SESSION, ..Op::new(kind, b"", b"") }).await.unwrap().index;
+    let replica = cluster.store(3).group(GroupId(1)).unwrap();
+    eventually("n3 has applied it", || async { replica.applied_index() >= index }).await;
+}
+
+/// Renews the temporary values while n3 has no room to write them again.
+async fn renew_without_room(cluster: &Cluster, free: &AtomicU64) {
+    free.store(1_500_000, Ordering::Relaxed);
+    cluster.store(3).0.engine.look_at_space();
+    apply_to_session(cluster, Kind::KeepAlive).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renewed_values_count_for_the_reserve_and_their_checkpoint_waits_for_room() {
+    let (cluster, free) = with_temporary_values().await;
+    let replica = cluster.store(3).group(GroupId(1)).unwrap();
     assert_eq!(cluster.store(3).logs().rewritable_bytes / 500_000, 2);
 
-    free.store(1_500_000, Ordering::Relaxed);
-    engine.look_at_space();
-    let apply = async |kind: Kind| {
-        let index = cluster.write(1, 1, Op { session, ..Op::new(kind, b"", b"") }).await.unwrap().index;
-        eventually("n3 has applied it", || async { replica.applied_index() >= index }).await;
-    };
-    apply(Kind::KeepAlive).await;
+    renew_without_room(&cluster, &free).await;
     let refusal = replica.digest_of_disk().await.map(drop).unwrap_err().message;
     assert!(refusal.contains("no room yet for a checkpoint"), "{refusal}");
     let problem = cluster.store(3).checkpoint_problem().unwrap();
     assert!(problem.contains(&format!("checkpoints of {} wait", GroupId(1))), "{problem}");
-    apply(Kind::DropOwner).await;
+    apply_to_session(&cluster, Kind::DropOwner).await;
     replica.digest_of_disk().await.unwrap();
     assert_eq!(cluster.store(3).checkpoint_problem(), None);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_asks_for_no_comparison_while_its_checkpoint_has_no_room() {
+    let (cluster, free) = with_temporary_values().await;
+    let replica = cluster.store(3).group(GroupId(1)).unwrap();
+    renew_without_room(&cluster, &free).await;
+    replica.digest_of_disk().await.map(drop).unwrap_err();
+    assert!(replica.is_checkpoint_waiting());
+    // By then a regular comparison is due.
+    let later = clock::now() + Duration::from_secs(3_600);
+    assert_eq!(replica.integrity_work(later), None);
+
+    free.store(TOTAL_BYTES, Ordering::Relaxed);
+    cluster.store(3).0.engine.look_at_space();
+    replica.digest_of_disk().await.unwrap();
+    eventually("a request", || async { matches!(replica.integrity_work(later), Some(Work::Request(_))) })
+        .await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_refused_as_not_ready_while_its_checkpoint_has_no_room() {
+    let (cluster, free) = with_temporary_values().await;
+    renew_without_room(&cluster, &free).await;
+    let min_index = cluster.store(3).group(GroupId(1)).unwrap().applied_index();
+    let request = || v1::BackupGroupRequest { group_id: 1, min_index, generation: 0 };
+    let refusal = cluster.store(3).backup_group(request()).await.map(drop).unwrap_err();
+    assert_eq!(refusal.reason, v1::failure::Reason::GroupNotReady, "{refusal}");
+    assert!(refusal.message.contains("on n3 has no room for a checkpoint"), "{refusal}");
+
+    free.store(TOTAL_BYTES, Ordering::Relaxed);
+    cluster.store(3).0.engine.look_at_space();
+    let (header, _) = cluster.store(3).backup_group(request()).await.unwrap();
+    assert!(header.index >= min_index);
     cluster.stop().await;
 }
 
