@@ -162,6 +162,7 @@ impl DataAccount {
                 // Notes the peak, which may lie between two measurements.
                 watch.look();
             }
+            // Not `subtract`: this may overtake the addition of another call for the same account.
             watch.data.fetch_sub(before - bytes, Relaxed);
         } else if bytes > before
             && watch.data.fetch_add(bytes - before, Relaxed) + (bytes - before) >= watch.look_at.load(Relaxed)

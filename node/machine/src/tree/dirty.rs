@@ -263,6 +263,7 @@ impl Tree {
     /// How large renewals and removals can make [`Tree::rewritten_bytes`]. A full disk refuses neither.
     pub fn rewritable_bytes(&self) -> u64 {
         let share = if self.journal.is_on() { self.journal.share_at(self.journal_level()) } else { 0 };
+        debug_assert!(self.ttls.renewal_bytes <= self.bytes, "temporary nodes are a part of the tree");
         let permanent = self.bytes.saturating_sub(self.ttls.renewal_bytes);
         self.ttls.renewal_bytes + permanent.min(share)
     }

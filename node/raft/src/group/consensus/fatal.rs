@@ -36,13 +36,13 @@ pub(in crate::group) struct ReplicaTasks {
 impl ReplicaTasks {
     /// Spawns a task whose panic stops the replica. The task does not keep the replica alive.
     pub fn spawn(
-        &self,
+        self: &Arc<Self>,
         name: &'static str,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> JoinHandle<()> {
-        let group = self.group.get().cloned().unwrap_or_default();
+        let tasks = self.clone();
         tokio::spawn(catch_panic(work).map(move |outcome| {
-            if let (Err(panic), Some(inner)) = (outcome, group.upgrade()) {
+            if let (Err(panic), Some(inner)) = (outcome, tasks.group.get().and_then(Weak::upgrade)) {
                 Group(inner).stop_after_panic(name, &panic);
             }
         }))

@@ -43,7 +43,7 @@ where
     start: Option<Starter<SM>>,
     state: RwLock<State<SM>>,
     /// Starts the other tasks of the replica.
-    pub(in crate::group) tasks: ReplicaTasks,
+    pub(in crate::group) tasks: Arc<ReplicaTasks>,
 }
 
 struct State<SM>
@@ -113,10 +113,14 @@ where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
 {
     /// Wraps a running instance. `start` restarts it; without `start`, it never rests.
-    pub fn new((raft, let_go): Started<SM>, start: Option<Starter<SM>>) -> RaftHandle<SM> {
+    pub(in crate::group) fn new(
+        (raft, let_go): Started<SM>,
+        start: Option<Starter<SM>>,
+        tasks: Arc<ReplicaTasks>,
+    ) -> RaftHandle<SM> {
         let node_id = *raft.node_id();
         let state = State { raft, let_go, is_dismissed: Arc::default(), phase: Phase::Awake, seen: None };
-        RaftHandle { node_id, start, state: RwLock::new(state), tasks: ReplicaTasks::default() }
+        RaftHandle { node_id, start, state: RwLock::new(state), tasks }
     }
 
     /// This node.

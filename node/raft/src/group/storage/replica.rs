@@ -17,6 +17,7 @@ pub use damage::{Damage, Remedy};
 pub use shard::Defined;
 pub(in crate::group) use shard::unpack_step;
 
+use crate::group::consensus::fatal::ReplicaTasks;
 use crate::group::consensus::types::{
     Applied, Commands, Entry, LogId, SnapshotMeta, StoredMembership, log_id_from_pb, log_id_to_pb,
     stored_membership_from_pb, stored_membership_to_pb,
@@ -42,6 +43,7 @@ use dtkv_node_engine::{Engine, Mark};
 use dtkv_node_machine::machine::{EntryResult, Machine};
 use dtkv_node_machine::tree::{ApplyContext, Due, EventKind, Spares};
 use dtkv_node_machine::watch::{Hub, WatchOptions};
+use futures::FutureExt;
 use openraft::EntryPayload;
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
@@ -156,6 +158,8 @@ pub struct Replica {
     /// Notified when the next deadline has moved closer.
     earlier_deadline: Arc<Notify>,
     known_shard: shard::KnownShard,
+    /// Starts the background work on the state, and the other tasks of the replica.
+    pub(in crate::group) tasks: Arc<ReplicaTasks>,
 }
 
 impl State {
@@ -258,6 +262,7 @@ impl Replica {
             expiry_pace: ExpiryPace::default(),
             earlier_deadline: Arc::default(),
             known_shard: shard::KnownShard::default(),
+            tasks: Arc::default(),
         };
         replica.known_shard.update(&replica.state.read().machine);
         if let Some(wrong) = wrong {
@@ -535,7 +540,7 @@ impl Replica {
             self.compared_index.store(index, Ordering::Relaxed);
             self.freeze(&mut state, true);
             // An error has stopped the engine, and with it the node.
-            tokio::spawn(self.clone().write_checkpoint());
+            self.tasks.spawn("comparison-checkpoint", self.clone().write_checkpoint().map(drop));
         }
         let bytes = state.machine.bytes();
         self.answers_bytes.store(state.machine.answers_bytes(), Ordering::Relaxed);
@@ -544,7 +549,7 @@ impl Replica {
         let tree = &mut state.machine.tree;
         let (events, has_gap) = (tree.take_events(), tree.take_event_gap());
         if tree.has_detached() && !had_detached {
-            tokio::spawn(free_detached(Arc::downgrade(self)));
+            self.tasks.spawn("free-detached", free_detached(Arc::downgrade(self)));
         }
         drop(state);
         self.account.set(bytes);

@@ -311,7 +311,7 @@ impl Node {
         let vote_hold = Arc::new(VoteHold::new(clock::now(), Duration::from_secs(1)));
         let let_go = tokio::sync::oneshot::channel().1.shared();
         let inbound = GroupInbound::new(
-            Arc::new(RaftHandle::new((raft.clone(), let_go), None)),
+            Arc::new(RaftHandle::new((raft.clone(), let_go), None, Arc::default())),
             (GroupId(1), 5),
             Arc::new(Hub::new(GroupId(1), 0, &WatchOptions::default())),
             vote_hold,

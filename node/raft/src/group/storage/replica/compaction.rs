@@ -7,6 +7,7 @@ use super::{Replica, State};
 use dtkv_node_base::memory::release_pages;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinError;
 
 /// Number of nodes that are moved or copied while the lock is held, which takes about a millisecond ...
 const COMPACTED_AT_ONCE: usize = 2_048;
@@ -20,14 +21,17 @@ impl Replica {
             return;
         }
         let (replica, turn) = (Arc::downgrade(self), self.compaction_turn.clone());
-        tokio::spawn(async move {
+        self.tasks.spawn("compaction", async move {
             let _turn = turn.lock().await;
             let Some(replica) = replica.upgrade().filter(|replica| replica.begin_compaction()) else {
                 return;
             };
             let compacting = replica.clone();
             // A thread of the runtime would put the copies into the holes of its own pages.
-            let _ = dtkv_host::thread::spawn_blocking(move || compacting.finish_compaction()).await;
+            let ended = dtkv_host::thread::spawn_blocking(move || compacting.finish_compaction()).await;
+            if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
+                std::panic::resume_unwind(panic);
+            }
             release_pages().await;
             replica.memory().look();
         });

@@ -274,7 +274,7 @@ impl Replica {
         self.note_deadline(None, state.machine.next_deadline());
         self.known_shard.update(&state.machine);
         if state.machine.tree.has_detached() {
-            tokio::spawn(super::free_detached(Arc::downgrade(self)));
+            self.tasks.spawn("free-detached", super::free_detached(Arc::downgrade(self)));
         }
         self.hub.reset(state.applied_index());
     }
