@@ -1,7 +1,7 @@
 //! Names that stand for several nodes, some of which hang or are empty.
 
 use crate::clusters::cluster;
-use dtkv_checker::wait::eventually;
+use dtkv_checker::wait::{eventually, eventually_blocking};
 use dtkv_client::Client;
 use dtkv_client::admin::{ClusterInit, InitProgress};
 use dtkv_client::v1::failure::Reason;
@@ -40,13 +40,26 @@ async fn serve(mut caller: Box<dyn Duplex>, fate: Fate) {
 }
 
 /// Returns a name whose connections have these fates.
-async fn name(mut fates: impl Iterator<Item = Fate> + Send + 'static) -> String {
+async fn name(fates: impl Iterator<Item = Fate> + Send + 'static) -> String {
+    counting_name(fates, Arc::default()).await
+}
+
+/// Like [`name`], and keeps the number of its open connections in `open`.
+async fn counting_name(
+    mut fates: impl Iterator<Item = Fate> + Send + 'static,
+    open: Arc<AtomicU64>,
+) -> String {
     let mut balancer = Port::bind(0);
     let name = format!("localhost:{}", balancer.address.port());
     tokio::spawn(async move {
         loop {
             let caller = balancer.accept().await;
-            tokio::spawn(serve(caller, fates.next().unwrap_or(Fate::Hangs)));
+            let (fate, open) = (fates.next().unwrap_or(Fate::Hangs), open.clone());
+            open.fetch_add(1, Ordering::Relaxed);
+            tokio::spawn(async move {
+                serve(caller, fate).await;
+                open.fetch_sub(1, Ordering::Relaxed);
+            });
         }
     });
     name
@@ -93,11 +106,15 @@ async fn the_first_call_does_not_believe_an_empty_node() {
 async fn a_name_leads_to_one_node_while_the_cluster_is_initialized() {
     let (world, nodes) = World::start(2, 0);
     let later = std::iter::repeat(Fate::ReachesSlowly(nodes[1].address.clone()));
-    let name = name([Fate::Reaches(nodes[0].address.clone())].into_iter().chain(later)).await;
+    let fates = [Fate::Reaches(nodes[0].address.clone())].into_iter().chain(later);
+    let open = Arc::new(AtomicU64::new(0));
+    let name = counting_name(fates, open.clone()).await;
     let client = Client::connect([&name, &nodes[1].address]).await.unwrap();
     let let_slow_connections_arrive = |step| {
         if step == (InitProgress::Joined { node_id: 2 }) {
-            std::thread::sleep(Duration::from_millis(1_500));
+            // Either the client has closed the slow connections, or it has taken one of them in place of the first.
+            let has_chosen = || open.load(Ordering::Relaxed) <= 1;
+            tokio::task::block_in_place(|| eventually_blocking("one connection is left", has_chosen));
         }
     };
     client.admin().cluster_init(ClusterInit::new(1, 2), let_slow_connections_arrive).await.unwrap();

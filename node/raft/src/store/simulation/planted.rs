@@ -524,10 +524,11 @@ fn a_replica_that_starts_again_too_early_is_found() {
         cluster.plot.slow_applies(3, Duration::from_secs(1));
         let writing = cluster.clone();
         let first = tokio::spawn(async move { writing.put(1, "key", "1").await });
+        // The next write must arrive during the slow apply, which takes real time. Ticks could take longer.
         sleep(Duration::from_millis(500)).await;
         let _ = cluster.write(1, Op::new(Kind::Remove, b"key", b""), PATIENCE).await;
         let _ = first.await;
-        sleep(Duration::from_secs(1)).await;
+        cluster.tick_for(Duration::from_secs(1)).await;
         let goes_on = async {
             cluster.put_somewhere("another key", b"1").await;
             cluster.wait_equal(&[1, 2, 3]).await;

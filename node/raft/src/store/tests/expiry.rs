@@ -1,4 +1,5 @@
-//! TTLs in real time, on real engines.
+//! TTLs in real time, on real engines. A paused clock would not wait for their threads, so the tests sleep where a TTL
+//! or the clock of a group has to advance.
 
 use super::harness::{Cluster, Options, run};
 use crate::group::reply::FrameResult;

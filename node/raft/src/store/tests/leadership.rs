@@ -191,7 +191,7 @@ async fn a_replica_is_not_ready_before_it_has_heard_the_leader_that_its_vote_nam
     for _ in 0..40 {
         assert!(!cluster.status(alone, 1).ready, "{:?}", cluster.status(alone, 1));
         assert!(!cluster.store(alone).is_ready());
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        cluster.tick_for(Duration::from_millis(50)).await;
     }
     assert_eq!(cluster.status(alone, 1).last_contact_ms, u64::MAX, "it heard no leader");
     cluster.revive(other).await;

@@ -1,4 +1,7 @@
 //! A majority that can work serves, whatever else is broken, and a replica that cannot serve says so.
+//!
+//! Where a script sleeps, real time is the subject: TTLs, outages, silences and the age of a replica follow the clock,
+//! not the ticks.
 
 use super::super::cluster::GROUP;
 use super::super::network::{Fate, Flow};
@@ -512,7 +515,7 @@ fn a_node_that_is_ready_although_its_group_has_no_leader_is_found() {
         play.plant();
         lose_if(cluster, |_, _, message| matches!(message.body, Some(Body::Vote(_))));
         cluster.crash(1).await;
-        sleep(patience + Duration::from_secs(1)).await;
+        cluster.tick_for(patience + Duration::from_secs(1)).await;
         let store = cluster.store(2).expect("it runs");
         if timeout(play.patience() / 4, eventually("n2 is not ready", || async { !store.is_ready() }))
             .await

@@ -170,7 +170,7 @@ async fn reads_that_give_up_before_the_answers_do_not_count_against_the_leader()
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     });
-    tokio::time::sleep(FAILING_FOR + Duration::from_millis(100)).await;
+    cluster.tick_for(FAILING_FOR + Duration::from_millis(100)).await;
     let waited = || Duration::from_millis(cluster.status(leader, 1).commit_wait_ms);
     eventually("late answers count", || async { waited() < FAILING_FOR }).await;
     impatient.abort();
