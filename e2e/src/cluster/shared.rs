@@ -38,8 +38,8 @@ impl Cluster {
         Cluster::launch_shareable("shared", 1).await
     }
 
-    /// The cluster has a catalog and a keyspace from the start, like those of users. Otherwise it would depend on the order
-    /// of the tests whether one runs beside a catalog.
+    /// No test uses the keyspace `shared`. Creating it gives the cluster a catalog from the start, like those of users.
+    /// Otherwise it would depend on the order of the tests whether one runs beside a catalog.
     async fn launch_shareable(name: &str, groups: u32) -> Result<Cluster> {
         let cluster = Cluster::launch(name, options(groups)).await?;
         cluster

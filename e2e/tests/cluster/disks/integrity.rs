@@ -182,6 +182,7 @@ async fn keys_that_an_earlier_release_has_lost_are_found_by_comparison() -> Resu
     cluster.finish()
 }
 
+/// On a numbered group: only the records of 0.9.0, which had no keyspaces, let every replica lose a key unnoticed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_majority_nothing_is_replaced_until_a_person_chooses() -> Result<()> {
     let mut cluster = start("disputed", ClusterOptions::new(3, 1)).await?;
