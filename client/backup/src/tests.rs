@@ -1,5 +1,6 @@
 //! Backups in real directories. The tests with nodes and an S3 server are in `e2e/tests/cluster/backups`.
 
+mod empty_nodes;
 mod last_copies;
 
 use crate::catalog::{self, Catalog, Keep};

@@ -43,7 +43,7 @@ fn a_change_in_the_node_selects_its_dependents_clusters_seeds_and_one_test_on_ku
 fn a_dev_dependency_selects_the_tests_that_use_it_but_not_their_dependents() {
     let selection = select("client/fake-node/src/lib.rs");
     assert!(selection.contains("dtkv-client ") && selection.contains("dtkv "));
-    assert!(!selection.overlaps("dtkv-backup "));
+    assert!(!selection.overlaps("dtkv-operator "));
     assert_eq!(selection.needs(), ["rust"]);
 }
 
