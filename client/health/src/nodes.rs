@@ -14,7 +14,10 @@ const CERTIFICATE_SECONDS_MIN: u64 = 3 * 86_400;
 pub(super) fn faults(node: u64, report: &NodeReport, now: Option<SystemTime>) -> Vec<Fault> {
     let identity = match report {
         NodeReport::Answered(identity) => identity,
-        NodeReport::Silent(cause) => return vec![Fault::new(NodeDown, [node], cause)],
+        NodeReport::Silent(cause) => {
+            let dns = is_failed_lookup(cause).then_some(DnsProblem);
+            return vec![Fault::new(NodeDown, [node], cause).caused_by(dns)];
+        }
         NodeReport::Outdated => return vec![Fault::new(OutdatedRelease, [node], "")],
         // The link to it is the fault.
         NodeReport::OutOfReach => return Vec::new(),
@@ -31,6 +34,16 @@ pub(super) fn faults(node: u64, report: &NodeReport, now: Option<SystemTime>) ->
     let expiry = identity.tls.as_ref().zip(now).and_then(|(tls, now)| expiry(tls, now));
     faults.extend(expiry.map(|expiry| Fault::new(CertificateExpires, [node], expiry)));
     faults
+}
+
+/// Whether the error of a call says that a name was not resolved. Errors have no code for that, so these are the words of
+/// `dtkv_host::network`. A lookup that only took long has found the node.
+fn is_failed_lookup(error: &str) -> bool {
+    let outcome = error.split_once("the DNS lookup of ").and_then(|(_, rest)| rest.split_once(' '));
+    outcome.is_some_and(|(_name, outcome)| {
+        outcome.starts_with("has failed") || outcome.starts_with("has had no answer")
+    }) || error.contains("DNS has no address for ")
+        || error.contains("DNS lookups are running")
 }
 
 pub(super) fn fullness(node: u64, identity: &IdentityResponse) -> impl Iterator<Item = Fault> {

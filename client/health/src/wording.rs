@@ -134,7 +134,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
                 "" => format!("{node} does not respond{cause}"),
                 _ => format!("{node} does not respond, which affects {groups}{cause}"),
             },
-            "check its process or pod, and the network. If its disk is lost, replace the node",
+            specific("check its process or pod, and the network. If its disk is lost, replace the node"),
         )
         .subject(format!("does not answer{cause}"))
         .group(format!("{node} does not answer")),
@@ -161,7 +161,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         },
         DnsProblem => of_node(
             format!("has trouble resolving the names of {}{cause}", list(&fault.nodes[1..])),
-            "check the name servers in /etc/resolv.conf, and the DNS records of the peer addresses",
+            "check the name servers in /etc/resolv.conf, and the DNS records of the nodes' addresses",
         ),
         ClockOffset => of_node(
             format!("has a wall clock that is {detail}"),

@@ -45,6 +45,27 @@ fn a_link_that_fails_for_dns_gets_the_advice_for_dns() {
 }
 
 #[test]
+fn a_silent_node_gets_the_advice_for_dns_only_if_its_lookup_has_failed() {
+    for (cause, is_dns) in [
+        ("kv3:9332 cannot be reached: the DNS lookup of kv3 has failed: Name or service not known", true),
+        ("kv3:9332 cannot be reached: DNS has no address for kv3", true),
+        ("kv3:9332 cannot be reached: 1024 DNS lookups are running, which is the limit", true),
+        ("kv3:9332 did not answer within 2000 ms (the DNS lookup of kv3 has had no answer for 2.0s)", true),
+        ("kv3:9332 did not answer within 2000 ms (the DNS lookup of kv3 took 1.2s)", false),
+        ("kv3:9332 cannot be reached: Connection refused", false),
+        ("", false),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.lose(3, NodeReport::Silent(cause.into()));
+        let health = cluster.check(true, &[(NodeDown, "n3 does not respond, which affects 100 groups")]);
+        let Finding { text, advice, .. } = &health.findings[0];
+        assert!(text.contains(cause), "{text}");
+        assert_eq!(advice.contains("name servers"), is_dns, "{cause}: {advice}");
+        assert_eq!(advice.contains("the network"), !is_dns, "{cause}: {advice}");
+    }
+}
+
+#[test]
 fn slow_dns_is_reported_while_links_work_but_not_for_a_node_that_was_just_down() {
     let mut cluster = Cluster::new();
     cluster.set_clocks([0; 3]);
