@@ -134,7 +134,11 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
                 "" => format!("{node} does not respond{cause}"),
                 _ => format!("{node} does not respond, which affects {groups}{cause}"),
             },
-            specific("check its process or pod, and the network. If its disk is lost, replace the node"),
+            match fault.cause {
+                // A pod that is gone has no DNS record either.
+                Some(DnsProblem) => "check that its process or pod runs, its DNS record, and the name servers",
+                _ => "check its process or pod, and the network. If its disk is lost, replace the node",
+            },
         )
         .subject(format!("does not answer{cause}"))
         .group(format!("{node} does not answer")),
