@@ -7,10 +7,19 @@ pub const LAYOUT_PREFIX: &str = "keyspaces/";
 /// The directory with an encoded `Keyspace` for each name.
 pub const ENTRIES: &str = "names";
 
+/// The directory with an encoded `RateLimits` for each name that has any. They are not in the entry, because programs up to
+/// 0.25.0 compare the whole entry with what they understand of it.
+pub const RATE_LIMITS: &str = "rate-limits";
+
 /// The highest number that a keyspace has had, in decimal.
 pub const LAST_NUMBER: &str = "last-number";
 
 /// The key of an entry. A name is one segment.
 pub fn entry_key(name: &str) -> String {
     format!("{ENTRIES}.{}", name.replace('.', "/"))
+}
+
+/// The key of the rate limits of a keyspace.
+pub fn rate_limits_key(name: &str) -> String {
+    format!("{RATE_LIMITS}.{}", name.replace('.', "/"))
 }
