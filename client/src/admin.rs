@@ -41,7 +41,7 @@ pub use grow::Growth;
 pub use init::{ClusterInit, InitProgress, InitReport};
 #[doc(hidden)]
 pub use keyspaces::Catalog;
-pub use keyspaces::NewKeyspace;
+pub use keyspaces::{NewKeyspace, RateLimitChange};
 pub use losses::{Endangered, GiveUp};
 pub use node::{NodeAdmin, Target};
 

@@ -5,6 +5,7 @@ pub mod catalog;
 #[doc(hidden)]
 pub mod cursor;
 pub mod partition;
+mod rate_limits;
 mod split;
 #[cfg(test)]
 mod tests;

@@ -7,11 +7,13 @@ mod create;
 mod found;
 mod give_up;
 mod history;
+mod rate_limits;
 mod repair;
 mod split;
 
 pub use catalog::Catalog;
 pub use create::NewKeyspace;
+pub use rate_limits::RateLimitChange;
 
 use super::{Admin, GiveUp, NodeInfo};
 use crate::error::Error;
@@ -40,7 +42,8 @@ impl Admin {
         Ok(self.keyspaces_at(&nodes, fresh).await?.1)
     }
 
-    /// Also returns the node that has answered; 0 if none knows of a catalog.
+    /// Also returns the node that has answered; 0 if none knows of a catalog. Nodes up to 0.25.0 list no rate limits, so
+    /// those come from a later one if any answers.
     async fn keyspaces_at(
         &self,
         nodes: &[IdentityResponse],
@@ -50,15 +53,19 @@ impl Admin {
             |id: u64| async move { self.node(id).list_keyspaces(fresh).await.map(|listed| (id, listed)) };
         let mut answers: FuturesUnordered<_> =
             nodes.iter().filter(|node| node.knows_catalog).map(|node| ask(node.node_id)).collect();
+        let upgraded = nodes.iter().filter(|node| node.knows_catalog && enforces_rate_limits(node));
+        let upgraded: BTreeSet<u64> = upgraded.map(|node| node.node_id).collect();
         let (mut copies, mut otherwise) = (Vec::new(), Ok(Default::default()));
         while let Some(answer) = answers.next().await {
             match answer {
-                Ok(current) if fresh => return Ok(current),
+                Ok(current) if fresh && (upgraded.is_empty() || upgraded.contains(&current.0)) => {
+                    return Ok(current);
+                }
                 Ok(copy) => copies.push(copy),
                 Err(error) => otherwise = Err(error),
             }
         }
-        copies.into_iter().max_by_key(|(id, copy)| (copy.last_number, *id)).map_or(otherwise, Ok)
+        newest_copy(copies, &upgraded).map_or(otherwise, Ok)
     }
 
     /// Sets the quota of a keyspace; 0 removes it. A quota below its usage deletes no key. A history takes at most a
@@ -198,6 +205,27 @@ impl Admin {
     }
 }
 
+fn enforces_rate_limits(node: &IdentityResponse) -> bool {
+    node.health.as_ref().is_some_and(|health| health.enforces_rate_limits)
+}
+
+/// The newest of the nodes' copies of the catalog, with the rate limits of the newest one from an `upgraded` node.
+fn newest_copy(
+    mut copies: Vec<(u64, ListKeyspacesResponse)>,
+    upgraded: &BTreeSet<u64>,
+) -> Option<(u64, ListKeyspacesResponse)> {
+    copies.sort_by_key(|(id, copy)| (copy.last_number, upgraded.contains(id), *id));
+    let (id, mut newest) = copies.pop()?;
+    if !upgraded.contains(&id)
+        && let Some((_, older)) = copies.into_iter().rfind(|(other, _)| upgraded.contains(other))
+    {
+        let is_listed = |number: u32| newest.keyspaces.iter().any(|entry| entry.number == number);
+        let limits = older.rate_limits.into_iter().filter(|limits| is_listed(limits.number));
+        newest.rate_limits = limits.collect();
+    }
+    Some((id, newest))
+}
+
 /// What is left of a shard or of the catalog.
 enum Outlook {
     /// It serves, has an intact replica, or may have one on a node that has not reported.
@@ -254,10 +282,7 @@ impl Run {
     }
 
     fn living_entry<'a>(&mut self, catalog: &'a Catalog, name: &str) -> Result<&'a Keyspace, Error> {
-        self.entry(catalog, name).filter(|it| it.state() != State::Destroying).ok_or_else(|| {
-            let message = format!("keyspace {name} does not exist; dtkv keyspace ls lists all keyspaces");
-            Error::did_not_happen(Reason::KeyspaceNotFound, message)
-        })
+        self.entry(catalog, name).filter(|it| it.state() != State::Destroying).ok_or_else(|| not_found(name))
     }
 
     async fn swap(
@@ -267,8 +292,12 @@ impl Run {
         after: Option<&Keyspace>,
     ) -> Result<(), Error> {
         let swapped = catalog.swap(before, after).await;
-        self.has_written |= !swapped.as_ref().is_err_and(Error::is_definite);
-        swapped
+        self.observe_write(swapped)
+    }
+
+    fn observe_write(&mut self, outcome: Result<(), Error>) -> Result<(), Error> {
+        self.has_written |= !outcome.as_ref().is_err_and(Error::is_definite);
+        outcome
     }
 
     /// Returns the error if there must be no further attempt.
@@ -304,6 +333,11 @@ fn check_ready(entry: &Keyspace) -> Result<(), Error> {
     }
 }
 
+fn not_found(name: &str) -> Error {
+    let message = format!("keyspace {name} does not exist; dtkv keyspace ls lists all keyspaces");
+    Error::did_not_happen(Reason::KeyspaceNotFound, message)
+}
+
 fn refused(message: impl Into<String>) -> Error {
     Error::did_not_happen(Reason::Precondition, message)
 }
@@ -322,9 +356,34 @@ const _: fn(&Admin, &NewKeyspace) = |admin, new| {
     is_send(admin.keyspace_create(new));
     is_send(admin.keyspace_set_quota("", 0));
     is_send(admin.keyspace_set_history("", Default::default()));
+    is_send(admin.rate_limits(""));
+    is_send(admin.set_rate_limits("", RateLimitChange::default()));
     is_send(admin.keyspace_destroy(""));
     is_send(admin.catalog_repair());
     is_send(admin.keyspace_set_shards("", 2, |_| ()));
     is_send(admin.keyspace_set_max_shards("", 2));
     is_send(admin.keyspace_give_up_shards("", &[]));
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::v1::RateLimits;
+
+    #[test]
+    fn the_newest_copy_keeps_the_rate_limits_that_an_older_node_omits() {
+        let limits = |number| RateLimits { number, operations_per_second: 10, bytes_per_second: 0 };
+        let copy = |numbers: [u32; 2], rate_limits| ListKeyspacesResponse {
+            keyspaces: numbers.map(|number| Keyspace { number, ..Keyspace::default() }).to_vec(),
+            last_number: numbers[1],
+            hidden: 0,
+            rate_limits,
+        };
+        let upgraded = BTreeSet::from([1]);
+        let limited = (1, copy([1, 2], vec![limits(1), limits(2)]));
+        let same = vec![limited.clone(), (2, copy([1, 2], Vec::new()))];
+        assert_eq!(newest_copy(same, &upgraded).as_ref(), Some(&limited));
+        let newer = vec![limited, (2, copy([1, 3], Vec::new()))];
+        assert_eq!(newest_copy(newer, &upgraded), Some((2, copy([1, 3], vec![limits(1)]))));
+    }
+}

@@ -3,12 +3,12 @@
 use super::refused;
 use crate::admin::NodeAdmin;
 use crate::error::Error;
-use crate::keyspace::catalog::{LAST_NUMBER, entry_key};
+use crate::keyspace::catalog::{LAST_NUMBER, entry_key, rate_limits_key};
 use crate::keyspace::{CATALOG_GROUP, CLUSTER_SHARDS_MAX, KEYSPACES_MAX, NUMBER_MAX};
 use crate::metadata::{FORWARD, FORWARD_ON};
 use crate::v1::compare::Target;
 use crate::v1::txn_op::Op;
-use crate::v1::{self, Code, Compare, IdentityResponse, Keyspace, ListKeyspacesResponse, TxnOp};
+use crate::v1::{self, Code, Compare, IdentityResponse, Keyspace, ListKeyspacesResponse, RateLimits, TxnOp};
 use prost::Message;
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
@@ -52,7 +52,7 @@ impl NodeAdmin {
         after: Option<&Keyspace>,
     ) -> Result<bool, Error> {
         match self.prepare_swap(before, after).await? {
-            Some(change) => self.write_catalog(change, FORWARD_ON).await,
+            Some(change) => Ok(self.write_catalog(change, FORWARD_ON).await?.succeeded),
             None => Ok(false),
         }
     }
@@ -66,6 +66,9 @@ impl NodeAdmin {
         check_epoch(&self.identity().await?, self.admin.epoch)?;
         let Keyspace { name, .. } = after.or(before).ok_or_else(|| Error::invalid("no entry was given"))?;
         let mut change = Change::default().if_entry(name, before).set_entry(name, after);
+        if after.is_none() {
+            change = change.set_rate_limits(name, RateLimits::default());
+        }
         if let Some(new) = after.filter(|after| before.is_none_or(|before| before.number != after.number)) {
             let listed = self.list_keyspaces(true).await?;
             if new.number <= listed.last_number {
@@ -78,12 +81,12 @@ impl NodeAdmin {
         Ok(Some(change))
     }
 
-    /// Returns whether the conditions held.
+    /// The response says whether the conditions held.
     pub(super) async fn write_catalog(
         &self,
         Change(txn): Change,
         forward: &'static str,
-    ) -> Result<bool, Error> {
+    ) -> Result<v1::TxnResponse, Error> {
         let address = self.address(Instant::now() + self.admin.timeout).await?;
         let kv = self.admin.shared().channels.kv(&address)?;
         let forward = MetadataValue::from_static(forward);
@@ -97,7 +100,7 @@ impl NodeAdmin {
             },
         );
         let answer = answer.await?;
-        if answer.code() == Code::Success { Ok(answer.succeeded) } else { Err(Error::refused(answer.code())) }
+        if answer.code() == Code::Success { Ok(answer) } else { Err(Error::refused(answer.code())) }
     }
 }
 
@@ -114,6 +117,22 @@ impl Change {
     /// With 0: if the catalog is new.
     pub fn if_last_number(self, number: u32) -> Change {
         self.when(LAST_NUMBER.into(), (number > 0).then(|| number.to_string().into()))
+    }
+
+    pub fn if_rate_limits(self, name: &str, record: Option<Vec<u8>>) -> Change {
+        self.when(rate_limits_key(name), record)
+    }
+
+    pub fn get_rate_limits(mut self, name: &str) -> Change {
+        let get = v1::GetRequest { key: rate_limits_key(name).into(), ..Default::default() };
+        self.0.then_ops.push(TxnOp { op: Some(Op::Get(get)) });
+        self
+    }
+
+    /// A keyspace without limits has no record.
+    pub fn set_rate_limits(self, name: &str, limits: RateLimits) -> Change {
+        let record = (!limits.is_unlimited()).then(|| limits.encode_to_vec());
+        self.set(rate_limits_key(name), record)
     }
 
     pub fn set_entry(self, name: &str, entry: Option<&Keyspace>) -> Change {

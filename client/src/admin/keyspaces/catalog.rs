@@ -10,7 +10,7 @@ use crate::keyspace::{CATALOG_GROUP, numbers_of};
 use crate::metadata::{FORWARD_OFF, FORWARD_ON};
 use crate::retry::is_connection_limit;
 use crate::text;
-use crate::v1::{GroupStatus, IdentityResponse, Keyspace, ListKeyspacesResponse};
+use crate::v1::{GroupStatus, IdentityResponse, Keyspace, ListKeyspacesResponse, TxnResponse};
 use dtkv_health::merge_groups;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -152,9 +152,14 @@ impl Catalog {
         if self.try_write(change).await? { Ok(()) } else { Err(overtaken()) }
     }
 
-    /// Returns whether the conditions held. Calls the leader itself, because the right of local callers to operate does not
-    /// apply to a forwarded call. Only if the leader is at its connection limit do the other nodes forward it.
+    /// Returns whether the conditions held.
     pub(super) async fn try_write(&self, change: Change) -> Result<bool, Error> {
+        Ok(self.transact(change).await?.succeeded)
+    }
+
+    /// Calls the leader itself, because the right of local callers to operate does not apply to a forwarded call. Only if
+    /// the leader is at its connection limit do the other nodes forward it.
+    pub(super) async fn transact(&self, change: Change) -> Result<TxnResponse, Error> {
         let mut run = Run::new(&self.admin, String::new());
         loop {
             let leader = self.admin.group_status(CATALOG_GROUP, false).await?.node_id;

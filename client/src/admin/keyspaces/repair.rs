@@ -127,8 +127,11 @@ impl Catalog {
         let (_, copy) = self.admin.keyspaces_at(&self.nodes, false).await?;
         let if_new = || Change::default().if_last_number(0);
         for entries in copy.keyspaces.chunks(ENTRIES_AT_ONCE) {
-            let change =
-                entries.iter().fold(if_new(), |change, entry| change.set_entry(&entry.name, Some(entry)));
+            let mut change = if_new();
+            for entry in entries {
+                change = change.set_entry(&entry.name, Some(entry));
+                change = change.set_rate_limits(&entry.name, copy.rate_limits_of(entry.number));
+            }
             self.try_write(change).await?;
         }
         let is_refilled =
