@@ -57,6 +57,18 @@ impl NodeAdmin {
         }
     }
 
+    /// Overwrites the rate limits of a keyspace, for an operator, which compares them again in every reconcile. The node
+    /// forwards the write to the leader.
+    ///
+    /// # Errors
+    /// `Precondition` if the operator epoch is outdated.
+    #[doc(hidden)]
+    pub async fn put_rate_limits(&self, name: &str, limits: RateLimits) -> Result<(), Error> {
+        check_epoch(&self.identity().await?, self.admin.epoch)?;
+        let change = Change::default().set_rate_limits(name, limits);
+        self.write_catalog(change, FORWARD_ON).await.map(drop)
+    }
+
     /// None if the new number has been used.
     pub(super) async fn prepare_swap(
         &self,
