@@ -18,6 +18,7 @@ annotations: {}
 # If nodes is not set here, upgrades keep the number from `kubectl scale dtkv NAME --replicas=5`.
 #   keyspaces:                           # the namespaces that may have DtKvKeyspace objects, and their totals
 #     - {namespace: shop, quota: 20Gi, shards: 32}
+#     - {namespace: batch, maxRateLimits: {operationsPerSecond: 2000, bytesPerSecond: 20Mi}}
 #   nodes: 5
 #   groups: {count: 1, replicas: 3}      # numbered groups can grow, never shrink; replicas also applies to keyspaces
 #   storage: {size: 100Gi}               # can grow, never shrink

@@ -97,7 +97,11 @@ spec:
   access:
     mode: Enforce
   keyspaces:
-    - {namespace: shop, quota: 20Gi, shards: 32}
+    - namespace: shop
+      quota: 20Gi
+      shards: 32
+      defaultRateLimits: {operationsPerSecond: 1000, bytesPerSecond: 10Mi}
+      maxRateLimits: {operationsPerSecond: 5000, bytesPerSecond: 50Mi}
   podTemplate:
     metadata:
       labels:

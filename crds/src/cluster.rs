@@ -224,8 +224,8 @@ pub struct DtKvClusterSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
 
-    /// The namespaces that may have DtKvKeyspace objects in this cluster, with their limits. Lowering a limit changes no
-    /// existing keyspace; removing a namespace withdraws its rights and keeps its data. Requires version 0.22.0.
+    /// The namespaces that may have DtKvKeyspace objects in this cluster, with their limits. Lowering quota or shards
+    /// changes no existing keyspace; removing a namespace withdraws its rights and keeps its data. Requires version 0.22.0.
     #[schemars(length(max = 256))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["namespace".into()]))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

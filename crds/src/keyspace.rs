@@ -76,7 +76,7 @@ use serde::{Deserialize, Serialize};
     validation = name_fits(),
     validation = destroy_repeats_the_name()
 )]
-#[x_kube(validation = shards_have_a_depth(), validation = maximum_fits(), validation = quota_is_a_size())]
+#[x_kube(validation = shards_have_a_depth(), validation = maximum_fits(), validation = quota_is_a_size(), validation = byte_rate_is_a_size())]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct DtKvKeyspaceSpec {
@@ -109,6 +109,10 @@ pub struct DtKvKeyspaceSpec {
     /// stays as it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<KeyspaceHistory>,
+    /// How fast clients may call each node. A limit that is left out is the default of the namespace's allowance, or else
+    /// its maximum, or else there is none. Requires nodes later than 0.25.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_limits: Option<KeyspaceRateLimits>,
     /// Rights of ServiceAccounts in this namespace.
     #[schemars(length(max = 32))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -187,6 +191,21 @@ pub struct KeyspaceHistoryStatus {
     pub cut_short: bool,
 }
 
+/// The rate limits of one keyspace. Each node enforces them by itself, for the calls that enter there.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct KeyspaceRateLimits {
+    /// Operations a second on each node.
+    #[schemars(with = "Option<i64>", range(min = 1))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operations_per_second: Option<u64>,
+    /// Bytes a second on each node, of requests, responses and events together, like 10Mi. At least 1Ki.
+    #[schemars(extend("maxLength" = 32, "pattern" = SIZE))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes_per_second: Option<Quantity>,
+}
+
 /// What one ServiceAccount may do in a keyspace.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -239,6 +258,9 @@ pub struct DtKvKeyspaceStatus {
     /// The history, if the keyspace keeps one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<KeyspaceHistoryStatus>,
+    /// The rate limits that are in force, after the default and the maximum of the allowance.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_limits: Option<KeyspaceRateLimits>,
     /// Number of shards.
     #[schemars(with = "Option<i32>")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -263,8 +285,9 @@ pub struct DtKvKeyspaceStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// What all keyspaces of one namespace may use together.
+/// What the keyspaces of one namespace may use.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Allowance {
     /// The namespace. It controls all keyspaces whose names begin with this and a dot.
@@ -278,6 +301,13 @@ pub struct Allowance {
     #[schemars(with = "i32", range(min = 0, max = 4096))]
     #[serde(default = "allowed_shards")]
     pub shards: u32,
+    /// The rate limits of each keyspace whose object leaves them out. Requires nodes later than 0.25.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_rate_limits: Option<KeyspaceRateLimits>,
+    /// The highest rate limits of each keyspace. They apply at once, also to keyspaces without a limit or without an
+    /// object. Requires nodes later than 0.25.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_rate_limits: Option<KeyspaceRateLimits>,
 }
 
 const LABEL: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
@@ -329,6 +359,16 @@ fn quota_is_a_size() -> Rule {
     )
     .message("spec.quota must be a quantity of at least 1Ki, like 8Gi")
     .field_path(".quota")
+}
+
+fn byte_rate_is_a_size() -> Rule {
+    Rule::new(
+        "!has(self.rateLimits) || !has(self.rateLimits.bytesPerSecond) || \
+         (isQuantity(string(self.rateLimits.bytesPerSecond)) && \
+         quantity(string(self.rateLimits.bytesPerSecond)).compareTo(quantity('1Ki')) >= 0)",
+    )
+    .message("spec.rateLimits.bytesPerSecond must be a quantity of at least 1Ki, like 10Mi")
+    .field_path(".rateLimits.bytesPerSecond")
 }
 
 fn history_age_fits() -> Rule {

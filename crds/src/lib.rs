@@ -40,7 +40,7 @@ pub use cluster::{External, ExternalStatus, ExternalType, TrafficPolicy};
 pub use definition::{Definition, chart_values, definitions};
 pub use keyspace::{
     Allowance, DtKvKeyspace, DtKvKeyspaceSpec, DtKvKeyspaceStatus, KeyspaceAccess, KeyspaceClusterRef,
-    KeyspaceHistory, KeyspaceHistoryStatus, KeyspaceVerb,
+    KeyspaceHistory, KeyspaceHistoryStatus, KeyspaceRateLimits, KeyspaceVerb,
 };
 pub use limits::{GROUPS_LISTED_MAX, ITEMS_MAX, MESSAGE_MAX, bounded, shortened};
 pub use node::{ClusterRef, DtKvNode, DtKvNodeSpec, DtKvNodeStatus, HostedGroup, NodeState, Role};

@@ -33,3 +33,8 @@ cases:
 - {name: an age without a unit, new: {spec: {history: {age: "90"}}}, refused: like 90d}
 - {name: too small a history, new: {spec: {history: {age: 1d, size: 63Ki}}}, refused: from 64Ki to 1Gi}
 - {name: too large a history, new: {spec: {history: {age: 1d, size: 1025Mi}}}, refused: from 64Ki to 1Gi}
+- {name: rate limits, old: {}, new: {spec: {rateLimits: {operationsPerSecond: 500, bytesPerSecond: 10Mi}}}}
+- {name: the lowest rate limits, new: {spec: {rateLimits: {operationsPerSecond: 1, bytesPerSecond: 1024}}}}
+- {name: no more rate limits, old: {spec: {rateLimits: {operationsPerSecond: 500}}}, new: {spec: {rateLimits: null}}}
+- {name: no operations at all, new: {spec: {rateLimits: {operationsPerSecond: 0}}}, refused: operationsPerSecond}
+- {name: too few bytes a second, new: {spec: {rateLimits: {bytesPerSecond: 1023}}}, refused: at least 1Ki}
