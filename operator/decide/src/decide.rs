@@ -60,6 +60,7 @@ const OPERATIONS: &[Operation] = &[
     (split_shards::run,                  &[Normal],                        Always),
     (add_keyspaces::run,                 &[Leaderless, Normal],            Always),
     (create_shards::run,                 &[Leaderless, Normal],            Always),
+    (set_rate_limits::run,               &[Leaderless, Normal],            Always),
 
     // Last, because a step that the API server refuses must not hold up any other.
     (record_zones::run,                  ALL,                              Always),

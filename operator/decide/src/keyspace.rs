@@ -3,7 +3,7 @@
 use crate::observed::{Cluster, Group, GroupId};
 use dtkv_client::keyspace::{CATALOG_GROUP, numbers_of};
 use dtkv_client::v1::keyspace::State;
-use dtkv_client::v1::{HistoryLimits, Keyspace, ListKeyspacesResponse};
+use dtkv_client::v1::{HistoryLimits, Keyspace, ListKeyspacesResponse, RateLimits};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The catalog, as the operator observes it.
@@ -20,6 +20,8 @@ pub enum Catalog {
         entries: BTreeMap<String, Keyspace>,
         /// The highest number that a keyspace has had.
         last_number: u32,
+        /// By the number of the keyspace. Complete only if [`Cluster::enforces_rate_limits`].
+        rate_limits: BTreeMap<u32, Rates>,
     },
 }
 
@@ -32,6 +34,7 @@ impl Catalog {
                 Catalog::Read {
                     entries: list.keyspaces.into_iter().map(|entry| (entry.name.clone(), entry)).collect(),
                     last_number: list.last_number,
+                    rate_limits: list.rate_limits.iter().map(|it| (it.number, Rates::from(it))).collect(),
                 }
             }
             _ => Catalog::Unreadable,
@@ -52,7 +55,15 @@ impl Catalog {
         self.read().into_iter().flat_map(BTreeMap::values)
     }
 
-    /// Those in one state.
+    /// The rate limits that were read for an entry.
+    pub fn rate_limits(&self, entry: &Keyspace) -> Rates {
+        match self {
+            Catalog::Read { rate_limits, .. } => rate_limits.get(&entry.number).copied().unwrap_or_default(),
+            _ => Rates::NONE,
+        }
+    }
+
+    /// The entries in one state.
     pub(crate) fn in_state(&self, state: State) -> impl Iterator<Item = &Keyspace> {
         self.entries().filter(move |entry| entry.state == i32::from(state))
     }
@@ -80,6 +91,26 @@ pub struct Wanted {
     pub history: Option<HistoryLimits>,
     /// `spec.destroy` names it.
     pub destroy: bool,
+}
+
+/// The rate limits of a keyspace on each node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rates {
+    /// Operations a second; 0 = no limit.
+    pub operations: u64,
+    /// Bytes a second; 0 = no limit.
+    pub bytes: u64,
+}
+
+impl Rates {
+    /// No limits.
+    pub const NONE: Rates = Rates { operations: 0, bytes: 0 };
+}
+
+impl From<&RateLimits> for Rates {
+    fn from(limits: &RateLimits) -> Rates {
+        Rates { operations: limits.operations_per_second, bytes: limits.bytes_per_second }
+    }
 }
 
 /// A compare-and-swap of one entry of the catalog.
@@ -136,6 +167,12 @@ impl Cluster {
     /// Whether a group is neither the catalog nor a shard. Without a catalog, a numbered group may have any id.
     pub fn is_numbered(&self, id: GroupId) -> bool {
         id < CATALOG_GROUP || self.catalog == Catalog::Absent
+    }
+
+    /// Whether all nodes that answer know rate limits. Nodes up to 0.25.0 neither enforce nor list them.
+    pub fn enforces_rate_limits(&self) -> bool {
+        let mut stores = self.nodes.values().filter_map(|node| node.store.answer());
+        stores.all(|store| store.enforces_rate_limits)
     }
 
     /// The number of a shard's keyspace.

@@ -9,7 +9,7 @@ pub use loaded::{Clients, Loaded};
 pub use origin::{LogEnd, Origin, Restore};
 
 use crate::footprint::Footprint;
-use crate::keyspace::{Catalog, Wanted};
+use crate::keyspace::{Catalog, Rates, Wanted};
 use crate::memory::Memory;
 use crate::policy::{Policy, ZoneRule};
 use crate::rebalance::Rebalance;
@@ -55,6 +55,8 @@ pub struct Cluster {
     pub catalog: Catalog,
     /// The keyspaces that have an object, by name.
     pub keyspaces: BTreeMap<String, Wanted>,
+    /// The rate limits that keyspaces are to have, by name, with or without an object. Other keyspaces keep theirs.
+    pub rate_limits: BTreeMap<String, Rates>,
     /// Zones in which the cluster may have nodes; empty when machines have no zones.
     pub zones: BTreeSet<String>,
     /// Other facts that decide where new nodes can run.
@@ -311,6 +313,8 @@ pub struct Store {
     pub data_format: u32,
     /// Where a new shard may begin; 0 for an earlier release.
     pub next_first_index: u64,
+    /// False for releases up to 0.25.0.
+    pub enforces_rate_limits: bool,
     /// The highest operator epoch that it has seen.
     pub epoch: u64,
     /// It takes no new replicas.

@@ -5,7 +5,7 @@ use crate::keyspace::Change;
 use crate::observed::{GroupId, LayoutRecord, NodeId};
 use crate::recovery::Source;
 use dtkv_client::keyspace::CATALOG_GROUP;
-use dtkv_client::v1::Shard;
+use dtkv_client::v1::{RateLimits, Shard};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -264,6 +264,15 @@ pub enum Step {
         /// The old entry and the new one.
         change: Box<Change>,
     },
+    /// Replaces the rate limits that the catalog keeps beside an entry.
+    SetRateLimits {
+        /// The leader of the catalog.
+        node: NodeId,
+        /// The name of the keyspace.
+        name: String,
+        /// The new limits. Their number keeps them from applying to a later keyspace of that name.
+        limits: RateLimits,
+    },
     /// Makes a new group a shard (`DefineShard`).
     DefineShard {
         /// The group.
@@ -337,7 +346,7 @@ impl Step {
             | Step::SetDraining { node, .. }
             | Step::TombstoneLost { node, .. }
             | Step::Tombstone { node, .. } => Subject::Node(*node),
-            Step::ChangeCatalog { .. } => Subject::Group(CATALOG_GROUP),
+            Step::ChangeCatalog { .. } | Step::SetRateLimits { .. } => Subject::Group(CATALOG_GROUP),
             Step::Bootstrap { group, .. }
             | Step::DefineShard { group, .. }
             | Step::DestroyShard { group, .. }
@@ -388,6 +397,7 @@ impl Step {
             Step::Tombstone { .. } => "Tombstone",
             Step::TombstoneLost { .. } => "TombstoneLost",
             Step::ChangeCatalog { change, .. } => change.verb(),
+            Step::SetRateLimits { .. } => "SetRateLimits",
             Step::DefineShard { .. } => "DefineShard",
             Step::DestroyShard { .. } => "DestroyShard",
         }
@@ -398,6 +408,9 @@ impl fmt::Display for Step {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Step::ChangeCatalog { change, .. } = self {
             return write!(out, "{} {}", self.name(), change.name());
+        }
+        if let Step::SetRateLimits { name, .. } = self {
+            return write!(out, "{} {name}", self.name());
         }
         match self.subject() {
             Subject::Cluster => out.write_str(self.name()),

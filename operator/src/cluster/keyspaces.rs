@@ -3,6 +3,7 @@
 mod admit;
 mod config_map;
 mod history;
+mod rate_limits;
 pub mod report;
 mod status;
 pub mod strays;
@@ -15,7 +16,7 @@ use dtkv_client::v1::keyspace::State;
 use dtkv_crds::{Allowance, DtKvCluster, DtKvKeyspace, condition};
 use dtkv_operator_decide::decision::{Condition, Truth};
 use dtkv_operator_decide::draft::list;
-use dtkv_operator_decide::keyspace::{Catalog, Wanted};
+use dtkv_operator_decide::keyspace::{Catalog, Rates, Wanted};
 use futures::{StreamExt, stream};
 use kube::ResourceExt;
 use std::collections::BTreeMap;
@@ -76,20 +77,20 @@ impl Keyspaces {
         all
     }
 
-    /// Returns what the decisions may create, change and destroy.
+    /// Returns what the decisions may create, change and destroy, and the rate limits that they are to set.
     pub fn admit(
         &mut self,
         allowances: &[Allowance],
         catalog: &Catalog,
         replicas: &[GroupStatus],
-    ) -> BTreeMap<String, Wanted> {
+    ) -> (BTreeMap<String, Wanted>, BTreeMap<String, Rates>) {
         self.sizes = admit::Sizes::of(replicas);
         self.histories = history::Histories::of(replicas);
         let mut ready = catalog.entries().filter(|entry| entry.state() == State::Ready);
         self.awaits_history = ready.any(|entry| self.histories.lag_behind(entry));
         let admitted = admit::admit(&self.objects, allowances, catalog, &self.sizes);
         self.refused = admitted.refused;
-        admitted.wanted
+        (admitted.wanted, rate_limits::wanted(&self.objects, allowances, catalog))
     }
 
     /// The condition `KeyspacesObserved`.

@@ -35,7 +35,7 @@ pub async fn observe(
     let addresses = addresses(objects);
     context.stores.retain(objects.uid(), |node| addresses.contains_key(&node));
     let answers = ask(&context.stores, objects.uid(), &addresses, confirm).await;
-    let keyspaces =
+    let (keyspaces, rate_limits) =
         objects.keyspaces.admit(&objects.cluster.spec.keyspaces, &answers.catalog, &answers.replicas);
     let volumes = volume::volumes(context, objects).await;
     let (zones, scheduling) = schedulable_zones::survey(context, objects, &policy, &volumes).await;
@@ -64,6 +64,7 @@ pub async fn observe(
         recoveries: recoveries.collect(),
         catalog: answers.catalog,
         keyspaces,
+        rate_limits,
         restore: objects.restore.clone(),
         memory,
         now: seconds_now(),

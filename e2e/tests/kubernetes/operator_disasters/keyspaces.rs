@@ -175,6 +175,7 @@ impl Teams {
         self.each_reads_only_its_own().await?;
         self.bank.verify_log(WRITER, &of_bank).await?;
         self.history_is_restored_and_turned_off().await?;
+        self.rate_limits_follow_the_object().await?;
         self.one_is_limited_and_destroyed().await?;
         self.shop.more_writes(5).await?;
         self.shop.verify_log(WRITER, &acknowledged).await
@@ -190,6 +191,15 @@ impl Teams {
         edit(&self.bank, json!({"history": {"age": "off"}}), "Serving").await?;
         self.bank.namespace.wait_for("carts", LONG, |it| age(it).is_none()).await?;
         poll_slowly("the history is off", LONG, async || refused(changes().await, "history").map(Some)).await
+    }
+
+    async fn rate_limits_follow_the_object(&self) -> Result<()> {
+        for limits in [json!({"operationsPerSecond": 5_000, "bytesPerSecond": "10Mi"}), Value::Null] {
+            edit(&self.bank, json!({"rateLimits": limits}), "Serving").await?;
+            let are_shown = |it: &DtKvKeyspace| json!(it.status)["rateLimits"] == limits;
+            self.bank.namespace.wait_for("carts", LONG, are_shown).await?;
+        }
+        Ok(())
     }
 
     async fn one_is_limited_and_destroyed(&self) -> Result<()> {

@@ -170,6 +170,7 @@ pub fn spec_is_not_written(_: &Cluster, _: &[Step], step: &Step) -> Result<(), V
         | Step::StartRestore
         | Step::EndRestore
         | Step::ChangeCatalog { .. }
+        | Step::SetRateLimits { .. }
         | Step::DefineShard { .. }
         | Step::DestroyShard { .. }
         | Step::ReviveGroup { .. }

@@ -38,6 +38,7 @@ impl Cluster {
             restore: None,
             catalog: Default::default(),
             keyspaces: BTreeMap::new(),
+            rate_limits: BTreeMap::new(),
             memory: crate::memory::Memory::default(),
             now: 1,
         }

@@ -5,4 +5,5 @@ pub mod create_catalog;
 pub mod create_shards;
 pub mod destroy_keyspaces;
 pub mod set_limits;
+pub mod set_rate_limits;
 pub mod split_shards;

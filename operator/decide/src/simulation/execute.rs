@@ -39,6 +39,7 @@ impl World {
             | Step::TombstoneLost { node, .. }
             | Step::Tombstone { node, .. } => self.call(*node, epoch, step),
             Step::ChangeCatalog { node, change } => self.change_catalog(*node, change),
+            Step::SetRateLimits { node, name, limits } => self.set_rate_limits(*node, name, *limits),
             Step::AddLearner { leader, .. }
             | Step::DefineShard { leader, .. }
             | Step::ChangeMembership { leader, .. }

@@ -196,6 +196,7 @@ impl World {
             Event::Keyspace(name, size) => {
                 self.want(keyspace(name), 1 << (size % 3), size.into());
                 self.want_history(keyspace(name), u64::from(size % 4).checked_sub(1).map(|age| age * 1_000));
+                self.want_rates(keyspace(name), u64::from(size % 3), u64::from(size % 2));
             }
             Event::DestroyKeyspace(name) => self.condemn(keyspace(name)),
             Event::AbandonKeyspace(name) => drop(self.keyspaces.wanted.remove(keyspace(name))),

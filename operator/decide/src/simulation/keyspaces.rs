@@ -4,16 +4,21 @@ mod tests;
 
 use super::store::StepResult;
 use super::world::{Truth, World};
-use crate::keyspace::{Catalog, Change, Wanted};
+use crate::keyspace::{Catalog, Change, Rates, Wanted};
 use crate::observed::{GroupId, NodeId, Origin, Seconds};
 use dtkv_client::keyspace::CATALOG_GROUP;
-use dtkv_client::v1::{HistoryLimits, Keyspace, ListKeyspacesResponse, keyspace::State};
+use dtkv_client::v1::{HistoryLimits, Keyspace, ListKeyspacesResponse, RateLimits, keyspace::State};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default)]
 pub struct Keyspaces {
     pub wanted: BTreeMap<String, Wanted>,
     pub entries: BTreeMap<String, Keyspace>,
+    pub wanted_rates: BTreeMap<String, Rates>,
+    /// By name. A record may outlive its keyspace.
+    rate_limits: BTreeMap<String, RateLimits>,
+    /// Nodes of a release that neither enforces nor lists rate limits.
+    pub without_rate_limits: BTreeSet<NodeId>,
     last_number: u32,
     /// Names that `spec.destroy` has named since their keyspace was created.
     condemned: BTreeSet<String>,
@@ -38,6 +43,32 @@ impl World {
     pub fn want_history(&mut self, name: &str, age_ms: Option<u64>) {
         let history = age_ms.map(|age_ms| HistoryLimits { age_ms, size_bytes: 0 });
         self.keyspaces.wanted.entry(name.into()).or_default().history = history;
+    }
+
+    pub fn want_rates(&mut self, name: &str, operations: u64, bytes: u64) {
+        self.keyspaces.wanted_rates.insert(name.into(), Rates { operations, bytes });
+    }
+
+    /// The rate limits that apply to the present keyspace of a name.
+    fn rate_limits_of(&self, name: &str) -> Option<&RateLimits> {
+        let entry = self.keyspaces.entries.get(name)?;
+        self.keyspaces.rate_limits.get(name).filter(|limits| limits.number == entry.number)
+    }
+
+    fn listed_rate_limits(&self) -> Vec<RateLimits> {
+        let leader = self.groups.get(&CATALOG_GROUP).and_then(|truth| truth.leader);
+        if leader.is_some_and(|node| self.keyspaces.without_rate_limits.contains(&node)) {
+            return Vec::new();
+        }
+        self.keyspaces.entries.keys().filter_map(|name| self.rate_limits_of(name)).copied().collect()
+    }
+
+    pub fn set_rate_limits(&mut self, node: NodeId, name: &str, limits: RateLimits) -> StepResult {
+        if !self.answers(node) || !self.has_quorum(CATALOG_GROUP) {
+            return Err("no quorum".into());
+        }
+        self.keyspaces.rate_limits.insert(name.into(), limits);
+        Ok(())
     }
 
     pub fn condemn(&mut self, name: &str) {
@@ -69,6 +100,7 @@ impl World {
                 keyspaces: self.keyspaces.entries.values().cloned().collect(),
                 last_number: self.keyspaces.last_number,
                 hidden: 0,
+                rate_limits: self.listed_rate_limits(),
             }
         });
         Catalog::new(is_known, read)
@@ -172,6 +204,11 @@ impl World {
             assert_eq!(quota, (!wanted.destroy).then_some(wanted.quota_bytes), "the quota of {name}");
             let history = self.keyspaces.entries.get(name).map(|entry| entry.history);
             assert!(history.is_none_or(|it| wanted.history.or(it) == it), "the history of {name}");
+        }
+        for entry in self.keyspaces.entries.values().filter(|entry| entry.state() == State::Ready) {
+            let rates = self.rate_limits_of(&entry.name).map_or(Rates::NONE, Rates::from);
+            let wanted = self.keyspaces.wanted_rates.get(&entry.name);
+            assert!(wanted.is_none_or(|wanted| *wanted == rates), "the rate limits of {}", entry.name);
         }
         let shards: BTreeSet<GroupId> =
             self.keyspaces.entries.values().flat_map(Keyspace::group_ids).collect();

@@ -272,6 +272,7 @@ impl World {
             groups: groups.into_iter().map(|id| (id, self.observe_group(id))).collect(),
             catalog: self.observe_catalog(),
             keyspaces: self.keyspaces.wanted.clone(),
+            rate_limits: self.keyspaces.wanted_rates.clone(),
             zones: self.zones.clone(),
             scheduling: self.scheduling(),
             rebalances: self.rebalances.clone(),
@@ -301,6 +302,7 @@ impl World {
                 data_format: dtkv_client::keyspace::DATA_FORMAT,
                 // The first configuration of every group has this index here.
                 next_first_index: 1,
+                enforces_rate_limits: !self.keyspaces.without_rate_limits.contains(&id),
                 epoch: disk.epoch,
                 draining: disk.draining,
                 evicting: self.evicting.contains_key(&id),

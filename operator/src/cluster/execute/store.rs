@@ -52,6 +52,9 @@ impl Executor<'_> {
                 let call = node.bootstrap(&cluster_id, *group, members, layout_hash, Some(*preferred_leader));
                 stores.count("Bootstrap", call).await.map(drop)
             }
+            Step::SetRateLimits { name, limits, .. } => {
+                stores.count("ChangeCatalog", node.put_rate_limits(name, *limits)).await
+            }
             Step::DefineShard { group, shard, .. } => {
                 stores.count("DefineShard", node.define_shard(*group, shard.clone())).await
             }
@@ -125,6 +128,7 @@ fn called(step: &Step) -> Option<NodeId> {
         | Step::DestroyGeneration { node, .. }
         | Step::DestroyShard { node, .. }
         | Step::ChangeCatalog { node, .. }
+        | Step::SetRateLimits { node, .. }
         | Step::TombstoneLost { node, .. }
         | Step::Tombstone { node, .. } => Some(*node),
         Step::ReviveGroup { source, .. } => Some(source.node),

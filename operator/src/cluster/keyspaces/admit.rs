@@ -7,7 +7,7 @@
 mod tests;
 
 use super::status::LOST;
-use super::{Finding, history, size};
+use super::{Finding, history, rate_limits, size};
 use dtkv_client::keyspace::{CLUSTER_SHARDS_MAX, KEYSPACES_MAX, check_name, check_shape};
 use dtkv_client::v1::keyspace::State;
 use dtkv_client::v1::{GroupStatus, Keyspace};
@@ -87,6 +87,7 @@ pub fn admit(
         let outcome = wish(object).and_then(|wanted| {
             check_not_lost(object, catalog)?;
             let more = growth(&wanted, catalog.entry(&name), allowance, sizes)?;
+            rate_limits::check(object, allowance)?;
             check_room(more, *namespace, allowance, cluster)?;
             namespace.add(more);
             cluster.add(more);

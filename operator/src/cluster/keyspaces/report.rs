@@ -1,6 +1,6 @@
 //! Writes the ConfigMap and the status of each `DtKvKeyspace` at the end of a reconcile.
 
-use super::{Finding, TOO_OLD, are_supported, config_map, status};
+use super::{Finding, TOO_OLD, are_supported, config_map, rate_limits, status};
 use crate::api::Namespaced;
 use crate::cluster::apply::json;
 use crate::cluster::objects::Objects;
@@ -78,6 +78,7 @@ impl Report<'_> {
                 status::set_figures(&mut wanted, entry, used, self.serving(entry));
                 let histories = &self.objects.keyspaces.histories;
                 wanted.history = histories.status(object, entry, updates_usage, Timestamp::now());
+                wanted.rate_limits = rate_limits::status(self.observed, entry);
             }
             None if self.knows_catalog() && object.asks_to_destroy() => status::clear_figures(&mut wanted),
             None if self.knows_catalog() => wanted.serving_shards = wanted.shards.and(Some(0)),
@@ -161,7 +162,9 @@ impl Report<'_> {
                     let reason = if entry.split().is_some() { "Splitting" } else { "SplitPending" };
                     entry.growth_note().map_or_else(|| waiting(reason), |note| (reason, note))
                 }
-                0 => return Ok(()),
+                0 if rate_limits::are_in_force(self.observed, entry) => return Ok(()),
+                0 if self.observed.enforces_rate_limits() => waiting("ChangingRateLimits"),
+                0 => ("NodesTooOld", rate_limits::TOO_OLD.to_owned()),
                 lost => (
                     "Unavailable",
                     format!(

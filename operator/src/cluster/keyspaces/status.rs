@@ -34,7 +34,7 @@ pub fn set_ready(status: &mut DtKvKeyspaceStatus, (reason, message): Finding) {
 }
 
 pub fn clear_figures(status: &mut DtKvKeyspaceStatus) {
-    (status.growth, status.history) = (None, None);
+    (status.growth, status.history, status.rate_limits) = (None, None, None);
     (status.used_bytes, status.quota_bytes, status.usage, status.shards, status.serving_shards) =
         Default::default();
     status.conditions.retain(|it| it.type_ != WITHIN_QUOTA);

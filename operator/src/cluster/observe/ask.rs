@@ -184,6 +184,7 @@ fn store(answer: &NodeAnswer) -> Store {
         data_format: identity.disk_format_version,
         usage: identity.into(),
         next_first_index: identity.next_first_index,
+        enforces_rate_limits: identity.health.as_ref().is_some_and(|health| health.enforces_rate_limits),
         epoch: identity.operator_epoch,
         draining: identity.draining,
         evicting: identity.evicting_leaders,

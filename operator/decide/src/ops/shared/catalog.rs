@@ -37,11 +37,16 @@ pub fn unheard(facts: &Facts) -> Vec<NodeId> {
         .collect()
 }
 
+/// The node that leads the catalog, if that is confirmed.
+pub fn catalog_leader(cluster: &Cluster) -> Option<NodeId> {
+    Some(cluster.groups.get(&CATALOG_GROUP)?.leader.as_ref()?.node)
+}
+
 /// Replaces an entry, if the catalog has a confirmed leader.
 pub fn change(draft: &mut Draft, before: Option<&Keyspace>, after: Option<Keyspace>) -> bool {
-    let leader = draft.cluster().groups.get(&CATALOG_GROUP).and_then(|group| group.leader.as_ref());
+    let leader = catalog_leader(draft.cluster());
     let change = Box::new(Change { before: before.cloned(), after });
-    leader.is_some_and(|leader| draft.take(Step::ChangeCatalog { node: leader.node, change }))
+    leader.is_some_and(|node| draft.take(Step::ChangeCatalog { node, change }))
 }
 
 /// The entry with the quota of its object, and with its history once the nodes can keep one. Those of an earlier release

@@ -236,3 +236,66 @@ fn a_history_waits_for_the_data_format_of_every_node_and_a_quota_does_not() {
     assert_eq!(change.after.as_ref().map(|entry| (entry.quota_bytes, entry.history)), Some((7, None)));
     assert!(decision.keyspaces["carts"].contains("spec.version"), "{decision:?}");
 }
+
+fn rates_of_carts(world: &World) -> (u64, u64) {
+    world.rate_limits_of("carts").map_or((0, 0), |it| (it.operations_per_second, it.bytes_per_second))
+}
+
+#[test]
+fn rate_limits_are_set_changed_and_removed_without_a_change_of_the_entry() {
+    let (mut world, mut operator) = with_carts(3, 2);
+    let entries = world.keyspaces.entries.clone();
+    for (operations, bytes) in [(100, 0), (50, 4_096), (0, 4_096), (0, 0)] {
+        world.want_rates("carts", operations, bytes);
+        ends_as_wanted(&mut world, &mut operator);
+        assert_eq!(rates_of_carts(&world), (operations, bytes));
+    }
+    assert_eq!(world.keyspaces.entries, entries);
+}
+
+#[test]
+fn a_keyspace_without_rate_limits_gets_no_record() {
+    let (mut world, mut operator) = with_carts(3, 1);
+    world.want_rates("carts", 0, 0);
+    ends_as_wanted(&mut world, &mut operator);
+    assert!(world.keyspaces.rate_limits.is_empty());
+}
+
+#[test]
+fn rate_limits_that_were_set_by_hand_stay_only_while_none_are_specified() {
+    let (mut world, mut operator) = with_carts(3, 1);
+    let by_hand = RateLimits { number: 1, operations_per_second: 7, bytes_per_second: 0 };
+    world.keyspaces.rate_limits.insert("carts".into(), by_hand);
+    ends_as_wanted(&mut world, &mut operator);
+    assert_eq!(rates_of_carts(&world), (7, 0));
+    world.want_rates("carts", 100, 0);
+    ends_as_wanted(&mut world, &mut operator);
+    assert_eq!(rates_of_carts(&world), (100, 0));
+}
+
+#[test]
+fn a_later_keyspace_of_the_same_name_gets_its_own_rate_limits() {
+    let (mut world, mut operator) = with_carts(3, 1);
+    world.want_rates("carts", 100, 0);
+    ends_as_wanted(&mut world, &mut operator);
+    world.condemn("carts");
+    ends_as_wanted(&mut world, &mut operator);
+    world.want("carts", 1, 0);
+    ends_as_wanted(&mut world, &mut operator);
+    assert_eq!((world.keyspaces.entries["carts"].number, rates_of_carts(&world)), (2, (100, 0)));
+}
+
+#[test]
+fn rate_limits_wait_for_older_nodes_and_a_quota_does_not() {
+    let (mut world, mut operator) = with_carts(3, 1);
+    world.want("carts", 1, 7);
+    world.want_rates("carts", 100, 0);
+    for older in [vec![1, 2, 3], vec![3]] {
+        world.keyspaces.without_rate_limits = older.into_iter().collect();
+        settle(&mut world, &mut operator);
+        assert_eq!((world.keyspaces.entries["carts"].quota_bytes, rates_of_carts(&world)), (7, (0, 0)));
+    }
+    world.keyspaces.without_rate_limits.clear();
+    ends_as_wanted(&mut world, &mut operator);
+    assert_eq!(rates_of_carts(&world), (100, 0));
+}

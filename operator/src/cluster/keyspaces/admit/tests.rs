@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 /// Name, shards, quota and usage.
 type Existing<'a> = (&'a str, u32, u64, u64);
 
-/// The outcome for objects in shop, which may have 8 shards and 100 bytes.
+/// The outcome for objects in shop, which may have 8 shards, 100 bytes, and 500 operations a second for each keyspace.
 fn outcomes(existing: &[Existing<'_>], objects: &[(&str, Value)]) -> Vec<&'static str> {
     let (mut entries, mut sizes) = (BTreeMap::new(), Sizes::default());
     for (number, &(name, shards, quota_bytes, used)) in (1..).zip(existing) {
@@ -26,10 +26,15 @@ fn outcomes(existing: &[Existing<'_>], objects: &[(&str, Value)]) -> Vec<&'stati
             .expect("valid")
     };
     let objects: Vec<DtKvKeyspace> = objects.iter().cloned().map(object).collect();
-    let allowances =
-        [serde_json::from_value(json!({"namespace": "shop", "shards": 8, "quota": 100})).expect("valid")];
+    let allowance = json!({"namespace": "shop", "shards": 8, "quota": 100, "maxRateLimits": {"operationsPerSecond": 500}});
+    let allowances = [serde_json::from_value(allowance).expect("valid")];
     assert!(admit(&objects, &allowances, &Catalog::Unreadable, &sizes).wanted.is_empty());
-    let admitted = admit(&objects, &allowances, &Catalog::Read { entries, last_number: 0 }, &sizes);
+    let admitted = admit(
+        &objects,
+        &allowances,
+        &Catalog::Read { entries, last_number: 0, rate_limits: BTreeMap::new() },
+        &sizes,
+    );
     assert!(admitted.wanted.keys().all(|name| name.starts_with("shop.")));
     let outcome = |name: String| match admitted.wanted.get(&name) {
         Some(wanted) if wanted.destroy => "destroy",
@@ -79,7 +84,10 @@ fn mistakes_are_refused_and_only_its_own_name_destroys_a_keyspace() {
         (json!({"quota": 1, "shards": 2}), "ok"),
         (json!({"quota": 1, "maxShards": 64}), "ok"),
         (json!({"quota": 1, "destroy": "bank.a"}), "ok"),
+        (json!({"quota": 1, "rateLimits": {"operationsPerSecond": 500}}), "ok"),
+        (json!({"quota": 1, "rateLimits": {"operationsPerSecond": 501}}), EXCEEDED),
         (json!({"destroy": "a"}), "destroy"),
+        (json!({"destroy": "a", "rateLimits": {"operationsPerSecond": 501}}), "destroy"),
     ] {
         assert_eq!(outcomes(&[("shop.a", 1, 1, 0), ("bank.a", 1, 1, 0)], &[("a", spec)]), [expected]);
     }
@@ -101,7 +109,7 @@ fn an_object_that_had_a_keyspace_gets_no_empty_one() {
     });
     let mut objects: [DtKvKeyspace; 1] = [serde_json::from_value(object).expect("valid")];
     let allowances = [serde_json::from_value(json!({"namespace": "shop"})).expect("valid")];
-    for catalog in [Catalog::Absent, Catalog::Read { entries: BTreeMap::new(), last_number: 0 }] {
+    for catalog in [Catalog::Absent, Catalog::new(true, Some(Default::default()))] {
         let admitted = admit(&objects, &allowances, &catalog, &Sizes::default());
         assert_eq!((admitted.wanted.len(), admitted.refused["shop.a"].0), (0, LOST));
     }
