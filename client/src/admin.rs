@@ -33,7 +33,7 @@ pub use dtkv_contract::history::DATA_FORMAT as HISTORY_DATA_FORMAT;
 #[doc(inline)]
 pub use dtkv_health::{
     BackupsView, GroupInfo, GroupView, GroupsReport, HistoryView, KeyspaceView, NodeInfo, NodeView,
-    ReplicaView, ShardView, backup_history, restore_state,
+    RateLimitsView, ReplicaView, ShardView, backup_history, restore_state,
 };
 #[doc(hidden)]
 pub use dtkv_health::{can_hide, is_outdated_shard};

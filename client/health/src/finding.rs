@@ -146,6 +146,8 @@ pub enum FindingKind {
     DuplicateNode,
     /// A node has [`CONNECTIONS_WARNING_PERCENT`](super::CONNECTIONS_WARNING_PERCENT) of its client connections open.
     ConnectionsNearLimit,
+    /// Keyspaces have rate limits, and a node runs a release that ignores them.
+    RateLimitsNotEnforced,
 }
 
 impl FindingKind {

@@ -5,15 +5,16 @@ use super::finding::Fault;
 use super::{HistoryView, QUOTA_WARNING_PERCENT, Reports};
 use crate::shards::{is_outdated_shard, shards_of, unlisted, usage, used_bytes};
 use dtkv_contract::keyspace::CATALOG_GROUP;
-use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::keyspace::State;
-use dtkv_text::text::size;
+use dtkv_contract::v1::{Keyspace, ListKeyspacesResponse};
+use dtkv_text::text::{count, size};
 use std::collections::BTreeMap;
 
 pub(super) fn faults(reports: &Reports) -> Vec<Fault> {
     let Some(listed) = &reports.keyspaces else { return Vec::new() };
     let mut faults: Vec<Fault> = listed.keyspaces.iter().filter_map(|entry| fault(entry, reports)).collect();
     faults.extend(listed.keyspaces.iter().filter_map(|entry| history_fault(entry, reports)));
+    faults.extend(unenforced_rate_limits(listed, reports));
     if listed.last_number > 0 && !reports.groups.iter().any(|group| group.group_id == CATALOG_GROUP) {
         faults.push(Fault::new(CatalogLost, [], ""));
     }
@@ -47,6 +48,20 @@ fn history_fault(entry: &Keyspace, reports: &Reports) -> Option<Fault> {
     let detail = format!("{}, because {full} {}", history.age(), history.size());
     let fault = Fault { keyspace: Some(entry.name.clone()), ..Fault::new(HistoryCutShort, [], detail) };
     (history.is_cut_short && entry.state() == State::Ready).then_some(fault)
+}
+
+/// One fault for each older node, however many keyspaces have limits.
+fn unenforced_rate_limits(listed: &ListKeyspacesResponse, reports: &Reports) -> Vec<Fault> {
+    let is_limited = |entry: &&Keyspace| !listed.rate_limits_of(entry.number).is_unlimited();
+    let limited: Vec<&Keyspace> = listed.keyspaces.iter().filter(is_limited).collect();
+    let detail = match limited[..] {
+        [] => return Vec::new(),
+        [entry] => format!("keyspace {}", entry.name),
+        _ => count(limited.len(), "keyspace"),
+    };
+    let is_older = |node: &u64| reports.health(*node).is_some_and(|health| !health.enforces_rate_limits);
+    let older = reports.nodes.keys().copied().filter(is_older);
+    older.map(|node| Fault::new(RateLimitsNotEnforced, [node], detail.as_str())).collect()
 }
 
 /// Adds to the faults of full nodes which keyspace takes the most there.

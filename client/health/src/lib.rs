@@ -25,8 +25,8 @@ pub use restores::restore_state;
 pub use shards::{is_outdated_shard, shards_of, unlisted};
 pub use survey::{GroupInfo, GroupsReport, NodeInfo, can_hide, merge_groups};
 pub use view::{
-    BackupsView, GroupView, HistoryView, KeyspaceView, NodeView, ReplicaView, ShardView, backup_history,
-    widest_limits,
+    BackupsView, GroupView, HistoryView, KeyspaceView, NodeView, RateLimitsView, ReplicaView, ShardView,
+    backup_history, widest_limits,
 };
 
 use dtkv_contract::v1::{

@@ -4,6 +4,7 @@ use dtkv_contract::v1::{Integrity, Keyspace, PeerProgress, Role, TlsState};
 use std::time::{Duration, UNIX_EPOCH};
 
 mod host;
+mod rate_limits;
 
 /// Three nodes with 100 groups, all led by n1.
 struct Cluster {
@@ -353,7 +354,12 @@ fn keyspaces_are_judged_by_their_shards_and_quota() {
         for (replica, id) in cluster.replicas.iter_mut().zip(ids.iter().flat_map(|id| [*id; 3])) {
             (replica.group_id, replica.of_keyspaces, replica.used_bytes) = (id, true, 400);
         }
-        let listed = ListKeyspacesResponse { keyspaces: Vec::from_iter(entry), hidden, last_number: 1 };
+        let listed = ListKeyspacesResponse {
+            keyspaces: Vec::from_iter(entry),
+            hidden,
+            last_number: 1,
+            ..Default::default()
+        };
         Vec::from_iter(assess(&cluster.reports().with_keyspaces(listed)).findings.iter().map(|it| it.kind))
     };
     let with_quota = |quota_bytes| Some(Keyspace { quota_bytes, ..carts.clone() });

@@ -3,10 +3,12 @@
 mod backups;
 mod history;
 mod keyspace;
+mod rate_limits;
 
 pub use backups::{BackupsView, backup_history};
 pub use history::{HistoryView, widest_limits};
 pub use keyspace::{KeyspaceView, ShardView};
+pub use rate_limits::RateLimitsView;
 
 use super::survey::newest_config;
 use super::{GroupInfo, GroupsReport, Health, NodeInfo, Reports, assess};

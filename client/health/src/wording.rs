@@ -297,6 +297,9 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
              accept a shorter history, lower `--history`. On Kubernetes, change spec.history of its DtKvKeyspace",
         )
         .subject("history cut short"),
+        RateLimitsNotEnforced => {
+            of_node(format!("does not enforce the rate limits of {detail}"), "upgrade it to 0.26.0 or later")
+        }
         KeyspaceUnfinished => warning(
             format!("Keyspace {keyspace} is being {detail}"),
             "if this lasts, repeat the command that began it, or on Kubernetes see the status of its DtKvKeyspace",

@@ -15,6 +15,7 @@ use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::text::{age, count, nodes, size, table};
 use jiff::Timestamp;
 use serde::Serialize;
+use std::cmp::Reverse;
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -153,10 +154,10 @@ impl Report for StatusPage<'_> {
     }
 }
 
-/// Those with warnings come first.
+/// Those with warnings come first, then the busiest.
 fn first_keyspaces(all: &[KeyspaceView]) -> String {
     let mut sorted: Vec<&KeyspaceView> = all.iter().collect();
-    sorted.sort_by_key(|keyspace| keyspace.warnings.is_empty());
+    sorted.sort_by_key(|keyspace| (keyspace.warnings.is_empty(), Reverse(keyspace.load_millicores)));
     let mut text = KeyspaceView::table(sorted.into_iter().take(LINES_MAX));
     if all.len() > LINES_MAX {
         text += &format!("and {} more; kubectl dtkv keyspaces shows all\n", all.len() - LINES_MAX);

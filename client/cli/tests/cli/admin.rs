@@ -314,7 +314,8 @@ fn a_history_is_refused_while_a_node_runs_an_earlier_release() {
     };
     let mut settings = user.fake.settings();
     (settings.identity.knows_catalog, settings.identity.disk_format_version) = (true, 8);
-    settings.catalog = Some(Ok(ListKeyspacesResponse { keyspaces: vec![entry], last_number: 1, hidden: 0 }));
+    let listed = ListKeyspacesResponse { keyspaces: vec![entry], last_number: 1, ..Default::default() };
+    settings.catalog = Some(Ok(listed));
     settings.leftovers = vec![catalog];
     drop(settings);
     for command in ["set config", "create other"] {

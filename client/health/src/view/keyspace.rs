@@ -1,7 +1,7 @@
 //! Keyspaces with their shards and usage, in the form that the command lines and the console show.
 
 use crate::shards::{newest, shards_of, usage, used_bytes};
-use crate::{GroupInfo, GroupView, Health, HistoryView, Reports};
+use crate::{GroupInfo, GroupView, Health, HistoryView, RateLimitsView, Reports};
 use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::keyspace::State;
 use dtkv_text::text::{self, size};
@@ -43,7 +43,13 @@ pub struct KeyspaceView {
     pub watch_bytes: u64,
     /// The estimated work of its calls, in thousandths of a core.
     pub load_millicores: u64,
-    /// Whether its calls wait, because they have slowed another keyspace.
+    /// The recent rate of its operations, on all nodes together.
+    pub operations_per_second: u64,
+    /// The recent rate of its requests, responses and events, on all nodes together.
+    pub bytes_per_second: u64,
+    /// The limits for those rates on each node, if it has any.
+    pub rate_limits: Option<RateLimitsView>,
+    /// Whether it is at a rate limit on any node, so that its calls wait or are refused.
     pub is_paced: bool,
     /// Number of nodes in all trees. A directory above the partitions counts once in each shard.
     pub keys: u64,
@@ -91,6 +97,7 @@ impl KeyspaceView {
         };
         let groups: Vec<ShardView> = shards.iter().map(view).collect();
         let of_shards: BTreeSet<&String> = groups.iter().flat_map(|shard| &shard.group.warnings).collect();
+        let limits = reports.keyspaces.as_ref().map(|listed| listed.rate_limits_of(entry.number));
         KeyspaceView {
             name: entry.name.clone(),
             number: entry.number,
@@ -111,6 +118,9 @@ impl KeyspaceView {
             watches: activities.iter().map(|it| it.watches).sum(),
             watch_bytes: activities.iter().map(|it| it.watch_bytes).sum(),
             load_millicores: activities.iter().map(|it| it.load_millicores).sum(),
+            operations_per_second: activities.iter().map(|it| it.operations_per_second).sum(),
+            bytes_per_second: activities.iter().map(|it| it.bytes_per_second).sum(),
+            rate_limits: limits.and_then(RateLimitsView::new),
             is_paced: activities.iter().any(|it| it.paced),
             keys: groups.iter().map(|shard| shard.group.keys).sum(),
             is_partial: groups.len() < entry.shards as usize,
@@ -155,14 +165,19 @@ impl KeyspaceView {
     }
 
     fn load(&self) -> String {
-        let note = if self.is_paced { " (paced)" } else { "" };
+        let note = if self.is_paced { " (throttled)" } else { "" };
         format!("{:.2} cores{note}", self.load_millicores as f64 / 1_000.0)
     }
 
-    /// A table with one line for each keyspace. It has a column for the history if any of them keeps one.
+    fn rates(&self) -> String {
+        format!("{} ops/s and {}/s on all nodes", self.operations_per_second, size(self.bytes_per_second))
+    }
+
+    /// A table with one line for each keyspace. It has columns for rate limits and histories if any keyspace has one.
     pub fn table<'a>(views: impl IntoIterator<Item = &'a KeyspaceView>) -> String {
         let views = Vec::from_iter(views);
         let has_history = views.iter().any(|view| view.history.is_some());
+        let has_limits = views.iter().any(|view| view.rate_limits.is_some());
         let row = |it: &KeyspaceView| {
             let cells = [
                 it.name.clone(),
@@ -172,13 +187,19 @@ impl KeyspaceView {
                 it.usage(),
                 it.watches.to_string(),
                 it.load(),
+                it.operations_per_second.to_string(),
+                size(it.bytes_per_second),
             ];
-            cells.into_iter().chain(has_history.then(|| it.history_usage())).chain([state(&it.warnings)])
+            let limits = it.rate_limits.map_or("none".into(), |limits| limits.to_string());
+            let cells = cells.into_iter().chain(has_limits.then_some(limits));
+            cells.chain(has_history.then(|| it.history_usage())).chain([state(&it.warnings)])
         };
-        let mut header = vec!["KEYSPACE", "DEPTH", "SHARDS", "KEYS", "USED", "WATCHES", "LOAD"];
+        let mut header =
+            vec!["KEYSPACE", "DEPTH", "SHARDS", "KEYS", "USED", "WATCHES", "LOAD", "OPS/S", "BYTES/S"];
+        header.extend(has_limits.then_some("LIMIT PER NODE"));
         header.extend(has_history.then_some("HISTORY"));
         header.push("STATE");
-        text::table(&header, &[1, 2, 3, 5], views.into_iter().map(row))
+        text::table(&header, &[1, 2, 3, 5, 7, 8], views.into_iter().map(row))
     }
 
     /// Its settings, and a table of its shards.
@@ -193,6 +214,8 @@ impl KeyspaceView {
             ("answers", format!("{}, remembered for retries", size(self.answers_bytes))),
             ("watches", format!("{}, with {}", self.watches, size(self.watch_bytes))),
             ("load", format!("{}, with {} in flight", self.load(), size(self.inflight_bytes))),
+            ("rate", self.rates()),
+            ("rate limit", self.rate_limits.map_or("none".into(), |limits| format!("{limits} on each node"))),
         ]);
         let row = |ShardView { shard, used_bytes, group, .. }: &ShardView| {
             let (leader, voters) = (text::nodes(group.leader.as_slice()), text::nodes(&group.voters));

@@ -59,7 +59,7 @@ pub fn answers_with_carts(up: &[u64]) -> Answers {
         }
         report.groups.push(info);
     }
-    let listed = ListKeyspacesResponse { keyspaces: vec![carts], hidden: 0, last_number: 1 };
+    let listed = ListKeyspacesResponse { keyspaces: vec![carts], last_number: 1, ..Default::default() };
     Answers::of((1..=3).map(|id| node(id, up.contains(&id))).collect(), report, Ok(listed))
 }
 

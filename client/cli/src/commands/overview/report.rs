@@ -6,6 +6,7 @@ use crate::output::{Report, age, count, nodes, size, table};
 use dtkv_client::admin::health::Finding;
 use dtkv_client::admin::{GroupView, KeyspaceView};
 use serde::Serialize;
+use std::cmp::Reverse;
 
 /// `status` shows this number of groups with the same state, and sums up the others.
 const SAME_STATE_MAX: usize = 20;
@@ -69,10 +70,10 @@ fn short_groups_table(groups: &[GroupView]) -> String {
     text
 }
 
-/// Up to `shown_max` keyspaces; first those with warnings.
+/// Up to `shown_max` keyspaces; first those with warnings, then the busiest.
 fn keyspaces_table(keyspaces: &[KeyspaceView], shown_max: usize) -> String {
     let mut sorted = Vec::from_iter(keyspaces);
-    sorted.sort_by_key(|keyspace| keyspace.warnings.is_empty());
+    sorted.sort_by_key(|keyspace| (keyspace.warnings.is_empty(), Reverse(keyspace.load_millicores)));
     let text = KeyspaceView::table(sorted.into_iter().take(shown_max));
     match keyspaces.len().saturating_sub(shown_max) {
         0 => text,
