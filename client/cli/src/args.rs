@@ -27,7 +27,7 @@ pub use flood::{Flood, FloodArgs};
 pub use history::{CopyArgs, DiffArgs, HistoryArgs, HistoryCommand, RollbackArgs, StepArgs};
 pub use integrity::{RepairArgs, SetAsideCommand};
 pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
-pub use keyspace::KeyspaceCommand;
+pub use keyspace::{KeyspaceCommand, RateLimitArgs};
 pub use moment::When;
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, Partition, TtlArgs, TxnArgs};
 pub use programs::{OnChange, Pace, RenderArgs, RunArgs};

@@ -1,7 +1,7 @@
 //! Arguments of the commands for keyspaces.
 
 use super::values::{parse_duration, parse_size};
-use clap::{Subcommand, value_parser};
+use clap::{Args, Subcommand, value_parser};
 use dtkv_client::admin::GiveUp;
 use dtkv_client::history::{AGE_MS_MIN, SIZE_BYTES_MAX, SIZE_BYTES_MIN};
 use dtkv_client::v1::HistoryLimits;
@@ -18,6 +18,7 @@ with --max-shards, dtkv cluster rebalance --follow splits those that get too lar
 A cluster has at most 1,024 keyspaces with 4,096 shards together. You can repeat the command safely.
 It fails if the keyspace exists with another depth, quota, maximum or history, or with fewer shards.
 With --replicas, one that exists grows to that number of voters; the command fails if it has more.
+Rate limits that you give also replace those of one that exists.
 
 Examples:
   dtkv keyspace create config --history 90d
@@ -35,7 +36,7 @@ Examples:
         #[arg(long, default_value = "none", value_parser = parse_maximum, value_name = "N")]
         max_shards: u32,
         /// Limit for the size of all shards together, like 8GiB, 8Gi or 1G (which is 1000 MB)
-        #[arg(long, default_value = "none", value_parser = parse_quota, value_name = "SIZE")]
+        #[arg(long, default_value = "none", value_parser = parse_size_limit, value_name = "SIZE")]
         quota: u64,
         /// Keep who has changed what, and the earlier values, for this long, like 90d or 12h; or off
         #[arg(long, value_parser = parse_history_age, value_name = "AGE")]
@@ -43,6 +44,8 @@ Examples:
         /// Limit for the size of the history, which takes at most a quarter of the quota; default: 64MiB
         #[arg(long, value_parser = parse_history_size, value_name = "SIZE")]
         history_size: Option<u64>,
+        #[command(flatten)]
+        rate_limits: RateLimitArgs,
         /// Number of voters of each shard; default: 3, or all nodes if there are fewer
         #[arg(short, long, value_parser = value_parser!(u8).range(1..=9))]
         replicas: Option<u8>,
@@ -56,9 +59,13 @@ Examples:
         /// Name of the keyspace; default: that of -K
         name: Option<String>,
     },
-    /// Change the quota or the history of a keyspace, or give it more shards
+    /// Change the quota, the rate limits or the history of a keyspace, or give it more shards
     #[command(after_help = "\
 At its quota, a keyspace refuses writes that grow; no key is deleted.
+
+Each node enforces the rate limits by itself, so clients that spread over three nodes get up to
+three times as much. Calls over a limit wait, or are refused with OVERLOADED; renewals of locks and
+temporary nodes never are. dtkv status shows the rates of the keyspaces.
 
 A history records from the moment the command returns. Turning it off or lowering a limit erases
 changes for good, so the command asks first. So it does if a lower quota leaves too little room.
@@ -69,6 +76,8 @@ nodes finish the current split; run it again for the rest. The partition depth i
 Examples:
   dtkv keyspace set carts --quota 16GiB
   dtkv keyspace set carts --quota none
+  dtkv keyspace set carts --operations-per-second 5000 --bytes-per-second 10MiB
+  dtkv keyspace set carts --operations-per-second none
   dtkv keyspace set config --history 90d --history-size 256MiB
   dtkv keyspace set config --history off
   dtkv keyspace set carts --shards 8
@@ -77,7 +86,7 @@ Examples:
         /// Name of the keyspace
         name: String,
         /// Limit for the size of all shards together, like 8GiB, 8Gi or 1G (which is 1000 MB), or none
-        #[arg(long, value_parser = parse_quota, value_name = "SIZE", required_unless_present_any = ["shards", "max_shards", "partition_depth", "history", "history_size"])]
+        #[arg(long, value_parser = parse_size_limit, value_name = "SIZE", required_unless_present_any = ["shards", "max_shards", "partition_depth", "history", "history_size", "operations_per_second", "bytes_per_second"])]
         quota: Option<u64>,
         /// Keep who has changed what, and the earlier values, for this long, like 90d or 12h; or off
         #[arg(long, value_parser = parse_history_age, value_name = "AGE")]
@@ -85,6 +94,8 @@ Examples:
         /// Limit for the size of the history, which takes at most a quarter of the quota; at first 64MiB
         #[arg(long, value_parser = parse_history_size, value_name = "SIZE")]
         history_size: Option<u64>,
+        #[command(flatten)]
+        rate_limits: RateLimitArgs,
         /// Split shards until there are this many, up to 64
         #[arg(long, value_name = "N")]
         shards: Option<u32>,
@@ -150,6 +161,16 @@ Examples:
     },
 }
 
+#[derive(Clone, Copy, Debug, Args)]
+pub struct RateLimitArgs {
+    /// Rate limit for operations on each node, or none
+    #[arg(long, value_parser = parse_operations_limit, value_name = "N")]
+    pub operations_per_second: Option<u64>,
+    /// Rate limit for requests, responses and events on each node, like 10MiB, or none
+    #[arg(long, value_parser = parse_size_limit, value_name = "SIZE")]
+    pub bytes_per_second: Option<u64>,
+}
+
 fn parse_history_age(text: &str) -> Result<u64, &'static str> {
     let age_ms = parse_duration(text).ok().and_then(|age| u64::try_from(age.as_millis()).ok());
     let is_valid =
@@ -175,10 +196,19 @@ fn parse_maximum(text: &str) -> Result<u32, &'static str> {
     }
 }
 
-fn parse_quota(text: &str) -> Result<u64, &'static str> {
+fn parse_operations_limit(text: &str) -> Result<u64, &'static str> {
+    match text.parse::<u64>() {
+        _ if text == "none" => Ok(0),
+        // People may take 0 for a limit that allows nothing.
+        Ok(operations @ 1..) => Ok(operations),
+        _ => Err("expected a number above 0, like 5000, or none"),
+    }
+}
+
+fn parse_size_limit(text: &str) -> Result<u64, &'static str> {
     match parse_size(text) {
         _ if text == "none" => Ok(0),
-        // People may take 0 for a quota that allows nothing.
+        // People may take 0 for a limit that allows nothing.
         Some(bytes @ 1..) => Ok(bytes),
         _ => Err("expected a size above 0, like 512MiB, 8Gi or 1.5G, or none"),
     }

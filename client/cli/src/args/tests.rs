@@ -71,6 +71,21 @@ fn numbers_out_of_range_are_usage_errors() {
 }
 
 #[test]
+fn a_rate_limit_is_above_0_or_none_and_needs_no_other_option() {
+    let limits = |options: &str| {
+        let cli = parse(&format!("dtkv keyspace set a {options}")).ok()?;
+        let Command::Keyspace(KeyspaceCommand::Set { rate_limits, .. }) = cli.command else { panic!() };
+        Some((rate_limits.operations_per_second, rate_limits.bytes_per_second))
+    };
+    assert_eq!(limits("--operations-per-second 500"), Some((Some(500), None)));
+    assert_eq!(limits("--bytes-per-second 1KiB"), Some((None, Some(1_024))));
+    assert_eq!(limits("--operations-per-second none --bytes-per-second none"), Some((Some(0), Some(0))));
+    for options in ["", "--operations-per-second 0", "--operations-per-second 1.5", "--bytes-per-second 0"] {
+        assert_eq!(limits(options), None, "{options}");
+    }
+}
+
+#[test]
 fn membership_lists_are_split_at_commas() {
     let Command::Group(GroupCommand::Change { voters, learners, .. }) =
         parse("dtkv group change 1 --voters 1,2,3 --learners 4").unwrap().command

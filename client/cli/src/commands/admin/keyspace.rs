@@ -1,11 +1,12 @@
 //! `keyspace`. The steps are in the library, which the operator uses too.
 
 mod history;
+mod rate_limits;
 
 use super::confirm::confirm;
 use super::report::Confirmation;
 use super::{lost_option, overruling, patient};
-use crate::args::KeyspaceCommand;
+use crate::args::{KeyspaceCommand, RateLimitArgs};
 use crate::commands::overview::note_silence;
 use crate::context::Context;
 use crate::output::{count, size};
@@ -13,11 +14,11 @@ use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
 use dtkv_client::admin::health::{self, Reports};
-use dtkv_client::admin::{Admin, GiveUp, HistoryView, KeyspaceView, NewKeyspace};
+use dtkv_client::admin::{Admin, GiveUp, HistoryView, KeyspaceView, NewKeyspace, RateLimitsView};
 use dtkv_client::keyspace::{CATALOG_GROUP, SHARDS_MAX, check_name};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::keyspace::State;
-use dtkv_client::v1::{HistoryLimits, Keyspace};
+use dtkv_client::v1::{HistoryLimits, Keyspace, RateLimits};
 use serde_json::{Value, json};
 use std::time::SystemTime;
 
@@ -39,6 +40,7 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
             quota,
             history,
             history_size,
+            rate_limits,
             replicas,
         } => {
             let new = NewKeyspace::new(name)
@@ -48,7 +50,8 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
                 .quota_bytes(quota);
             let options = history::Options { age_ms: history, size_bytes: history_size };
             let new = history::limits(options, None)?.into_iter().fold(new, NewKeyspace::history);
-            create(context, replicas.into_iter().map(usize::from).fold(new, NewKeyspace::replicas)).await?
+            let new = replicas.into_iter().map(usize::from).fold(new, NewKeyspace::replicas);
+            create(context, new, rate_limits).await?
         }
         KeyspaceCommand::Ls => ls(context).await?,
         KeyspaceCommand::Show { name } => {
@@ -62,6 +65,7 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
             quota,
             history,
             history_size,
+            rate_limits,
             shards,
             max_shards,
             yes,
@@ -69,7 +73,7 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
         } => {
             let options = history::Options { age_ms: history, size_bytes: history_size };
             let history = confirmed_history(context, &name, quota, shards, options, yes).await?;
-            set(context, &name, quota, history, shards, max_shards).await?
+            set(context, &name, quota, rate_limits, history, shards, max_shards).await?
         }
         KeyspaceCommand::Set { .. } => return Err(CommandError::usage(FIXED)),
         KeyspaceCommand::Destroy { name, yes, despite_operator } => {
@@ -83,9 +87,13 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
     Ok(Exit::Done)
 }
 
-async fn create(context: &Context, new: NewKeyspace) -> Outcome {
-    let (entry, is_new) = patient(context).keyspace_create(&new).await.map_err(explained)?;
+async fn create(context: &Context, new: NewKeyspace, rates: RateLimitArgs) -> Outcome {
+    let admin = patient(context);
+    let (entry, is_new) = admin.keyspace_create(&new).await.map_err(explained)?;
     warn_of_small_quota(&entry);
+    let limits = rate_limits::set(&admin, &entry.name, rates).await;
+    let limits =
+        limits.map_err(|error| explained(error.after(format!("keyspace {} is ready", entry.name))))?;
     let (depth, rule) = (entry.partition_depth, "its partition; a transaction or lock stays within one");
     let meaning = match depth {
         0 => "one tree on one shard for good; a transaction or lock can cover any keys".to_owned(),
@@ -94,13 +102,14 @@ async fn create(context: &Context, new: NewKeyspace) -> Outcome {
     };
     let state = if is_new { "is ready" } else { "exists and is ready" };
     let text = format!(
-        "keyspace {} {state}, with {}\npartition depth {depth}: {meaning}{}{}",
+        "keyspace {} {state}, with {}\npartition depth {depth}: {meaning}{}{}{}",
         entry.name,
         summary(&entry),
+        rate_limits::line(limits),
         history_line(&entry),
         growth(&entry)
     );
-    let mut json = json_of(&entry);
+    let mut json = json_with_limits(&entry, limits);
     json["created"] = is_new.into();
     Ok(Confirmation::new(text, json))
 }
@@ -137,6 +146,7 @@ async fn set(
     context: &Context,
     name: &str,
     quota: Option<u64>,
+    rates: RateLimitArgs,
     history: Option<HistoryLimits>,
     shards: Option<u32>,
     max_shards: Option<u32>,
@@ -157,15 +167,20 @@ async fn set(
     if let Some(limits) = history {
         entry = admin.keyspace_set_history(name, limits).await.map_err(|error| failed(error, &entry))?;
     }
+    let limits = rate_limits::set(&admin, name, rates).await.map_err(|error| failed(error, &entry))?;
+    if entry.name.is_empty() && limits.is_some() {
+        let unread = |error: Error| explained(error.after("the rate limits have changed"));
+        let entries = admin.keyspaces(true).await.map_err(unread)?.keyspaces;
+        entry = entries.into_iter().find(|entry| entry.name == name).ok_or_else(|| missing(name))?;
+    }
     if let Some(shards) = shards {
         let progress = |entry: &Keyspace| eprintln!("{} of {shards} shards", entry.shards);
         entry =
             admin.keyspace_set_shards(name, shards, progress).await.map_err(|error| failed(error, &entry))?;
     }
-    Ok(Confirmation::new(
-        format!("keyspace {name} has {}{}{}", summary(&entry), history_line(&entry), growth(&entry)),
-        json_of(&entry),
-    ))
+    let details = [rate_limits::line(limits), history_line(&entry), growth(&entry)].concat();
+    let text = format!("keyspace {name} has {}{details}", summary(&entry));
+    Ok(Confirmation::new(text, json_with_limits(&entry, limits)))
 }
 
 fn warn_of_small_quota(Keyspace { name, quota_bytes, .. }: &Keyspace) {
@@ -362,6 +377,15 @@ fn json_of(entry: &Keyspace) -> Value {
         "max_shards": Some(entry.max_shards).filter(|shards| *shards > 0),
         "quota_bytes": Some(entry.quota_bytes).filter(|bytes| *bytes > 0), "history": history,
     })
+}
+
+/// The rate limits are included only if the command has set them.
+fn json_with_limits(entry: &Keyspace, limits: Option<RateLimits>) -> Value {
+    let mut json = json_of(entry);
+    if let Some(limits) = limits {
+        json["rate_limits"] = json!(RateLimitsView::new(limits));
+    }
+    json
 }
 
 /// The general advice of an error does not fit: every step can be repeated, and a refusal would only come again.
