@@ -103,9 +103,11 @@ mod cluster {
         mod limits;
         mod lost_shards;
         mod plain;
+        pub mod rates;
         mod rights;
         mod split_recovery;
         mod splits;
+        mod stored_limits;
     }
     /// The libraries for Go, Python and Java, their examples, and grpcurl. `e2e/tools/languages.sh` installs them.
     mod languages {

@@ -122,8 +122,20 @@ pub struct Keyspace {
     /// None if it was never set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistoryLimits>,
+    /// None if it has none. Releases up to 0.25.0 restore the keyspace without them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate_limits: Option<RateLimits>,
     /// In order.
     pub shards: Vec<Group>,
+}
+
+/// How fast the clients of a keyspace may call each node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RateLimits {
+    /// 0: no limit.
+    pub operations_per_second: u64,
+    /// 0: no limit.
+    pub bytes_per_second: u64,
 }
 
 /// How much of its past a keyspace keeps.
@@ -271,6 +283,19 @@ impl From<v1::HistoryLimits> for HistoryLimits {
 impl From<HistoryLimits> for v1::HistoryLimits {
     fn from(HistoryLimits { age_ms, size_bytes }: HistoryLimits) -> v1::HistoryLimits {
         v1::HistoryLimits { age_ms, size_bytes }
+    }
+}
+
+impl From<v1::RateLimits> for RateLimits {
+    fn from(v1::RateLimits { operations_per_second, bytes_per_second, .. }: v1::RateLimits) -> RateLimits {
+        RateLimits { operations_per_second, bytes_per_second }
+    }
+}
+
+/// The number is left 0, because a restore may give the keyspace another one.
+impl From<RateLimits> for v1::RateLimits {
+    fn from(RateLimits { operations_per_second, bytes_per_second }: RateLimits) -> v1::RateLimits {
+        v1::RateLimits { number: 0, operations_per_second, bytes_per_second }
     }
 }
 

@@ -142,6 +142,16 @@ async fn unknown_fields_are_ignored_but_newer_foreign_and_inconsistent_backups_a
 }
 
 #[test]
+fn rate_limits_are_optional_in_a_manifest() {
+    let unlimited = serde_json::to_string(&manifest::Keyspace::default()).unwrap();
+    assert!(!unlimited.contains("rate_limits"), "{unlimited}");
+    let rate_limits = Some(manifest::RateLimits { operations_per_second: 500, bytes_per_second: 0 });
+    let limited = serde_json::to_string(&manifest::Keyspace { rate_limits, ..Default::default() }).unwrap();
+    let read = |text: &str| serde_json::from_str::<manifest::Keyspace>(text).unwrap().rate_limits;
+    assert_eq!((read(&unlimited), read(&limited)), (None, rate_limits));
+}
+
+#[test]
 fn a_small_part_cannot_expand_without_bound() {
     let decodes = |blocks| {
         part::decode(part::encode(vec![vec![0; 1 << 20].into(); blocks], None).unwrap(), None).is_some()

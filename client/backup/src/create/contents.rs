@@ -31,7 +31,8 @@ impl Run<'_> {
         let current = if failures.is_empty() { Vec::new() } else { self.entries().await?.keyspaces };
         for entry in &selection.listed.keyspaces {
             let Some(error) = failures.get(&entry.number) else {
-                manifest.keyspaces.push(keyspace(entry, &mut groups)?);
+                let limits = selection.listed.rate_limits_of(entry.number);
+                manifest.keyspaces.push(keyspace(entry, limits, &mut groups)?);
                 continue;
             };
             match current.iter().any(|it| it.number == entry.number && it.state() != State::Destroying) {
@@ -138,11 +139,26 @@ fn outdated_shards(entry: &v1::Keyspace, groups: &BTreeMap<u32, Group>) -> Vec<u
 }
 
 /// Takes the shards of an entry out of `groups`.
-fn keyspace(entry: &v1::Keyspace, groups: &mut BTreeMap<u32, Group>) -> Result<Keyspace> {
+fn keyspace(
+    entry: &v1::Keyspace,
+    limits: v1::RateLimits,
+    groups: &mut BTreeMap<u32, Group>,
+) -> Result<Keyspace> {
     let shards = as_copied(entry, groups).group_ids().filter_map(|id| groups.remove(&id)).collect();
     let v1::Keyspace { number, kind, partition_depth, quota_bytes, max_shards, .. } = *entry;
     let (name, history) = (entry.name.clone(), entry.history.map(Into::into));
-    let keyspace = Keyspace { name, number, kind, partition_depth, quota_bytes, max_shards, history, shards };
+    let rate_limits = (!limits.is_unlimited()).then(|| limits.into());
+    let keyspace = Keyspace {
+        name,
+        number,
+        kind,
+        partition_depth,
+        quota_bytes,
+        max_shards,
+        history,
+        rate_limits,
+        shards,
+    };
     match keyspace.is_whole() {
         true => Ok(keyspace),
         false => {

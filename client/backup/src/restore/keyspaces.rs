@@ -20,6 +20,8 @@ pub(super) struct Plan<'a> {
     new: Vec<Keyspace>,
     /// Those and the ones that an earlier run has added.
     unfinished: Vec<Keyspace>,
+    /// Of the unfinished keyspaces that have any, by their new numbers.
+    rate_limits: BTreeMap<u32, manifest::RateLimits>,
     /// No later keyspace gets a number up to this one.
     last_number: u32,
 }
@@ -78,6 +80,7 @@ impl<'a> Plan<'a> {
                 }
             };
             plan.shards.extend(source.shards.iter().zip(entry.group_ids()));
+            plan.rate_limits.extend(source.rate_limits.map(|limits| (entry.number, limits)));
             plan.unfinished.push(entry);
         }
         catalog.check_new(&plan.new)?;
@@ -98,11 +101,14 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// Lets the keyspaces serve.
+    /// Lets the keyspaces serve, with their rate limits from the first call.
     pub async fn finish(&self, admin: &Admin) -> Result<()> {
         if !self.unfinished.is_empty() {
             let catalog = Catalog::open_or_create(admin).await?;
             for entry in &self.unfinished {
+                if let Some(&limits) = self.rate_limits.get(&entry.number) {
+                    catalog.restore_rate_limits(entry, limits.into()).await?;
+                }
                 catalog.mark_ready(entry).await?;
             }
             catalog.publish().await;

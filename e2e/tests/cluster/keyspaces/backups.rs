@@ -15,6 +15,7 @@ use std::time::Duration;
 const FILL: &str = "
     dtkv keyspace create gone; dtkv keyspace create carts --shards 4 --partition-depth 2 --quota 1GiB
     dtkv keyspace create config; dtkv keyspace create last; dtkv keyspace destroy gone -y; dtkv keyspace destroy last -y
+    dtkv keyspace set carts --operations-per-second 100000; dtkv keyspace set config --bytes-per-second 1GiB
     seq 40 | sed 's/.*/put cart.&.book &/' | dtkv -K carts batch -p
     dtkv -K config put -p db.url here; dtkv -g 1 put -p cart.old.pen 7; dtkv -g 1 put top 1";
 const READ: &str = "dtkv -K carts ls -r; dtkv -K config ls -r; dtkv -g 1 ls -r";
