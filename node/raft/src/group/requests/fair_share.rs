@@ -8,13 +8,8 @@ use dtkv_node_base::ids::GroupId;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// How long a group counts after its last write, and how long its fastest proposal does.
+/// How long a group counts after its last write.
 const REMEMBERED: Duration = Duration::from_secs(10);
-/// How long it is spared. That costs the others much, so a rare write does not cause it for long.
-const SPARED: Duration = Duration::from_secs(1);
-/// In bytes a second: a group that writes less is spared by those that write more than the second rate.
-const LITTLE_RATE_MAX: f64 = 256_000.0;
-const MUCH_RATE_MIN: f64 = 2_000_000.0;
 
 /// A group with less in flight is never held back.
 const WINDOW_BYTES_MIN: usize = 16 << 10;
@@ -24,13 +19,8 @@ const COMMIT_TIME_MAX: Duration = Duration::from_millis(2_500);
 /// Takes its place if all callers of the proposal have given up, because the group then gains nothing from its share.
 /// Still shorter timeouts must not close the window of a long link.
 const LATE_COMMIT_TIME_MAX: Duration = Duration::from_secs(1);
-/// In a group that spares others, it was delayed if it took twice as long as the fastest one, and this much more, ...
-const DELAY_MAX: Duration = Duration::from_millis(1);
-/// ... besides the time for its own bytes at about 1 Gbit/s.
-const NANOS_PER_BYTE: u64 = 10;
 /// The window grows by this part of each proposal that was not delayed.
 const GROWTH_PART: usize = 8;
-const REST_MAX: Duration = Duration::from_millis(50);
 
 /// How much of the shared queues a group may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,8 +29,6 @@ pub enum Share {
     Alone,
     /// Others are.
     AmongOthers,
-    /// It writes much, while another one writes little.
-    Sparing,
 }
 
 impl Share {
@@ -50,41 +38,20 @@ impl Share {
     }
 }
 
-/// The groups of a node that are written to: all of them, and those that write little.
+/// The last two groups of a node that were written to, the latest first.
 #[derive(Debug, Default)]
-pub struct FairShare(Mutex<[LastTwo; 2]>);
+pub struct FairShare(Mutex<[Option<(GroupId, Instant)>; 2]>);
 
-/// The latest first.
-#[derive(Debug, Default)]
-struct LastTwo([Option<(GroupId, Instant)>; 2]);
-
-impl LastTwo {
-    fn add(&mut self, group: GroupId, now: Instant) {
-        let [latest, other] = &mut self.0;
+impl FairShare {
+    /// Records that a group is written to, and returns its share.
+    pub fn note(&self, group: GroupId, now: Instant) -> Share {
+        let mut last_two = self.0.lock();
+        let [latest, other] = &mut *last_two;
         if let Some(before) = latest.replace((group, now)).filter(|(id, _)| *id != group) {
             *other = Some(before);
         }
-    }
-
-    fn has_other(&self, group: GroupId, now: Instant, within: Duration) -> bool {
-        self.0.iter().flatten().any(|(id, at)| *id != group && now.saturating_duration_since(*at) < within)
-    }
-}
-
-impl FairShare {
-    /// Notes that a group writes so many bytes a second, and returns its share.
-    pub fn note(&self, group: GroupId, rate: f64, now: Instant) -> Share {
-        let [all, little] = &mut *self.0.lock();
-        all.add(group, now);
-        if rate <= LITTLE_RATE_MAX {
-            little.add(group, now);
-        } else {
-            little.0.iter_mut().for_each(|last| _ = last.take_if(|(id, _)| *id == group));
-        }
-        if rate >= MUCH_RATE_MIN && little.has_other(group, now, SPARED) {
-            return Share::Sparing;
-        }
-        if all.has_other(group, now, REMEMBERED) { Share::AmongOthers } else { Share::Alone }
+        let has_other = other.is_some_and(|(_, at)| now.saturating_duration_since(at) < REMEMBERED);
+        if has_other { Share::AmongOthers } else { Share::Alone }
     }
 }
 
@@ -104,8 +71,6 @@ pub(super) struct Commit {
 pub(super) struct Window {
     bytes: usize,
     share: Share,
-    /// How long the fastest proposal took since the group began to spare others, and when it ended.
-    fastest: Option<(Duration, Instant)>,
     narrowed_at: Option<Instant>,
     /// The first tick since the last commit at which much was in flight.
     waiting_since: Option<Instant>,
@@ -116,7 +81,6 @@ impl Default for Window {
         Window {
             bytes: Share::Alone.bytes_max(),
             share: Share::Alone,
-            fastest: None,
             narrowed_at: None,
             waiting_since: None,
         }
@@ -137,9 +101,9 @@ impl Window {
         (self.share, self.bytes) = (share, self.bytes.min(share.bytes_max()));
     }
 
-    /// Frames are merged up to this size, or one proposal would delay itself. A group that spares others rests instead.
+    /// Frames are merged up to this size, or one proposal would delay itself.
     pub fn proposal_bytes(&self) -> usize {
-        if self.share == Share::Sparing { usize::MAX } else { self.bytes / 2 }
+        self.bytes / 2
     }
 
     /// Closes the window while nothing is committed. A burst would otherwise fill it before the first delay is known.
@@ -156,34 +120,24 @@ impl Window {
         self.narrowed_at.is_none_or(|at| now >= at + took)
     }
 
-    /// Notes a proposal that was committed now. Returns how long the group should rest, if even one proposal at a time
-    /// delays the small writes of others. It does not spare them if its own writes are `overdue`.
-    pub fn note(&mut self, commit: Commit, now: Instant, overdue: impl FnOnce() -> bool) -> Option<Duration> {
+    /// Records a proposal that was committed now.
+    pub fn note(&mut self, commit: Commit, now: Instant) {
         let Commit { bytes, took, is_late, in_flight_bytes } = commit;
         let time_max = if is_late { LATE_COMMIT_TIME_MAX } else { COMMIT_TIME_MAX };
         self.waiting_since = None;
-        let spares = self.share == Share::Sparing && !overdue();
-        self.fastest.take_if(|(fastest, at)| !spares || took <= *fastest || now >= *at + REMEMBERED);
-        let (fastest, _) = *self.fastest.get_or_insert((took, now));
-        let undelayed = 2 * fastest + DELAY_MAX + Duration::from_nanos(bytes as u64 * NANOS_PER_BYTE);
         // With so little in flight, the group has not caused a long delay, and its next burst must not pay for it.
         let is_bystander = took > time_max && in_flight_bytes < WINDOW_BYTES_MIN;
-        if took <= if spares { undelayed } else { time_max } {
-            let is_held_back = !spares && in_flight_bytes >= self.bytes;
+        if took <= time_max {
+            let is_held_back = in_flight_bytes >= self.bytes;
             self.bytes += if is_held_back { fast_growth(bytes, took) } else { bytes / GROWTH_PART };
         } else if !is_bystander && self.may_narrow(took, now) {
-            self.bytes /= 2;
-            if took > time_max {
-                // Only the used part of the window has caused the delay.
-                let part = time_max.div_duration_f64(took).min(0.5);
-                self.bytes = self.bytes.min((in_flight_bytes as f64 * part) as usize);
-            }
+            // Only the used part of the window has caused the delay.
+            let part = time_max.div_duration_f64(took).min(0.5);
+            self.bytes = (self.bytes / 2).min((in_flight_bytes as f64 * part) as usize);
             self.bytes = self.bytes.max(bytes / 4);
             self.narrowed_at = Some(now);
         }
         self.bytes = self.bytes.clamp(WINDOW_BYTES_MIN, self.share.bytes_max());
-        let rest = || took.mul_f64(bytes as f64 / self.bytes as f64 - 1.0).min(REST_MAX);
-        (spares && self.bytes < bytes).then(rest)
     }
 }
 
@@ -212,65 +166,30 @@ mod tests {
         Commit { bytes, took, is_late: false, in_flight_bytes: 8 * FRAME }
     }
 
-    /// Returns the rest in ms.
-    fn note(window: &mut Window, bytes: usize, took: Duration, now: Instant) -> u128 {
-        window.note(commit(bytes, took), now, || false).map_or(0, |rest| rest.as_millis())
-    }
-
-    #[test]
-    fn only_groups_that_write_little_are_spared() {
-        let (fair_share, now) = (FairShare::default(), clock::now());
-        let spares = |group, rate| fair_share.note(GroupId(group), rate, now) == Share::Sparing;
-        assert!(!spares(1, 1e3) && !spares(1, 1e7) && !spares(2, 1e7));
-        assert!(!spares(3, 1e3) && spares(1, 1e7) && !spares(2, 1e6));
-        assert_eq!(fair_share.note(GroupId(1), 1e7, now + SPARED), Share::AmongOthers);
-    }
-
     #[test]
     fn a_group_is_among_others_until_they_have_been_quiet_for_a_while() {
         let (fair_share, start) = (FairShare::default(), clock::now());
         let steps = [(1, 0, false), (1, 1, false), (2, 2, true), (1, 3, true), (1, 11, true), (1, 12, false)];
         for (group, second, expected) in steps {
-            let share = fair_share.note(GroupId(group), 1e6, start + Duration::from_secs(second));
+            let share = fair_share.note(GroupId(group), start + Duration::from_secs(second));
             assert_eq!(share == Share::AmongOthers, expected, "at {second} s");
         }
     }
 
     #[test]
-    fn a_slow_network_alone_does_not_slow_the_group() {
-        let (mut window, now) = (window(Share::Sparing), clock::now());
-        assert!([40, 50, 70, 45].iter().all(|ms| note(&mut window, FRAME, *ms * MS, now) == 0));
-        assert_eq!(window.bytes(), 8 * FRAME);
+    fn jitter_does_not_narrow_the_window_of_a_group_among_others() {
+        let (mut window, now) = (window(Share::AmongOthers), clock::now());
+        for (second, ms) in (0..).zip([1, 10, 1, 500, 2_000]) {
+            window.note(commit(FRAME, ms * MS), now + Duration::from_secs(second));
+            assert_eq!(window.bytes(), 8 * FRAME, "after {ms} ms");
+        }
     }
 
     #[test]
-    fn a_large_proposal_may_take_longer_than_a_small_one() {
-        let (mut window, now) = (window(Share::Sparing), clock::now());
-        note(&mut window, 100, MS / 2, now);
-        note(&mut window, FRAME, 4 * MS, now);
-        assert_eq!(window.bytes(), 8 * FRAME);
-    }
-
-    #[test]
-    fn delays_narrow_the_window_then_cause_rests_and_both_pass() {
-        let (mut window, now) = (window(Share::Sparing), clock::now());
-        note(&mut window, FRAME, MS, now);
-        (0..5).for_each(|_| _ = note(&mut window, FRAME, 10 * MS, now));
-        assert_eq!(window.bytes(), 4 * FRAME, "they were in flight together");
-        let rests = [1, 2, 3, 4, 5].map(|turn| note(&mut window, FRAME, 10 * MS, now + turn * 10 * MS));
-        assert_eq!(rests, [0, 0, 10, 30, 30]);
-        (0..100).for_each(|_| _ = note(&mut window, FRAME, 10 * MS, now + REMEMBERED));
-        assert_eq!(window.bytes(), 8 * FRAME);
-    }
-
-    #[test]
-    fn a_group_whose_writes_are_overdue_spares_nobody() {
-        let (mut window, now) = (window(Share::Sparing), clock::now());
-        note(&mut window, FRAME, MS, now);
-        (1..10).for_each(|turn| _ = note(&mut window, FRAME, 10 * MS, now + turn * 10 * MS));
-        assert!(window.bytes() < FRAME);
-        assert!((0..64).all(|_| window.note(commit(FRAME, 10 * MS), now + SPARED, || true).is_none()));
-        assert_eq!(window.bytes(), 8 * FRAME);
+    fn proposals_that_were_delayed_together_narrow_the_window_once() {
+        let (mut window, now) = (window(Share::AmongOthers), clock::now());
+        (0..5).for_each(|_| window.note(commit(FRAME, COMMIT_TIME_MAX + MS), now));
+        assert_eq!(window.bytes(), 4 * FRAME);
     }
 
     #[test]
@@ -281,7 +200,7 @@ mod tests {
         assert_eq!(window.bytes(), 32 * FRAME);
         window.tick(8 * FRAME, now + 2 * COMMIT_TIME_MAX);
         assert_eq!(window.bytes(), 8 * FRAME);
-        note(&mut window, FRAME, 8 * COMMIT_TIME_MAX, now + 8 * COMMIT_TIME_MAX);
+        window.note(commit(FRAME, 8 * COMMIT_TIME_MAX), now + 8 * COMMIT_TIME_MAX);
         window.tick(FRAME / 2, now + 9 * COMMIT_TIME_MAX);
         assert_eq!(window.bytes(), FRAME);
     }
@@ -290,7 +209,7 @@ mod tests {
     fn a_shorter_delay_counts_if_all_callers_have_given_up() {
         for (ms, is_late, frames) in [(1_500, false, 32), (1_500, true, 4), (900, true, 32)] {
             let mut window = Window::default();
-            window.note(Commit { is_late, ..commit(FRAME, ms * MS) }, clock::now(), || false);
+            window.note(Commit { is_late, ..commit(FRAME, ms * MS) }, clock::now());
             assert_eq!(window.bytes(), frames * FRAME, "{ms} ms, late: {is_late}");
         }
     }
@@ -299,7 +218,7 @@ mod tests {
     fn a_stall_during_a_small_write_leaves_the_window_open() {
         let mut window = Window::default();
         let commit = Commit { bytes: 100, took: 2 * COMMIT_TIME_MAX, is_late: true, in_flight_bytes: 100 };
-        window.note(commit, clock::now(), || false);
+        window.note(commit, clock::now());
         assert_eq!(window.bytes(), 32 * FRAME);
     }
 
@@ -309,7 +228,7 @@ mod tests {
         {
             let mut window = Window { bytes: FRAME, ..Window::default() };
             let in_flight_bytes = if is_full { FRAME } else { FRAME - 1 };
-            window.note(Commit { in_flight_bytes, ..commit(FRAME, took * MS) }, clock::now(), || false);
+            window.note(Commit { in_flight_bytes, ..commit(FRAME, took * MS) }, clock::now());
             assert_eq!(window.bytes(), FRAME / 8 * eighths, "{took} ms");
         }
     }
@@ -336,7 +255,7 @@ mod tests {
             now = committed;
             let (window, in_flight) = &mut windows[group];
             let commit = Commit { in_flight_bytes: *in_flight, ..commit(BYTES, now - proposed) };
-            assert_eq!(window.note(commit, now, || false), None);
+            window.note(commit, now);
             *in_flight -= BYTES;
             if now > start + half {
                 used[group] += on_wire.div_duration_f64(half);

@@ -72,8 +72,7 @@ impl Group {
         let before = std::mem::replace(&mut *last, Written { applied, rate, at: now });
         drop(last);
         if applied != before.applied {
-            // The end of a burst is not a group that writes little.
-            let share = self.0.options.fair_share.note(self.id(), rate.max(before.rate), now);
+            let share = self.0.options.fair_share.note(self.id(), now);
             self.0.proposals.set_share(share);
         }
     }

@@ -9,8 +9,6 @@ use std::time::{Duration, Instant};
 /// A frame with at least this many operations or bytes becomes an entry of its own.
 pub(super) const DIRECT_OPS_MIN: u32 = 32;
 const DIRECT_BYTES_MIN: usize = 16 << 10;
-/// A frame is overdue after this part of the time until its deadline. The group then stops sparing others.
-const OVERDUE_PART: u32 = 4;
 
 pub(super) struct Waiting {
     pub ops: Bytes,
@@ -43,10 +41,6 @@ impl Waiting {
             (*level, definition, *is_split_step, journal_step)
         }
         self.shard.as_ref().map(common) == other.shard.as_ref().map(common)
-    }
-
-    pub fn overdue_at(&self) -> Instant {
-        self.arrived_at + self.deadline.saturating_duration_since(self.arrived_at) / OVERDUE_PART
     }
 
     /// Whether it has waited for half of its time, and too little is left for a commit that takes about this long.
