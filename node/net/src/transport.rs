@@ -10,6 +10,7 @@ mod cluster_time;
 mod dial;
 mod disks;
 mod early_port;
+mod fair_queue;
 mod fence;
 mod forward;
 mod hello;
@@ -33,7 +34,7 @@ pub use cluster_time::ClusterTime;
 pub use disks::{Disks, begin_run};
 pub use dtkv_contract::records::unpack as unpack_records;
 pub use early_port::EarlyPort;
-pub use forward::{ForwardHandler, Forwarder, PROBE};
+pub use forward::{ForwardHandler, ForwardedWrite, Forwarder, PROBE};
 pub use hello::Identity;
 pub use metrics::TransportMetrics;
 pub use options::TransportOptions;
@@ -49,7 +50,7 @@ use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
-use forward::ForwardLane;
+use forward::{Backlog, ForwardLane};
 use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
@@ -157,6 +158,7 @@ struct Peer {
     forward: ForwardLane,
     bypass: ForwardLane,
     bulk: ForwardLane,
+    backlog: Arc<Backlog>,
     /// Its own permit to be sent a snapshot, so that it never waits for a slow peer.
     first_snapshot: Arc<Semaphore>,
     refused_snapshots: snapshot_stream::Refused,
@@ -504,6 +506,7 @@ impl Shared {
             forward: ForwardLane::default(),
             bypass: ForwardLane::default(),
             bulk: ForwardLane::default(),
+            backlog: Arc::default(),
             first_snapshot: Arc::new(Semaphore::new(1)),
             refused_snapshots: snapshot_stream::Refused::default(),
             tunnels: tunnel::Tunnels::default(),

@@ -4,6 +4,7 @@
 
 mod directory;
 pub(crate) mod relay;
+mod renewal;
 mod route;
 
 pub(crate) use directory::Directory;
@@ -20,7 +21,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
-use dtkv_node_net::transport::Forwarder;
+use dtkv_node_net::transport::{ForwardedWrite, Forwarder};
 use prost::Message;
 use std::time::{Duration, Instant};
 
@@ -99,7 +100,8 @@ impl Service {
             timeout_us: hop.timeout.as_micros() as u64,
             onward: way.map(|node| node.0).collect(),
         };
-        let answer = self.pass_on(next, hop.group, call, hop.is_write, hop.deadline).await;
+        let forwarder = self.forwarder_for(next, hop.group, &call, hop.is_write);
+        let answer = pass_on(forwarder, hop.group, call, hop.is_write, hop.deadline).await;
         self.0.metrics.forwarded(hop.method, &answer);
         match answer? {
             Body::ForwardedResponse(response) => A::decode(response).map_err(|_| garbled(hop.to)),
@@ -107,26 +109,26 @@ impl Service {
         }
     }
 
-    /// Sends a call to the next node on its way.
-    async fn pass_on(
+    /// Chooses the connection to the next node on the way of a call.
+    fn forwarder_for(
         &self,
         next: NodeId,
         group: GroupId,
-        mut call: pb::ForwardedCall,
-        checks_lane: bool,
-        deadline: Instant,
-    ) -> Result<Body, Failure> {
-        let forwarder = match &call {
-            call if super::is_urgent(call) => self.0.transport.urgent_forwarder(next),
-            call if call.method == super::SPLIT_COPY => self.0.transport.bulk_forwarder(next),
-            _ => self.0.transport.forwarder(next),
-        };
-        if checks_lane {
-            let began = clock::now();
-            forwarder.check(call.encoded_len(), deadline).await?;
-            call.timeout_us = call.timeout_us.saturating_sub(began.elapsed().as_micros() as u64);
+        call: &pb::ForwardedCall,
+        is_write: bool,
+    ) -> Forwarder<'_> {
+        let transport = &self.0.transport;
+        if super::is_urgent(call) {
+            transport.urgent_forwarder(next)
+        } else if call.method == super::SPLIT_COPY {
+            transport.bulk_forwarder(next)
+        } else if is_write {
+            let write =
+                ForwardedWrite { group, bytes: call.encoded_len(), may_renew: renewal::may_renew(call) };
+            transport.write_forwarder(next, write)
+        } else {
+            transport.forwarder(next)
         }
-        ask_peer(forwarder, group, Body::Forwarded(call), deadline).await
     }
 
     /// Asks another node about itself, even while this one is overloaded.
@@ -156,6 +158,22 @@ impl Service {
         let location = self.locate(group, Some(clock::now()), self.deadline_of(caller)).await;
         location.map_or_else(|failure| failure, |location| Failure::not_leader(group, location.leader))
     }
+}
+
+/// Sends a call to the next node on its way.
+async fn pass_on(
+    forwarder: Forwarder<'_>,
+    group: GroupId,
+    mut call: pb::ForwardedCall,
+    checks_lane: bool,
+    deadline: Instant,
+) -> Result<Body, Failure> {
+    if checks_lane {
+        let began = clock::now();
+        forwarder.check(call.encoded_len(), deadline).await?;
+        call.timeout_us = call.timeout_us.saturating_sub(began.elapsed().as_micros() as u64);
+    }
+    ask_peer(forwarder, group, Body::Forwarded(call), deadline).await
 }
 
 async fn ask_peer(

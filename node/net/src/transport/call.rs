@@ -1,6 +1,7 @@
 //! Requests and answers over a link: single calls, and append sessions, which have many requests in flight
 //! and get their answers in the same order.
 
+use super::fair_queue::Ticket;
 use super::peer_stream::Link;
 use super::queue::{Outbound, PushError, keep_waker};
 use dtkv_contract::v1::failure::Reason;
@@ -48,6 +49,15 @@ pub(super) fn push_failure(peer: NodeId, error: PushError) -> Failure {
     }
 }
 
+/// The deadline of a forwarded call has passed before it was sent.
+pub(super) fn expired(peer: NodeId, group: GroupId) -> Failure {
+    let text = format!(
+        "the call for {group} was not sent to {peer} before its deadline, because the link is busy or slow; try again, \
+         or send less at a time"
+    );
+    Failure::new(Reason::Timeout, text)
+}
+
 fn refused(peer: NodeId, why: &str) -> Failure {
     Failure {
         retry_after_ms: Some(100),
@@ -62,16 +72,18 @@ pub(super) async fn call(
     timeout: Duration,
 ) -> Result<pb::Message, Failure> {
     let (asker, answer) = oneshot::channel();
-    let attached = Attached::new(&link, Pending::Call(asker))?;
+    let mut attached = Attached::new(&link, Pending::Call(asker))?;
     message.call = attached.id;
     let group = GroupId(message.group_id);
-    attached.outbound.push(message).map_err(|e| push_failure(link.peer, e))?;
+    let bytes = message.encoded_len();
+    attached.ticket = attached.outbound.enqueue(message, bytes).map_err(|e| push_failure(link.peer, e))?;
     match tokio::time::timeout(timeout, answer).await {
         Ok(Ok(answer)) => match answer? {
             pb::Message { body: Some(Body::Refused(why)), .. } => Err(refused(link.peer, &why)),
             answer => Ok(answer),
         },
         Ok(Err(_)) => Err(unreachable(link.peer, "the connection was lost").unknown()),
+        Err(_) if attached.withdraw() => Err(expired(link.peer, group)),
         Err(_) => {
             let text = format!("{} did not answer for {group} within {timeout:?}", link.peer);
             Err(Failure::new(Reason::Timeout, text).unknown())
@@ -79,23 +91,30 @@ pub(super) async fn call(
     }
 }
 
-/// A registered call id; dropping it releases the id.
+/// A registered call id; dropping it releases the id, and withdraws a forwarded call that still waits.
 #[derive(Debug)]
 struct Attached {
     link: Arc<Link>,
     id: u64,
     outbound: Arc<Outbound>,
+    ticket: Option<Ticket>,
 }
 
 impl Attached {
     fn new(link: &Arc<Link>, pending: Pending) -> Result<Attached, Failure> {
         let (id, outbound) = link.attach(pending)?;
-        Ok(Attached { link: link.clone(), id, outbound })
+        Ok(Attached { link: link.clone(), id, outbound, ticket: None })
+    }
+
+    /// Returns whether the request was dropped before it was sent.
+    fn withdraw(&self) -> bool {
+        self.ticket.is_some_and(|ticket| self.outbound.withdraw(ticket))
     }
 }
 
 impl Drop for Attached {
     fn drop(&mut self) {
+        self.withdraw();
         self.link.detach(self.id);
     }
 }

@@ -5,16 +5,24 @@
 //! wrong MTU drops only some packets. So the lane is probed before a write if it has been idle: a write that was never
 //! sent can take another way. Calls also take other ways while the link remembers a stall.
 //!
-//! Renewals must not wait behind uploads, or their TTLs would end. While the lane is busy, they take a second connection of
-//! the same kind: the *bypass*. And no client should wait behind the copy of a split, which takes a third: *bulk*.
+//! Keyspaces take turns in its queue (`fair_queue`). But renewals and small writes must not wait behind uploads that have
+//! left the queue either. So they take a second connection of the same kind: the *bypass* (`backlog`). And no client should
+//! wait behind the copy of a split, which takes a third: *bulk*.
 
-use super::call::{call, unreachable};
+mod backlog;
+
+pub(super) use backlog::Backlog;
+pub use backlog::ForwardedWrite;
+
+use super::call::{call, expired, unreachable};
 use super::metrics::lane_name;
 use super::peer_stream::Link;
 use super::{Peer, ReplySender, Shared, Transport};
+use backlog::{Bypass, Reservation};
+use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
@@ -109,6 +117,10 @@ impl ForwardLane {
         health.large_sent > health.large_passed || moved_at.is_some_and(|at| at.elapsed() < within)
     }
 
+    fn has_moved_since(&self, since: Instant) -> bool {
+        self.link.get().and_then(|link| link.moved_at()).is_some_and(|at| at >= since)
+    }
+
     /// Whether a new connection has not helped after a stall.
     pub fn is_jammed(&self, pings_max: u32) -> bool {
         let Some(link) = self.link.get().filter(|link| link.stalls() > 0) else { return false };
@@ -163,17 +175,37 @@ impl Transport {
     /// The connection for a forwarded call to this peer.
     pub fn forwarder(&self, to: NodeId) -> Forwarder<'_> {
         // Nodes that share no group may never have connected.
-        Forwarder { shared: &self.0, peer: self.0.watch(to), connection: Connection::Usual }
+        Forwarder {
+            shared: &self.0,
+            peer: self.0.watch(to),
+            connection: Connection::Usual,
+            _reservation: None,
+        }
     }
 
     /// Like [`Transport::forwarder`], for a renewal, or a lookup that renewals may wait for.
     pub fn urgent_forwarder(&self, to: NodeId) -> Forwarder<'_> {
-        let (usual, options) = (self.forwarder(to), self.options());
-        let is_busy = usual.lane().is_busy(options.ping_interval * options.silent_pings_max);
-        match is_busy && usual.peer.bypass.failed_link().is_none() {
+        let usual = self.forwarder(to);
+        match usual.is_busy() && usual.peer.bypass.failed_link().is_none() {
             true => Forwarder { connection: Connection::Bypass, ..usual },
             false => usual,
         }
+    }
+
+    /// Like [`Transport::forwarder`], for a write. It counts as unanswered until the forwarder is dropped.
+    pub fn write_forwarder(&self, to: NodeId, write: ForwardedWrite) -> Forwarder<'_> {
+        let usual = self.forwarder(to);
+        let bypass = if !usual.peer.bypass.is_usable() {
+            Bypass::Unusable
+        } else if write.may_renew && write.bytes < LARGE_BYTES_MIN && usual.is_busy() {
+            // Large answers, and uploads whose callers have given up, fill the lane as well.
+            Bypass::Preferred
+        } else {
+            Bypass::Usable
+        };
+        let reservation = usual.peer.backlog.reserve(write, bypass);
+        let connection = if reservation.takes_bypass() { Connection::Bypass } else { Connection::Usual };
+        Forwarder { connection, _reservation: Some(reservation), ..usual }
     }
 
     /// Like [`Transport::forwarder`], for much data that no client waits for.
@@ -208,6 +240,7 @@ pub struct Forwarder<'a> {
     shared: &'a Arc<Shared>,
     peer: Arc<Peer>,
     connection: Connection,
+    _reservation: Option<Reservation>,
 }
 
 impl Forwarder<'_> {
@@ -222,6 +255,11 @@ impl Forwarder<'_> {
             Connection::Bypass => &self.peer.bypass,
             Connection::Bulk => &self.peer.bulk,
         }
+    }
+
+    fn is_busy(&self) -> bool {
+        let options = &self.shared.options;
+        self.lane().is_busy(options.ping_interval * options.silent_pings_max)
     }
 
     /// Checks that the lane carries a message of this size. Costs a round trip unless it has just carried one.
@@ -247,8 +285,9 @@ impl Forwarder<'_> {
         };
         // Boxed, so that calls do not carry its state.
         match Box::pin(tokio::time::timeout_at(deadline.into(), check)).await {
-            Ok(Err(failure)) if !failure.outcome_unknown => Err(failure),
+            Ok(Err(failure)) if !failure.outcome_unknown && failure.reason != Reason::Timeout => Err(failure),
             Ok(Ok(())) => Ok(()),
+            _ if lane.has_moved_since(began) && !lane.has_stalled() => Err(congested(to)),
             _ => Err(unreachable(to, "it did not answer a probe")),
         }
     }
@@ -263,10 +302,13 @@ impl Forwarder<'_> {
             tokio::time::sleep(HELLO_INTERVAL).await;
         }
         let (bytes, sent) = (message.encoded_len(), clock::now());
+        let usual = self.shared.link(self.peer(), pb::Lane::Forward)?;
+        if sent >= deadline {
+            return Err(expired(self.peer(), GroupId(message.group_id)));
+        }
         if bytes >= LARGE_BYTES_MIN {
             lane.health.lock().large_sent = Some(sent);
         }
-        let usual = self.shared.link(self.peer(), pb::Lane::Forward)?;
         if self.connection == Connection::Bulk {
             lane.link.get_or_init(|| self.shared.open_forward_link("bulk", self.peer()));
         }
@@ -284,6 +326,15 @@ async fn try_large(transport: Transport, peer: Arc<Peer>, link: Arc<Link>) {
         let deadline = clock::now() + transport.options().call_timeout;
         drop(transport.forward(peer.node, probe(LARGE_PROBE_BYTES), deadline).await);
     }
+}
+
+/// A probe has waited too long on a lane that moves.
+fn congested(peer: NodeId) -> Failure {
+    let text = format!(
+        "the link to {peer} is busy with other forwarded calls, and this one was not sent; try again, or send less at a \
+         time"
+    );
+    Failure { retry_after_ms: Some(100), ..Failure::new(Reason::GroupNotReady, text) }
 }
 
 fn probe(padding: usize) -> pb::Message {

@@ -3,6 +3,7 @@
 use super::queue::QueueLimits;
 use crate::accept::{AcceptLimits, Entrance};
 use dtkv_node_base::config::Config;
+use dtkv_node_base::peer_v1::Lane;
 use dtkv_node_base::supervisor::Supervisor;
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,11 +113,12 @@ impl TransportOptions {
         self.connect_timeout * if self.entrance.tls.loaded().is_some() { 2 } else { 1 }
     }
 
-    pub(super) fn queue_limits(&self) -> QueueLimits {
+    pub(super) fn queue_limits(&self, lane: Lane) -> QueueLimits {
         QueueLimits {
             bytes_max: self.queue_bytes_max,
             batch_bytes_max: self.batch_bytes_max,
             batch_messages_max: self.batch_messages_max,
+            is_fair: lane == Lane::Forward,
         }
     }
 }

@@ -111,7 +111,7 @@ impl Link {
     pub fn named(name: &'static str, peer: NodeId, lane: pb::Lane, shared: &Shared) -> Arc<Link> {
         let options = &shared.options;
         let metrics = shared.metrics.lane(lane).clone();
-        let queue_limits = options.queue_limits();
+        let queue_limits = options.queue_limits(lane);
         let state = LinkState {
             phase: Phase::Connecting,
             outbound: Outbound::new(queue_limits, metrics.clone()),

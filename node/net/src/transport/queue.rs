@@ -1,7 +1,9 @@
 //! Messages that wait for a stream, and limits for them.
 
 use super::Disks;
+use super::fair_queue::{FairQueue, Ticket};
 use super::metrics::LaneMetrics;
+use dtkv_node_base::clock;
 use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::peer_v1 as pb;
 use futures::Stream;
@@ -16,6 +18,8 @@ use tonic::Status;
 
 /// A batch of this size gains little from more messages.
 const GATHERED_BYTES: usize = 64 << 10;
+/// A flow may queue this multiple of what is still free, so that some capacity is left for the others.
+const SHARE_FACTOR: usize = 3;
 
 /// Limits of a queue, and of the batches taken from it.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +27,8 @@ pub(super) struct QueueLimits {
     pub bytes_max: usize,
     pub batch_bytes_max: usize,
     pub batch_messages_max: usize,
+    /// Whether keyspaces take turns. Otherwise all messages keep their order.
+    pub is_fair: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +37,7 @@ pub(super) enum PushError {
     Closed,
 }
 
-/// The queue of one gRPC stream. Whenever the stream can send, it takes everything that waits. So batches
+/// The queue of one gRPC stream. Whenever the stream can send, it takes what waits. So batches
 /// grow with the load, without a timer.
 #[derive(Debug)]
 pub(super) struct Outbound {
@@ -47,6 +53,8 @@ struct State {
     open: bool,
     closed: bool,
     messages: Vec<pb::Message>,
+    /// Replaces `messages` in a fair queue.
+    flows: FairQueue,
     bytes: usize,
     reader: Option<Waker>,
     /// Whether the reader has let other tasks run since the queue was last empty.
@@ -81,22 +89,42 @@ impl Outbound {
 
     /// For callers that already know the size of the message.
     pub fn push_sized(&self, message: pb::Message, bytes: usize) -> Result<(), PushError> {
-        let reader = {
-            let mut state = self.state.lock();
-            if state.closed {
-                return Err(PushError::Closed);
-            }
-            if state.bytes >= self.limits.bytes_max {
-                self.metrics.dropped.inc();
-                return Err(PushError::Full);
-            }
+        self.enqueue(message, bytes).map(drop)
+    }
+
+    /// Like [`Outbound::push_sized`]. A fair queue returns a ticket for [`Outbound::withdraw`].
+    pub fn enqueue(&self, message: pb::Message, bytes: usize) -> Result<Option<Ticket>, PushError> {
+        let mut state = self.state.lock();
+        if state.closed {
+            return Err(PushError::Closed);
+        }
+        let free = self.limits.bytes_max.saturating_sub(state.bytes);
+        if free == 0 || state.flows.bytes_of(message.group_id) > free.saturating_mul(SHARE_FACTOR) {
+            self.metrics.dropped.inc();
+            return Err(PushError::Full);
+        }
+        let ticket = if self.limits.is_fair {
+            Some(state.flows.push(message, bytes, clock::now()))
+        } else {
             state.messages.push(message);
-            state.bytes += bytes;
-            if state.open { state.reader.take() } else { None }
+            None
         };
+        state.bytes += bytes;
+        let reader = if state.open { state.reader.take() } else { None };
+        drop(state);
         self.metrics.queue_bytes.add(bytes as i64);
         wake(reader);
-        Ok(())
+        Ok(ticket)
+    }
+
+    /// Drops a message that still waits. Returns whether it did, so that the peer will never get the message.
+    pub fn withdraw(&self, ticket: Ticket) -> bool {
+        let mut state = self.state.lock();
+        let Some(bytes) = state.flows.remove(ticket) else { return false };
+        state.bytes -= bytes;
+        drop(state);
+        self.metrics.queue_bytes.sub(bytes as i64);
+        true
     }
 
     /// Shows the peer that its bytes arrive, with an empty batch.
@@ -115,6 +143,7 @@ impl Outbound {
             let mut state = self.state.lock();
             state.closed = true;
             state.messages = Vec::new();
+            state.flows = FairQueue::default();
             (std::mem::take(&mut state.bytes), state.reader.take())
         };
         self.metrics.queue_bytes.sub(bytes as i64);
@@ -132,7 +161,7 @@ impl Outbound {
         if state.open && std::mem::take(&mut state.is_receipt_due) {
             return Poll::Ready(Some(pb::Batch::default()));
         }
-        if !state.open || state.messages.is_empty() {
+        if !state.open || state.is_empty() {
             keep_waker(&mut state.reader, cx);
             return Poll::Pending;
         }
@@ -142,13 +171,14 @@ impl Outbound {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let (messages, bytes) = state.cut(&self.limits);
+        let (messages, bytes) =
+            if self.limits.is_fair { state.cut_fairly(&self.limits) } else { state.cut(&self.limits) };
         debug_assert!(
-            !state.messages.is_empty() || state.bytes == 0,
+            !state.is_empty() || state.bytes == 0,
             "an empty queue must have no bytes, but has {}",
             state.bytes
         );
-        state.has_yielded = !state.messages.is_empty();
+        state.has_yielded = !state.is_empty();
         drop(state);
         self.metrics.queue_bytes.sub(bytes as i64);
         self.metrics.sent.batch(messages.len(), bytes);
@@ -157,6 +187,24 @@ impl Outbound {
 }
 
 impl State {
+    fn is_empty(&self) -> bool {
+        self.messages.is_empty() && self.flows.is_empty()
+    }
+
+    /// Like [`State::cut`]. The peer reads a whole batch before it acts, so small messages share none with a large one.
+    fn cut_fairly(&mut self, limits: &QueueLimits) -> (Vec<pb::Message>, usize) {
+        let (bytes_max, now) = (limits.batch_bytes_max.min(GATHERED_BYTES), clock::now());
+        let (mut messages, mut bytes) = (Vec::new(), 0);
+        while messages.len() < limits.batch_messages_max {
+            let free = if messages.is_empty() { usize::MAX } else { bytes_max.saturating_sub(bytes) };
+            let Some((message, size)) = self.flows.pop(free, now) else { break };
+            messages.push(message);
+            bytes += size;
+        }
+        self.bytes -= bytes;
+        (messages, bytes)
+    }
+
     /// Takes the messages of the next batch, at least one.
     fn cut(&mut self, limits: &QueueLimits) -> (Vec<pb::Message>, usize) {
         if self.bytes <= limits.batch_bytes_max && self.messages.len() <= limits.batch_messages_max {
@@ -279,8 +327,12 @@ mod tests {
     use futures::StreamExt;
 
     fn outbound(bytes_max: usize) -> Arc<Outbound> {
+        queue(bytes_max, false)
+    }
+
+    fn queue(bytes_max: usize, is_fair: bool) -> Arc<Outbound> {
         let metrics = TransportMetrics::register(&prometheus::Registry::new());
-        let limits = QueueLimits { bytes_max, batch_bytes_max: 1000, batch_messages_max: 3 };
+        let limits = QueueLimits { bytes_max, batch_bytes_max: 1000, batch_messages_max: 3, is_fair };
         Outbound::new(limits, metrics.lane(pb::Lane::Append).clone())
     }
 
@@ -347,6 +399,31 @@ mod tests {
         assert_eq!(outbound.push(message(3, 1)), Err(PushError::Closed));
         let mut stream = BatchStream(outbound.clone(), Arc::default());
         assert_eq!(stream.next().now_or_never().unwrap(), None);
+        assert_eq!(outbound.metrics.queue_bytes.get(), 0);
+    }
+
+    #[test]
+    fn a_group_cannot_fill_a_fair_queue_and_its_backlog_lets_a_small_message_pass() {
+        let outbound = queue(1 << 20, true);
+        outbound.open();
+        let uploads = (1..20).take_while(|call| outbound.push(message(*call, 100_000)).is_ok()).count();
+        assert_eq!(uploads, 8);
+        outbound.push(pb::Message { group_id: 2, ..message(99, 10) }).unwrap();
+        let mut stream = BatchStream(outbound, Arc::default());
+        let batches = std::iter::from_fn(|| next_batch(&mut stream));
+        let calls = batches.map(|batch| Vec::from_iter(batch.messages.iter().map(|message| message.call)));
+        assert_eq!(Vec::from_iter(calls), [99_u64, 1, 2, 3, 4, 5, 6, 7, 8].map(|call| vec![call]));
+    }
+
+    #[test]
+    fn a_withdrawn_message_is_never_sent() {
+        let outbound = queue(10_000, true);
+        outbound.open();
+        let [withdrawn, sent] = [1, 2].map(|call| outbound.enqueue(message(call, 1), 10).unwrap().unwrap());
+        assert!(outbound.withdraw(withdrawn));
+        let mut stream = BatchStream(outbound.clone(), Arc::default());
+        assert_eq!(next_batch(&mut stream).unwrap().messages, [message(2, 1)]);
+        assert!(!outbound.withdraw(sent));
         assert_eq!(outbound.metrics.queue_bytes.get(), 0);
     }
 

@@ -178,7 +178,7 @@ impl PeerService {
         let checked = shared.check_certificate(caller, theirs);
         let checked = checked.and_then(|()| hello::check(&identity, &shared.book, theirs));
         checked.map_err(|refusal| shared.refuse(theirs, refusal))?;
-        let outbound = Outbound::new(shared.options.queue_limits(), shared.metrics.lane(lane).clone());
+        let outbound = Outbound::new(shared.options.queue_limits(lane), shared.metrics.lane(lane).clone());
         outbound.greet(shared.introduction(&identity, NodeId(theirs.node_id), lane));
         Ok(Replies(BatchStream(outbound, shared.disks.clone())))
     }
@@ -190,7 +190,7 @@ impl PeerService {
         let from = NodeId(theirs.node_id);
         let lane = pb::Lane::try_from(theirs.lane)
             .map_err(|_| Status::invalid_argument(format!("there is no lane {}", theirs.lane)))?;
-        let outbound = Outbound::new(shared.options.queue_limits(), shared.metrics.lane(lane).clone());
+        let outbound = Outbound::new(shared.options.queue_limits(lane), shared.metrics.lane(lane).clone());
         outbound.greet(shared.hello(&shared.identity(), from, lane));
         outbound.open();
         // Both ends watch whether the other one is alive.

@@ -6,7 +6,7 @@
 //! Only the question searches. A call names all nodes of a way that has just worked, and each relay removes itself and
 //! sends it on once. So it cannot circle or multiply, and a relay's failure is as definite as that of a direct call.
 
-use super::Hop;
+use super::{Hop, pass_on, renewal};
 use crate::calls::decode;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};
 use bytes::Bytes;
@@ -112,7 +112,9 @@ impl Service {
         let timeout = Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX);
         let deadline = clock::now() + timeout + self.0.options.request_timeout;
         let (next, call) = next_step(call)?;
-        self.pass_on(next, group, call, true, deadline).await
+        // A call does not say whether it writes, and the large answers of reads must stay off the bypass.
+        let forwarder = self.forwarder_for(next, group, &call, renewal::may_renew(&call));
+        pass_on(forwarder, group, call, true, deadline).await
     }
 }
 

@@ -99,6 +99,37 @@ async fn a_renewal_overtakes_an_upload() {
     }
 }
 
+#[tokio::test]
+async fn a_small_write_overtakes_the_uploads_of_another_group_and_a_late_upload_is_not_sent() {
+    let (a, b) = narrow_pair().await;
+    b.transport.set_forward_handler(Arc::new(|calls, reply| {
+        calls.into_iter().for_each(|call| reply.send(pb::Message { body: None, ..call }));
+    }));
+    a.transport.check_lane(b.id(), 0, clock::now() + PATIENCE).await.unwrap();
+    let write = |group_id: u32, bytes: usize, timeout: Duration| {
+        let forwarded = ForwardedWrite { group: GroupId(group_id), bytes, may_renew: false };
+        let forwarder = a.transport.write_forwarder(b.id(), forwarded);
+        let body = Some(Body::ForwardedResponse(vec![7; bytes].into()));
+        let message = pb::Message { group_id, body, ..pb::Message::default() };
+        async move { forwarder.send(message, clock::now() + timeout).await.map(drop) }
+    };
+    // More than the buffers of HTTP/2 and TCP can take.
+    let uploads =
+        futures::future::select_all([1; 8].map(|id| Box::pin(write(id, 3 * LARGE_BYTES, PATIENCE))));
+    let others = async {
+        write(2, 100, PATIENCE).await.unwrap();
+        write(1, 100, Duration::from_millis(50)).await.unwrap_err()
+    };
+    tokio::select! {
+        biased;
+        (uploaded, ..) = uploads => panic!("an upload has ended first: {uploaded:?}"),
+        late = others => {
+            assert_eq!((late.reason, late.outcome_unknown), (Reason::Timeout, false));
+            assert!(!late.message.contains("cannot be reached"), "{late}");
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_connection_on_which_nothing_moves_ends_although_writes_succeed() {
     let (near, _far) = tokio::io::duplex(1 << 20);
