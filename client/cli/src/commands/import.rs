@@ -2,6 +2,7 @@
 
 mod apply;
 mod atomic;
+mod batching;
 mod quota;
 mod report;
 
@@ -14,6 +15,7 @@ use crate::input::source;
 use crate::output::progress::Progress;
 use crate::output::{count, show};
 use apply::Order;
+use batching::Batching;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::v1::{Code, failure::Reason};
@@ -45,12 +47,14 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
     };
     let format = document.format().name();
     let keyspace = group.keyspace().await?.unwrap_or_default();
+    let batching = Batching::for_keyspace(context, &keyspace).await;
+    let group = group.with_timeout(batching.timeout);
     let depth = keyspace.partition_depth;
     let comparison = compare(&group, document, depth, &args).await?;
     let one_step = args.atomic.then(|| atomic::plan(&comparison, depth)).transpose()?;
     let plan = &comparison.plan;
     let mut report = Report::new(plan, format, args.dry_run);
-    report.quota = quota::compare(context, &keyspace, plan, &args, &mut report.notes).await;
+    report.quota = quota::compare(context, &keyspace, plan, batching, &args, &mut report.notes).await;
     let order = report.quota.as_ref().map_or(Ok(Order::Usual), Quota::order);
     if context.is_for_people() && (args.dry_run || order.is_ok() && !args.atomic) {
         report.print_changes()?;
@@ -68,7 +72,7 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
         report.index = step.run(atomic::plan_again(&group, file, depth, &args)).await?.index;
     } else {
         confirm_removals(&group, report.counts.removed, &args)?;
-        report.counts = apply::run(&group, plan, args.if_absent, order).await?;
+        report.counts = apply::run(&group, plan, batching, args.if_absent, order).await?;
     }
     report.print(context.settings.layout)?;
     Ok(Exit::Done)

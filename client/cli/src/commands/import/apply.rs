@@ -1,11 +1,11 @@
 //! Applies the plan of an import.
 
+use super::batching::Batching;
 use super::is_forbidden;
 use crate::output::progress::Progress;
 use crate::output::show;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_client::limits::{BATCH_ITEMS_MAX, CREATED_NODE_BYTES};
 use dtkv_client::v1::{Code, failure::Reason};
 use dtkv_client::{Error, Group, MkdirOptions, PutOptions, RemoveOptions, TxnOp};
 use dtkv_transfer::{Change, Counts, Move, Plan, Stage, own_value};
@@ -14,10 +14,6 @@ use futures::{StreamExt, TryStreamExt, stream};
 use std::io;
 use std::time::{Duration, Instant};
 
-/// Hides the round trips, and leaves room for other clients.
-const BATCHES_IN_FLIGHT: usize = 4;
-/// Well below the limits for the size of a batch and for the nodes that it creates.
-const BATCH_WEIGHT_MAX: usize = 2 << 20;
 /// A leader hears of the room that was made in other shards about a second later.
 const ROOM_WAIT: Duration = Duration::from_secs(5);
 const ROOM_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,14 +29,21 @@ pub enum Order {
 struct Run<'a> {
     group: &'a Group,
     plan: &'a Plan,
+    batching: Batching,
     if_absent: bool,
     /// Until then, a write that the quota refuses is repeated.
     patient_until: Instant,
 }
 
 /// Returns what has happened, which differs from the plan if other clients have written meanwhile.
-pub async fn run(group: &Group, plan: &Plan, if_absent: bool, order: Order) -> Result<Counts, CommandError> {
-    let mut run = Run { group, plan, if_absent, patient_until: Instant::now() };
+pub async fn run(
+    group: &Group,
+    plan: &Plan,
+    batching: Batching,
+    if_absent: bool,
+    order: Order,
+) -> Result<Counts, CommandError> {
+    let mut run = Run { group, plan, batching, if_absent, patient_until: Instant::now() };
     let mut counts = plan.counts();
     let (stage, state) = match order {
         Order::Usual => (Stage::All, "Some keys may have been written, and none was removed."),
@@ -62,9 +65,9 @@ pub async fn run(group: &Group, plan: &Plan, if_absent: bool, order: Order) -> R
 }
 
 /// Whether one batch is all that is left after making room.
-pub fn is_one_batch(plan: &Plan) -> bool {
+pub fn is_one_batch(plan: &Plan, batching: Batching) -> bool {
     let has_only_values = |batch: Vec<Change>| batch.iter().all(|change| change.value.is_some());
-    let mut batches = batches(plan.writes_of(Stage::Rest));
+    let mut batches = batching.batches(plan.writes_of(Stage::Rest));
     let is_first_fit = batches.next().is_some_and(|batch| batch.is_ok_and(has_only_values));
     is_first_fit && batches.next().is_none() && plan.counts().moved == 0
 }
@@ -79,7 +82,7 @@ impl Run<'_> {
     /// Fails if a rule forbids a step of the plan. The store checks the rights for a removal whose condition is never met.
     async fn check_rights(&self) -> Result<(), CommandError> {
         let never = RemoveOptions { expect_index: Some(u64::MAX), ..RemoveOptions::default() };
-        for batch in batches(self.plan.changes()) {
+        for batch in self.batching.batches(self.plan.changes()) {
             let batch = batch?;
             let results =
                 join_all(batch.iter().map(|change| self.group.remove_with(&change.key, never))).await;
@@ -113,8 +116,8 @@ impl Run<'_> {
             let batch = batch?;
             Ok::<_, CommandError>((batch.len(), self.write_batch(&batch).await?))
         };
-        let batches = batches(self.plan.writes_of(stage));
-        let mut sent = stream::iter(batches).map(send).buffer_unordered(BATCHES_IN_FLIGHT);
+        let batches = self.batching.batches(self.plan.writes_of(stage));
+        let mut sent = stream::iter(batches).map(send).buffer_unordered(self.batching.in_flight);
         while let Some((keys, kept)) = sent.try_next().await? {
             counts.created -= kept;
             counts.kept += kept;
@@ -158,7 +161,7 @@ impl Run<'_> {
     async fn remove(&self, stage: Stage, counts: &mut Counts) -> Result<(), CommandError> {
         let mut progress = Progress::new("removed", Some(counts.removed));
         // One batch at a time, because a directory must follow its content.
-        for batch in batches(self.plan.removals_of(stage)) {
+        for batch in self.batching.batches(self.plan.removals_of(stage)) {
             let batch = batch?;
             let codes = self.group.batch_remove(batch.iter().map(|item| &item.key)).await?.codes;
             for (item, code) in batch.iter().zip(codes) {
@@ -202,26 +205,4 @@ impl Run<'_> {
             tokio::time::sleep(ROOM_INTERVAL).await;
         }
     }
-}
-
-fn batches(
-    changes: impl Iterator<Item = io::Result<Change>>,
-) -> impl Iterator<Item = io::Result<Vec<Change>>> {
-    let mut changes = changes.peekable();
-    std::iter::from_fn(move || {
-        let (mut batch, mut total) = (Vec::new(), 0);
-        while let Some(change) = changes.next_if(|change| {
-            total += change.as_ref().map_or(0, weight);
-            batch.is_empty() || (batch.len() < BATCH_ITEMS_MAX && total <= BATCH_WEIGHT_MAX)
-        }) {
-            batch.push(change);
-        }
-        (!batch.is_empty()).then(|| batch.into_iter().collect())
-    })
-}
-
-/// The store counts every parent of a key as new.
-fn weight(Change { key, value, .. }: &Change) -> usize {
-    key.split(|byte| *byte == b'.').count() * (CREATED_NODE_BYTES + key.len())
-        + value.as_ref().map_or(0, Vec::len)
 }

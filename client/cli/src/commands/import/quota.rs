@@ -1,6 +1,7 @@
 //! Compares the plan of an import with the quota of its keyspace, so that the import does not stop halfway.
 
 use super::apply::{Order, is_one_batch};
+use super::batching::Batching;
 use crate::args::ImportArgs;
 use crate::context::Context;
 use crate::output::size;
@@ -37,6 +38,7 @@ pub async fn compare(
     context: &Context,
     keyspace: &Keyspace,
     plan: &Plan,
+    batching: Batching,
     args: &ImportArgs,
     notes: &mut Vec<String>,
 ) -> Option<Quota> {
@@ -55,7 +57,7 @@ pub async fn compare(
     // Removals cannot be undone, so they come first only if the rest is sure to fit.
     let used_after_bytes = lowest + added + if fits { 0 } else { copies_bytes_max(plan, keyspace) };
     // A shard that is below the quota accepts a whole batch, even one that takes it beyond.
-    let is_one_request = || keyspace.shards == 1 && !args.if_absent && is_one_batch(plan);
+    let is_one_request = || keyspace.shards == 1 && !args.if_absent && is_one_batch(plan, batching);
     let gets_smaller = added <= freed && lowest < quota_bytes;
     let order = if fits {
         Some(Order::Usual)
