@@ -18,7 +18,8 @@ If a load cannot be measured, or after Ctrl-C, the table shows what was measured
 
 --keyspaces compares keyspaces with groups instead, in turns on one cluster: puts and gets on one
 shard and on 16, and the first page of a listing over 16 shards. --neighbour measures 200 puts
-a second in one keyspace, beside each kind of dtkv bench flood in another.
+a second and a lock in one keyspace, beside each kind of dtkv bench flood in another. Each flood
+runs alone, beside them, and beside them with a rate limit.
 
 Examples:
   dtkv bench suite

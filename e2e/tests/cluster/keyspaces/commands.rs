@@ -91,9 +91,11 @@ async fn benchmarks_spread_their_keys_and_compare_with_groups() -> Result<()> {
     let loads = report["loads"].as_array().context("no loads")?;
     ensure!(loads.len() == 7 && loads.iter().all(|load| load["ratio"].as_f64() > Some(0.0)), "{report}");
     let report =
-        shell.json("dtkv bench suite --neighbour --floods keys,locks --rounds 1 -d 200ms -w 0s").await?;
+        shell.json("dtkv bench suite --neighbour --floods large-gets --rounds 1 -d 200ms -w 0s").await?;
     let floods = report["floods"].as_array().context("no floods")?;
-    ensure!(floods.len() == 3 && floods.iter().all(|flood| flood["failed"] == 0), "{report}");
+    let limited = report["limited_floods"].as_array().context("no limited floods")?;
+    ensure!(floods.len() == 2 && limited.len() == 2 && limited[1]["obeys_retry_after"] == false, "{report}");
+    ensure!(floods.iter().chain(limited).all(|it| it["failed"] == 0 && it["lost_locks"] == 0), "{report}");
     cluster.client().admin().keyspace_destroy(&name).await?;
     cluster.finish()
 }

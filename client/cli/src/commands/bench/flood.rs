@@ -1,4 +1,4 @@
-//! `dtkv bench flood`: overloads one keyspace. Puts use the library, and all other calls plain gRPC, which never backs off.
+//! `dtkv bench flood`: overloads one keyspace. Puts use the library, which backs off, and all other calls plain gRPC.
 
 use crate::args::{Flood, FloodArgs};
 use crate::context::Context;
@@ -33,6 +33,14 @@ const KEPT_CONNECTIONS: usize = 2;
 /// The rest of a client id names its identity.
 const RANDOM_ID_BYTES: usize = 7;
 
+/// When a caller goes on after a refusal.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Retry {
+    AtOnce,
+    /// After the time to retry that the refusal names.
+    AsAdvised,
+}
+
 #[derive(Default, Serialize)]
 pub struct Counts {
     pub answered: AtomicU64,
@@ -47,7 +55,8 @@ impl Report for Counts {
 
 pub async fn run(context: &Context, args: &FloodArgs) -> Result<Exit, CommandError> {
     let (target, counts) = (Target::prepare(context).await?, Counts::default());
-    let _ = tokio::time::timeout(args.duration, target.flood(args.kind, args.callers, &counts)).await;
+    let flood = target.flood(args.kind, args.callers, Retry::AtOnce, &counts);
+    let _ = tokio::time::timeout(args.duration, flood).await;
     context.print(&counts)?;
     Ok(Exit::Done)
 }
@@ -102,14 +111,18 @@ impl Target<'_> {
     }
 
     /// Runs until it is dropped.
-    pub async fn flood(&self, kind: Flood, callers: u32, counts: &Counts) {
+    pub async fn flood(&self, kind: Flood, callers: u32, retry: Retry, counts: &Counts) {
         let caller = |(address, kv): (String, KvClient<Channel>)| async move {
             let mut kept = Kept::default();
             loop {
                 let result = self.call(kind, &address, kv.clone(), &mut kept).await;
                 let count = if result.is_ok() { &counts.answered } else { &counts.failed };
                 count.fetch_add(1, Relaxed);
-                tokio::task::yield_now().await;
+                let advised = result.err().and_then(|error| error.retry_after());
+                match advised.filter(|_| retry == Retry::AsAdvised) {
+                    Some(pause) => tokio::time::sleep(pause).await,
+                    None => tokio::task::yield_now().await,
+                }
             }
         };
         let nodes = self.nodes.iter().cycle().take(callers as usize).cloned();
