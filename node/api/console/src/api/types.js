@@ -81,6 +81,8 @@
  * @property {number} [memory_limit_bytes]
  */
 
+/** @typedef {{ operations_per_second?: number, bytes_per_second?: number }} Rates */
+
 /**
  * @typedef {object} Keyspace
  * @property {string} name
@@ -91,6 +93,9 @@
  * @property {number} [answers_bytes]
  * @property {number} [watches]
  * @property {number} [load_millicores]
+ * @property {number} [operations_per_second]
+ * @property {number} [bytes_per_second]
+ * @property {Rates} [rate_limits]
  * @property {boolean} [is_paced]
  * @property {string} [growth]
  * @property {number} [quota_bytes]

@@ -14,6 +14,7 @@ import { labelled } from "../ui/icons.js";
 import { card, muted, table } from "../ui/layout.js";
 import { markOf, URGENCY, worstFirst } from "./columns.js";
 import { severityOf } from "./health.js";
+import { busiest, rateLimitOf, rateOf } from "./rates.js";
 
 const GROUPS_MAX = 25;
 const KEYSPACES_MAX = 10;
@@ -67,9 +68,17 @@ export function keyspaceTable(keyspaces, caller) {
     { title: "Answers", style: "number wide", cell: (keyspace) => optional(keyspace.answers_bytes, size) },
     { title: "Watches", style: "number wide", cell: (keyspace) => optional(keyspace.watches, number) },
     { title: "Load", style: "number wide", cell: keyspaceLoad },
+    { title: "Rate", style: "number wide", cell: rateOf },
   ];
-  const sorted = keyspaces.toSorted((a, b) => URGENCY[b.health] - URGENCY[a.health] || fullness(b) - fullness(a));
-  const note = `${KEYSPACES_MAX} of ${number(keyspaces.length)}, problems and the fullest first. ${ZOOM}`;
+  if (keyspaces.some((keyspace) => keyspace.rate_limits)) {
+    columns.push({ title: "Limit per node", style: "number wide", cell: rateLimitOf });
+  }
+  const busy = busiest(keyspaces);
+  const sorted = keyspaces.toSorted(
+    (a, b) =>
+      URGENCY[b.health] - URGENCY[a.health] || Number(busy.has(b)) - Number(busy.has(a)) || fullness(b) - fullness(a),
+  );
+  const note = `${KEYSPACES_MAX} of ${number(keyspaces.length)}, problems, the busiest and the fullest first. ${ZOOM}`;
   const isCut = keyspaces.length > KEYSPACES_MAX;
   const shown = isCut ? sorted.slice(0, KEYSPACES_MAX) : keyspaces;
   const splits = shown.filter(({ growth }) => growth).map(({ name, growth }) => h("p", {}, `${name}: ${growth}`));
@@ -78,8 +87,7 @@ export function keyspaceTable(keyspaces, caller) {
 
 /** @param {Keyspace} keyspace */
 function keyspaceLoad(keyspace) {
-  const note = keyspace.is_paced ? " (paced)" : "";
-  return optional(keyspace.load_millicores, (load) => `${(load / 1000).toFixed(2)} cores${note}`);
+  return optional(keyspace.load_millicores, (load) => `${(load / 1000).toFixed(2)} cores`);
 }
 
 /** @param {Keyspace} keyspace */

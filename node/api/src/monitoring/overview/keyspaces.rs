@@ -2,7 +2,7 @@
 
 use super::groups::{GroupState, GroupStatus};
 use dtkv_contract::v1;
-use dtkv_health::{Health, HistoryView, KeyspaceView, Reports};
+use dtkv_health::{Health, HistoryView, KeyspaceView, RateLimitsView, Reports};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -23,7 +23,14 @@ pub struct KeyspaceStatus {
     watches: u64,
     /// The estimated work of its calls, in thousandths of a core.
     load_millicores: u64,
-    /// Whether its calls wait, because they have slowed another keyspace.
+    /// The recent rate of its operations, on all nodes together.
+    operations_per_second: u64,
+    /// The recent rate of its requests, responses and events, on all nodes together.
+    bytes_per_second: u64,
+    /// The limits for those rates on each node. Absent if it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rate_limits: Option<KeyspaceRateLimits>,
+    /// Whether it is at a rate limit on any node, so that its calls wait or are refused.
     is_paced: bool,
     /// Absent without a quota.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -39,6 +46,23 @@ pub struct KeyspaceStatus {
     growth: Option<String>,
     /// Every shard, in the order of their numbers. One that no node reports is `unavailable`, and has no replicas.
     shards: Vec<GroupStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct KeyspaceRateLimits {
+    /// Absent without this limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    operations_per_second: Option<u64>,
+    /// Absent without this limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes_per_second: Option<u64>,
+}
+
+impl From<RateLimitsView> for KeyspaceRateLimits {
+    fn from(view: RateLimitsView) -> KeyspaceRateLimits {
+        let RateLimitsView { operations_per_second, bytes_per_second, .. } = view;
+        KeyspaceRateLimits { operations_per_second, bytes_per_second }
+    }
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -85,6 +109,9 @@ pub(super) fn all(
             answers_bytes,
             watches: view.watches,
             load_millicores: view.load_millicores,
+            operations_per_second: view.operations_per_second,
+            bytes_per_second: view.bytes_per_second,
+            rate_limits: view.rate_limits.map(KeyspaceRateLimits::from),
             is_paced: view.is_paced,
             history: view.history.map(KeyspaceHistory::from),
             max_shards: view.max_shards,

@@ -53,8 +53,14 @@ fn shards_are_listed_only_with_their_keyspace_even_if_no_node_has_them() {
         }
     };
     let replicas = [(CATALOG_GROUP, true), (carts.group_id(1), true), (u32::MAX, false)].map(replica);
+    let rate_limits =
+        vec![v1::RateLimits { number: carts.number, operations_per_second: 5, bytes_per_second: 0 }];
     let reports = Reports::from_replicas([(1, NodeReport::Answered(Box::default()))].into(), replicas.into())
-        .with_keyspaces(v1::ListKeyspacesResponse { keyspaces: vec![carts], ..Default::default() });
+        .with_keyspaces(v1::ListKeyspacesResponse {
+            keyspaces: vec![carts],
+            rate_limits,
+            ..Default::default()
+        });
     let health = dtkv_health::assess(&reports);
     let (numbered, shards) = groups::all(&reports, &health, &Temporary::new());
     assert_eq!((numbered.len(), &json!(numbered)[0]["id"]), (1, &json!(u32::MAX)));
@@ -66,4 +72,5 @@ fn shards_are_listed_only_with_their_keyspace_even_if_no_node_has_them() {
         carts["shards"][1]["leader"]
     ]);
     assert_eq!(facts, json!(["unavailable", 70, [], 1]));
+    assert_eq!(carts["rate_limits"], json!({ "operations_per_second": 5 }));
 }
