@@ -1,6 +1,7 @@
 //! Compatibility with earlier releases: their data directories, and clusters with nodes of both releases.
 
 mod history;
+mod rates;
 
 use super::http::curl::Curl;
 use super::plain_client;
