@@ -17,6 +17,8 @@ const WEIGHT_MAX: usize = 2 << 20;
 /// node's burst of one second, and other clients of the keyspace do not queue long behind them.
 const BACKLOG_MAX: Duration = Duration::from_millis(500);
 const TIMEOUT_DIVISOR: u32 = 10;
+/// Nodes forgive debt beyond this.
+const DEBT_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Batching {
@@ -44,7 +46,7 @@ impl Batching {
         // A value cannot be divided, so the next call may have to wait until the debt of the largest one is paid.
         let debt = match limits.bytes_per_second {
             0 => Duration::ZERO,
-            per_second => Duration::from_secs(VALUE_BYTES_MAX as u64 / per_second),
+            per_second => Duration::from_secs(VALUE_BYTES_MAX as u64 / per_second).min(DEBT_MAX),
         };
         Batching {
             items_max: items.clamp(1, BATCH_ITEMS_MAX),
@@ -130,5 +132,6 @@ mod tests {
     fn the_timeout_covers_the_debt_of_the_largest_value() {
         assert_eq!(fitted(100, 0, TIMEOUT).timeout, TIMEOUT);
         assert_eq!(fitted(0, 64 << 10, TIMEOUT).timeout, TIMEOUT + Duration::from_secs(16));
+        assert_eq!(fitted(0, 1, TIMEOUT).timeout, TIMEOUT + DEBT_MAX);
     }
 }
