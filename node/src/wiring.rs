@@ -435,7 +435,6 @@ fn service_options(config: &Config, watch_metrics: WatchMetrics) -> ServiceOptio
     ServiceOptions {
         request_bytes_max: limits.request_bytes_max.0,
         backups_max: limits.backups_max as usize,
-        paces_keyspaces: limits.pace_keyspaces,
         awaits_restore: config.node.awaits_restore,
         zone: config.node.zone.clone().unwrap_or_default(),
         inflight_bytes_max: limits.inflight_bytes_max.0,

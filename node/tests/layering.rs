@@ -32,7 +32,7 @@ const CRATES: [(&str, Layers<'static>); 5] = [
         Layers(&[
             &["access", "errors"],
             &["admission", "caller"],
-            &["metrics", "pacing"],
+            &["metrics", "rate_limits"],
             &["calls"],
             &["watch", "monitoring"],
             &["keyspace"],

@@ -26,14 +26,14 @@ mod lifecycle;
 mod once;
 #[path = "service/owned.rs"]
 mod owned;
-#[path = "service/pacing.rs"]
-mod pacing;
 #[path = "service/pipe.rs"]
 mod pipe;
 #[path = "service/plain_watch.rs"]
 mod plain_watch;
 #[path = "service/ports.rs"]
 mod ports;
+#[path = "service/rate_limits.rs"]
+mod rate_limits;
 #[path = "service/unary.rs"]
 mod unary;
 #[path = "service/watch.rs"]

@@ -61,10 +61,8 @@ pub(crate) struct Caller {
     pub cutoff: Option<Instant>,
     /// When it stops waiting for a group to get a leader, if that is before the deadline.
     pub waits_until: Option<Instant>,
-    /// When the parts of a call for a keyspace stop waiting for their turns.
-    pub latest_turn: Option<Instant>,
-    /// Whether this is the first call of its connection.
-    pub is_first: bool,
+    /// Whether this is a step of a transfer or of a watch that has passed the rate limits as a whole.
+    pub is_admitted: bool,
     pub once: Once,
     /// What it takes the shard for; 0 if it does not say.
     pub stamp: u64,
@@ -103,8 +101,7 @@ impl Caller {
                 deadline,
                 cutoff,
                 waits_until: None,
-                latest_turn: None,
-                is_first: false,
+                is_admitted: false,
                 once: None,
                 stamp: stamp.clone().unwrap_or(0),
             },

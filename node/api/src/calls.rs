@@ -1,8 +1,8 @@
 //! The calls on keys, independent of the protocol that carries them. This file is the table of unary calls: which
 //! replica can answer each, and how.
 //!
-//! A call enters in `dispatch`. If it needs the leader, a `follower` may answer it, or it goes through `forward`. Where
-//! it is answered, `unary` packs its operations, and `submit` passes them to the group.
+//! A call enters in `dispatch`, and passes the rate `limit` of its keyspace. If it needs the leader, a `follower` may answer
+//! it, or it goes through `forward`. Where it is answered, `unary` packs its operations, and `submit` passes them to the group.
 
 mod apply;
 mod dispatch;
@@ -11,14 +11,15 @@ mod follower;
 pub(crate) mod forward;
 pub(crate) mod frame;
 pub(crate) mod history;
+mod limit;
 pub(crate) mod owner;
+pub(crate) mod renewal;
 mod request;
 pub(crate) mod rights;
 pub(crate) mod scan;
 pub(crate) mod submit;
 pub(crate) mod txn;
 pub(crate) mod unary;
-mod work;
 
 use crate::access::effects::Effects;
 use crate::access::{Need, Pass};
@@ -28,7 +29,6 @@ use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, upd
 use crate::calls::rights::Guarded;
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::unary::{items, owned, put_item};
-use crate::pacing::loads;
 use crate::service::Service;
 use bytes::Bytes;
 use dtkv_contract::packed::{Kind, Op};
@@ -89,7 +89,7 @@ fn is_urgent(call: &ForwardedCall) -> bool {
     match call.method.as_str() {
         _ if call.request.len() > BYTES_MAX => false,
         frame::METHOD => frame::only_renews(call.request.clone()),
-        loads::LOADS | loads::CUT => true,
+        renewal::METHOD => true,
         method => renews(method),
     }
 }
@@ -126,11 +126,6 @@ pub(crate) trait Call {
     /// Makes the response to such a read that of a linearizable one, and returns the index that it has seen.
     fn hide_lag(_response: &mut Self::Response) -> u64 {
         0
-    }
-
-    /// The shortest TTL or hold in a request.
-    fn ttl_ms(_request: &Self::Request) -> Option<u64> {
-        None
     }
 
     /// Checks the rights of the caller.
@@ -186,7 +181,7 @@ macro_rules! kind {
 macro_rules! calls {
     (
         |$service:ident, $request:ident, $deadline:ident, $by:ident|
-        $($method:ident($input:ty) -> $output:ty, $kind:ident $(, ttl $ttl:expr)? => $run:block)*
+        $($method:ident($input:ty) -> $output:ty, $kind:ident => $run:block)*
     ) => {
         $(
             pub(crate) struct $method;
@@ -197,8 +192,6 @@ macro_rules! calls {
                 type Response = $output;
 
                 kind!($kind);
-
-                $(fn ttl_ms($request: &$input) -> Option<u64> { $ttl })?
 
                 async fn run(
                     $service: &Service,
@@ -234,7 +227,7 @@ macro_rules! calls {
 calls! {
     |service, request, deadline, by|
 
-    Put(v1::PutRequest) -> v1::WriteResponse, write, ttl request.ttl_ms => {
+    Put(v1::PutRequest) -> v1::WriteResponse, write => {
         let write = owned(put_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
@@ -260,7 +253,7 @@ calls! {
         service.write_one(request.group_id, deadline, write).await
     }
 
-    Mkdir(v1::MkdirRequest) -> v1::WriteResponse, write, ttl request.ttl_ms => {
+    Mkdir(v1::MkdirRequest) -> v1::WriteResponse, write => {
         let write = owned(mkdir_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
@@ -286,12 +279,12 @@ calls! {
         service.write_batch(request.group_id, deadline, &items, batch).await
     }
 
-    CompareAndSet(v1::CompareAndSetRequest) -> v1::WriteResponse, write, ttl compare_and_set_op(request).ttl_ms => {
+    CompareAndSet(v1::CompareAndSetRequest) -> v1::WriteResponse, write => {
         let write = owned(compare_and_set_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
 
-    UpdateTtl(v1::UpdateTtlRequest) -> v1::WriteResponse, write, ttl update_ttl_op(request).ttl_ms => {
+    UpdateTtl(v1::UpdateTtlRequest) -> v1::WriteResponse, write => {
         let write = owned(update_ttl_op(request), &request.session, &request.guard, by)?;
         service.write_one(request.group_id, deadline, write).await
     }
@@ -315,7 +308,7 @@ calls! {
         service.owned_page(deadline, request).await
     }
 
-    TryLock(v1::TryLockRequest) -> v1::LockResponse, write, ttl Some(request.hold_ms) => {
+    TryLock(v1::TryLockRequest) -> v1::LockResponse, write => {
         let wait = request.wait_ms.to_le_bytes();
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::TryLock, &request.key, &wait) };
         service.write_lock(request.group_id, deadline, owned(op, &request.session, &None, by)?).await
@@ -326,7 +319,7 @@ calls! {
         service.write_one(request.group_id, deadline, write).await
     }
 
-    UpdateLease(v1::UpdateLeaseRequest) -> v1::LockResponse, write, ttl Some(request.hold_ms) => {
+    UpdateLease(v1::UpdateLeaseRequest) -> v1::LockResponse, write => {
         let op = Op { ttl_ms: Some(request.hold_ms), ..Op::new(Kind::UpdateLease, &request.key, b"") };
         service.write_lock(request.group_id, deadline, owned(op, &request.session, &request.guard, by)?).await
     }
@@ -337,7 +330,7 @@ calls! {
         UpdateLease::run(service, &v1::UpdateLeaseRequest { hold_ms, ..request.clone() }, deadline, by).await
     }
 
-    Txn(v1::TxnRequest) -> v1::TxnResponse, write, ttl txn::shortest_ttl_ms(request) => {
+    Txn(v1::TxnRequest) -> v1::TxnResponse, write => {
         service.transact(deadline, request, by).await
     }
 

@@ -11,7 +11,6 @@ mod journals;
 mod list;
 mod merge;
 pub(crate) mod quota;
-mod relief;
 mod router;
 mod routes;
 mod shard_watch;
@@ -72,8 +71,7 @@ impl Address {
 
 impl Service {
     /// Starts the loops of the service, which run until the result is dropped. They keep the copy of the catalog and the
-    /// usage of keyspaces up to date, trim remembered answers and journals, pace keyspaces, carry out splits, and sample
-    /// the load.
+    /// usage of keyspaces up to date, trim remembered answers and journals, carry out splits, and sample the load.
     pub fn spawn_loops(&self) -> JoinSet<()> {
         let mut loops = JoinSet::new();
         loops.spawn(self.supervised("catalog-copy", |service, task| service.follow_catalog(task).boxed()));
@@ -90,9 +88,6 @@ impl Service {
         );
         loops.spawn(self.supervised("journals", |service, task| service.follow_journals(task).boxed()));
         loops.spawn(self.supervised("keyspace-usage", |service, task| service.follow_usage(task).boxed()));
-        loops.spawn(self.supervised("keyspace-throttling", |service, task| {
-            service.relieve_slowed_keyspaces(task).boxed()
-        }));
         loops.spawn(self.supervised("splits", |service, task| service.follow_splits(task).boxed()));
         loops.spawn(self.supervised("load-history", |service, task| service.keep_history(task).boxed()));
         loops
@@ -116,7 +111,6 @@ impl Service {
         account: &Account,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
-        let caller = Caller { is_first: account.take_first_call(), ..caller };
         let Some(address) = address else {
             return self.answer_measured::<C>(caller, pass, account, request).await;
         };
@@ -126,7 +120,16 @@ impl Service {
         let result = Box::pin(async {
             pass.check_keyspace(&address.name, |need| request.needs(need))?;
             account.check_call()?;
-            let response = self.route(address, caller, pass, |router| C::route(router, request)).await?;
+            let deadline = self.deadline_of(caller);
+            let caller = Caller { deadline: Some(deadline), ..caller };
+            let keyspace = self.resolve(&address.name, false, deadline).await?;
+            // Before any shard gets its part, so that a refusal is definite.
+            let ticket = self.limit_call::<C>(caller, pass, account, Some(&*keyspace), request).await?;
+            let response =
+                self.route_from(keyspace, address, caller, pass, |router| C::route(router, request)).await?;
+            if let Some(ticket) = ticket {
+                ticket.end(response.encoded_len());
+            }
             account.check_answer(response.encoded_len(), access).map(|()| response)
         })
         .await;

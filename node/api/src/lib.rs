@@ -2,7 +2,7 @@
 //!
 //! A request arrives at a [`port`], and [`grpc`] or `http` decodes it. Both use the same `calls` and [`watch`]es, which
 //! check [`access`] and [`admission`] before they reach a group. If it names a `keyspace`, that module first turns
-//! it into requests for shards. `pacing` delays those of a keyspace that slows others.
+//! it into requests for shards. `rate_limits` delays or refuses those of a keyspace that exceeds its limit.
 
 pub mod access;
 pub mod admission;
@@ -14,8 +14,8 @@ mod http;
 mod keyspace;
 pub mod metrics;
 pub mod monitoring;
-mod pacing;
 pub mod port;
+mod rate_limits;
 mod service;
 pub mod watch;
 

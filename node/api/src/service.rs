@@ -13,7 +13,7 @@ use crate::keyspace::quota::Quotas;
 use crate::metrics::ServiceMetrics;
 use crate::monitoring::processor::ProcessorWatch;
 use crate::monitoring::{load, overview};
-use crate::pacing::Meters;
+use crate::rate_limits::Meters;
 use crate::watch::budgets::WatchBudgets;
 use crate::watch::packed::WatchLimits;
 use dtkv_contract::{limits, v1};
@@ -38,8 +38,6 @@ pub struct ServiceOptions {
     pub inflight_bytes_max: usize,
     /// Maximum groups that are streamed to backups at the same time.
     pub backups_max: usize,
-    /// Whether the calls of a busy keyspace wait while it slows another one.
-    pub paces_keyspaces: bool,
     /// Whether clients of other clusters are asked to retry until a backup has been restored.
     pub awaits_restore: bool,
     /// Only reported.
@@ -127,7 +125,7 @@ impl Service {
             directory,
             catalog: Follower::default(),
             quotas: Quotas::default(),
-            meters: Meters::default(),
+            meters: Meters::new(options.inflight_bytes_max),
             history: load::LoadHistory::default(),
             processor: ProcessorWatch::default(),
             overview: overview::Cache::default(),

@@ -260,7 +260,7 @@ settings! {
         request_bytes_max: ByteSize = ByteSize::of(dtkv_contract::limits::REQUEST_BYTES_MAX),
         /// Maximum number of groups that this node streams to backups at the same time.
         backups_max: u32 = 2,
-        /// Delay the calls of a busy keyspace while it slows another one. Turn it off if throughput matters more.
+        /// Has no effect. To slow a busy keyspace, give it a rate limit with `dtkv keyspace set`.
         pace_keyspaces: bool = true,
         /// Maximum bytes of requests and responses in flight on this node. Beyond that, requests are refused
         /// as OVERLOADED, with a time to wait before a retry.

@@ -57,6 +57,18 @@ impl Pass {
             _ => Ok(refused),
         }
     }
+
+    /// Whether the rules allow any operation of a frame, which need not be well formed. Nothing is audited.
+    pub(crate) fn allows_any(&self, group: u32, ops: &[u8]) -> bool {
+        if self.mode != Mode::Enforce {
+            return true;
+        }
+        let mut check = Check::new(self, self.realm(group));
+        packed::ops(ops).flatten().filter(|op| op.kind != Kind::Scope).any(|op| {
+            needs(&op, &mut |need| check.need(need));
+            !check.end_operation()
+        })
+    }
 }
 
 /// The well-formed operations of a frame, with their scope.

@@ -68,6 +68,7 @@ impl Ledger {
             held,
             is_watched,
             has_called,
+            waiting_calls: Arc::default(),
             runtime: Handle::current(),
         })
     }
@@ -115,6 +116,8 @@ pub(crate) struct Account {
     /// Whether a task checks that the connection reads.
     is_watched: AtomicBool,
     has_called: AtomicBool,
+    /// Each call that waits for a rate limit has a reference.
+    pub waiting_calls: Arc<()>,
     /// Groups answer on other threads too.
     runtime: Handle,
 }

@@ -1,5 +1,6 @@
 //! For work that a node does one at a time. Keyspaces take turns, however many of their callers wait.
 
+use dtkv_node_base::failure::Failure;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -20,11 +21,15 @@ pub(crate) struct TakenSlot {
 }
 
 impl Slot {
-    /// None stands for all numbered groups. `pace` is awaited while it holds up only its own keyspace.
-    pub async fn take(&self, keyspace: Option<u32>, pace: impl Future<Output = ()>) -> TakenSlot {
+    /// None stands for all numbered groups. `admission` is awaited while it holds up only its own keyspace.
+    pub async fn take(
+        &self,
+        keyspace: Option<u32>,
+        admission: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<TakenSlot, Failure> {
         let head = self.queue(keyspace).lock_owned().await;
-        pace.await;
-        TakenSlot { _slot: self.slot.clone().lock_owned().await, _head: head }
+        admission.await?;
+        Ok(TakenSlot { _slot: self.slot.clone().lock_owned().await, _head: head })
     }
 
     fn queue(&self, keyspace: Option<u32>) -> Lock {
@@ -42,7 +47,7 @@ mod tests {
     async fn a_keyspace_waits_for_one_caller_of_another() {
         let (slot, order) = (Slot::default(), std::cell::RefCell::new(Vec::new()));
         let work = async |keyspace| {
-            let _taken = slot.take(Some(keyspace), async {}).await;
+            let _taken = slot.take(Some(keyspace), async { Ok(()) }).await;
             order.borrow_mut().push(keyspace);
             tokio::task::yield_now().await;
         };

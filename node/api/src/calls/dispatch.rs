@@ -7,7 +7,6 @@ use crate::access::{Pass, Realm, Writes};
 use crate::admission::Access;
 use crate::admission::account::Account;
 use crate::caller::{Author, Caller, margin};
-use crate::pacing::work::Work;
 use crate::service::Service;
 use bytes::Bytes;
 use dtkv_contract::keyspace::CATALOG_GROUP;
@@ -32,7 +31,7 @@ impl Service {
         let access = Access::of(needs != Needs::Write);
         let result = async {
             account.check_call()?;
-            let response = self.answer_allowed::<C>(caller, pass, request).await?;
+            let response = self.answer_allowed::<C>(caller, pass, Some(account), request).await?;
             account.check_answer(response.encoded_len(), access).map(|()| response)
         }
         .await;
@@ -42,31 +41,27 @@ impl Service {
         result
     }
 
-    /// Rights are checked, keyspaces paced and writes audited where the call enters.
+    /// Rights are checked, rates limited and writes audited where the call enters. A part of a call for a keyspace has no
+    /// `account`, because the call has passed the rate limits as a whole.
     pub(crate) async fn answer_allowed<C: Call>(
         &self,
         caller: Caller,
         pass: &Pass,
+        account: Option<&Account>,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
         let (group, needs) = C::destination(request);
         let realm = pass.realm(group.0);
         C::check(pass, request)?;
-        let mut turn = self.turn(group, || Work::of_call::<C>(request).with_connection(caller.is_first));
-        if let Some(turn) = &mut turn {
-            self.await_turn(turn, request.encoded_len(), self.latest_turn_of(caller)).await?;
-            // The rules may have changed while it waited.
-            if pass.is_outdated() {
-                let mut renewed = pass.clone();
-                renewed.renew()?;
-                C::check(&renewed, request)?;
-            }
-        }
+        let ticket = match account {
+            Some(account) => self.limit_call::<C>(caller, pass, account, None, request).await?,
+            None => None,
+        };
         let writes = Writes::new((needs == Needs::Write).then_some(pass), group.0, || request);
         let result = self.answer::<C>(caller, pass, &realm, request).await;
         writes.record(result.as_ref());
-        if let (Some(turn), Ok(response)) = (turn, &result) {
-            turn.end(response.encoded_len());
+        if let (Some(ticket), Ok(response)) = (ticket, &result) {
+            ticket.end(response.encoded_len());
         }
         result
     }

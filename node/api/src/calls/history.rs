@@ -5,7 +5,7 @@ mod refusals;
 
 use crate::caller::Author;
 use crate::calls::submit::unknown_consistency;
-use crate::pacing::work::Work;
+use crate::rate_limits::cost::Cost;
 use crate::service::Service;
 use bytes::Bytes;
 use dtkv_contract::key::{covers, parent};
@@ -82,7 +82,7 @@ impl Reading<'_> {
         // The thread keeps the turn, even if the caller gives up.
         let found = dtkv_host::thread::spawn_blocking(move || (search(&past), past.bytes(), drop(turn)));
         let (found, bytes, ()) = found.await.map_err(|_| Failure::stopping(id))?;
-        self.service.add_work(id, Work::of_scan(bytes / BYTES_PER_SCANNED_NODE));
+        self.service.add_debt(id, Cost::of_scan(bytes / BYTES_PER_SCANNED_NODE));
         found.map_err(|unreadable| refusals::explain(&self.group, &unreadable))
     }
 

@@ -1,8 +1,9 @@
-//! What differs for the calls of an owner on a shard.
+//! What differs for the calls of an owner.
 
 use crate::admission::scope;
 use bytes::Bytes;
-use dtkv_contract::packed::{self, Kind};
+use dtkv_contract::packed::scope::Scope;
+use dtkv_contract::packed::{self, Kind, Op};
 use dtkv_contract::v1::{self, Code, Consistency};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_machine::tree::{ClientId, Tree};
@@ -22,30 +23,36 @@ pub(crate) struct DropPartitionRequest {
     pub partition: Bytes,
 }
 
-/// The keep-alive of an owner that seems to have nothing on this shard. A heartbeat goes to all shards, and a read is
-/// enough for most of them.
-pub(super) struct EmptyHeartbeat(ClientId);
+/// The keep-alives of owners that seem to have nothing in this group. A read answers them, so they cost no log entry. That
+/// matters because a keep-alive goes to all shards, and no rate limit refuses it.
+pub(super) struct EmptyHeartbeat(Vec<ClientId>);
 
 impl EmptyHeartbeat {
     /// For the well-formed operations of a request.
-    pub fn find(group: &Group, ops: &[u8], count: u32) -> Option<EmptyHeartbeat> {
-        group.shard().filter(|defined| count == 1 && defined.shard.level > 0)?;
-        let op = packed::ops(ops)
-            .flatten()
-            .last()
-            .filter(|op| op.kind == Kind::KeepAlive && op.guard.is_none())?;
+    pub fn find(group: &Group, ops: &[u8]) -> Option<EmptyHeartbeat> {
         let scope = scope::first(ops);
-        let owner = op.session.map(|(client, _)| client).or(scope.map(|scope| scope.client_id))?;
-        let is_repeated = scope.is_some_and(|scope| group.remembers(&scope));
-        (group.is_leader() && !is_repeated && !group.may_be_owner(&owner)).then_some(EmptyHeartbeat(owner))
+        let idle_owner = |op: Op<'_>| {
+            let owner = op.session.map(|(client, _)| client).or(scope.map(|scope| scope.client_id))?;
+            (op.kind == Kind::KeepAlive && op.guard.is_none() && !group.may_be_owner(&owner)).then_some(owner)
+        };
+        let others = packed::ops(ops).flatten().filter(|op| op.kind != Kind::Scope);
+        let owners: Vec<ClientId> = others.map(idle_owner).collect::<Option<_>>()?;
+        // The session has the answer to a repeated or outdated sequence.
+        let is_new = |scope: Scope| {
+            let lowest = group.lowest_sequence(&scope.client_id);
+            !group.remembers(&scope) && lowest.is_none_or(|lowest| lowest <= scope.sequence)
+        };
+        (!owners.is_empty() && group.is_leader() && scope.is_none_or(is_new))
+            .then_some(EmptyHeartbeat(owners))
     }
 
-    /// None if the owner has something after all.
+    /// None if an owner has something after all.
     pub async fn answer(&self, group: &Group, deadline: Instant) -> Result<Option<FrameResult>, Failure> {
-        let read = |tree: &Tree, _| tree.is_owner(&self.0);
+        let read = |tree: &Tree, _| self.0.iter().any(|owner| tree.is_owner(owner));
         let (is_owner, index, _) = group.read_tree(Consistency::Linearizable, deadline, read).await?;
-        let mut results = Vec::new();
-        packed::pack_count_result(Code::Success, 0, &mut results);
-        Ok((!is_owner).then(|| FrameResult { index, results: results.into(), lag_ms: None }))
+        let mut result = Vec::new();
+        packed::pack_count_result(Code::Success, 0, &mut result);
+        let results = result.repeat(self.0.len()).into();
+        Ok((!is_owner).then_some(FrameResult { index, results, lag_ms: None }))
     }
 }

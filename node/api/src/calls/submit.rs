@@ -167,8 +167,7 @@ impl Service {
         };
         self.0.store.check_format(proceeding).map_err(|failure| group.refuse_write(failure))?;
         // Neither a heartbeat that becomes a read nor a frame from before a split leaves an answer to remember.
-        let becomes_read =
-            !submission.follows_write && EmptyHeartbeat::find(group, proceeding, submission.count).is_some();
+        let becomes_read = !submission.follows_write && EmptyHeartbeat::find(group, proceeding).is_some();
         if !becomes_read && !is_outdated {
             self.check_quota(group, proceeding)?;
         }
@@ -270,7 +269,7 @@ fn pass_to_group<F>(
 }
 
 fn write(group: &Group, frame: WriteFrame, note: Option<ShardNote>, follows_write: bool) {
-    let heartbeat = EmptyHeartbeat::find(group, &frame.ops, frame.count);
+    let heartbeat = EmptyHeartbeat::find(group, &frame.ops);
     // A frame must not overtake the earlier ones of its stream.
     let Some(heartbeat) = heartbeat.filter(|_| !follows_write || !group.has_open_writes()) else {
         return group.propose_noted(frame, note);

@@ -15,11 +15,6 @@ use dtkv_node_raft::group::reply::FrameResult;
 use std::time::Instant;
 use v1::txn_op;
 
-pub(super) fn shortest_ttl_ms(request: &v1::TxnRequest) -> Option<u64> {
-    let ops = request.then_ops.iter().chain(&request.else_ops).flat_map(|op| &op.op);
-    ops.filter_map(|op| read_op(op).0.ttl_ms).min()
-}
-
 impl Service {
     pub(crate) async fn transact(
         &self,

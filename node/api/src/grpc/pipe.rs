@@ -3,7 +3,7 @@
 //! needs no limit of its own: until the connection takes a reply, the reply keeps its frame's place among the
 //! frames in flight, and its bytes in the account of the connection.
 //!
-//! Frames that are forwarded or paced are `deferred`.
+//! Frames that are forwarded or wait for a rate limit are `deferred`.
 
 mod deferred;
 mod open_writes;
@@ -17,14 +17,12 @@ use crate::admission::{Access, Hold};
 use crate::caller::Caller;
 use crate::calls::submit::Submission;
 use crate::metrics::Gauged;
-use crate::pacing::Turn;
-use crate::pacing::work::Work;
+use crate::rate_limits::{HEADROOM_DIVISOR, Ticket};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use deferred::LastWrites;
 use dtkv_contract::v1::{Frame, FrameReply};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::ids::GroupId;
 use dtkv_node_raft::group::reply::FrameResult;
 use futures::{Stream, StreamExt};
 use open_writes::{OpenWrite, OpenWrites};
@@ -67,7 +65,7 @@ struct Taken {
     frame: Frame,
     arrived: Instant,
     deadline: Instant,
-    turn: Option<Turn>,
+    ticket: Option<Ticket>,
     write: Option<OpenWrite>,
     place: OwnedSemaphorePermit,
     replies: Arc<Replies>,
@@ -123,7 +121,8 @@ impl Service {
         mut frames: Arriving,
         replies: &Arc<Replies>,
     ) -> Result<(), Failure> {
-        let places = Arc::new(Semaphore::new(self.0.options.frames_per_stream_max as usize));
+        let frames_max = self.0.options.frames_per_stream_max as usize;
+        let places = Arc::new(Semaphore::new(frames_max));
         let mut last_writes = LastWrites::default();
         let mut open_writes = OpenWrites::default();
         loop {
@@ -153,18 +152,23 @@ impl Service {
                     .map_err(|error| Status::internal(error.to_string()))
             });
             let (frame, renewed) = (frame.map_err(|status| self.unreadable(&status))?, pass.renew());
-            let work = || Work::of_frame(&frame).with_connection(replies.account.take_first_call());
-            let turn = self.turn(GroupId(frame.group_id), work);
-            let turn = turn.filter(|_| renewed.is_ok() && pass.may_use(frame.group_id));
-            let must_wait = turn.as_ref().is_some_and(|turn| !turn.try_begin());
-            let is_deferred = must_wait || caller.forwards_frames || last_writes.hold_up(&frame);
             let (arrived, deadline) = (clock::now(), self.frame_deadline(&frame));
+            let ticket =
+                renewed.as_ref().ok().and_then(|_| self.frame_ticket(&pass, &replies.account, &frame));
+            let may_wait = places.available_permits() > frames_max / HEADROOM_DIVISOR;
+            let reservation = match &ticket {
+                Some(ticket) => self.limit_frame(caller, &frame, ticket, deadline, may_wait),
+                None => renewed.clone().map(|_| None),
+            };
+            let is_deferred = caller.forwards_frames || last_writes.hold_up(&frame);
             let write = (!frame.read).then(|| open_writes.add(frame.group_id));
-            let taken = Taken { frame, arrived, deadline, turn, write, place, replies: replies.clone() };
-            if is_deferred && renewed.is_ok() {
-                self.defer_frame(caller, pass.clone(), taken, must_wait, &mut last_writes);
-            } else {
-                self.submit_frame(taken, renewed.clone().map(|_| &pass));
+            let taken = Taken { frame, arrived, deadline, ticket, write, place, replies: replies.clone() };
+            match reservation {
+                Ok(None) if !is_deferred => self.submit_frame(taken, Ok(&pass)),
+                Ok(reservation) => {
+                    self.defer_frame(caller, pass.clone(), taken, reservation, &mut last_writes)
+                }
+                Err(failure) => self.submit_frame(taken, Err(failure)),
             }
             renewed?;
         }
@@ -191,15 +195,15 @@ impl Service {
     }
 
     fn submit_frame(&self, taken: Taken, pass: Result<&Pass, Failure>) {
-        let Taken { frame, arrived, deadline, turn, write, place, replies } = taken;
+        let Taken { frame, arrived, deadline, ticket, write, place, replies } = taken;
         let follows_write = write.as_ref().is_some_and(|write| write.follows_another);
         let (head, count, access) = (self.head_of(&frame), frame.count, Access::of(frame.read));
         let (service, group) = (self.clone(), frame.group_id);
         let pass = pass.and_then(|pass| replies.account.check_call().map(|()| pass));
         let answer = move |answer: Result<FrameResult, Failure>, _: Option<Hold>| {
             drop(write);
-            if let (Some(turn), Ok(answer)) = (turn, &answer) {
-                turn.end(answer.results.len());
+            if let (Some(ticket), Ok(answer)) = (ticket, &answer) {
+                ticket.end(answer.results.len());
             }
             let answer =
                 answer.and_then(|it| replies.account.check_answer(it.results.len(), access).map(|()| it));

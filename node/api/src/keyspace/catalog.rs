@@ -8,11 +8,11 @@ use crate::calls::forward::{Hop, Route, Target};
 use crate::calls::{Needs, decode};
 use crate::service::Service;
 use bytes::Bytes;
-use dtkv_contract::keyspace::catalog::{ENTRIES, LAST_NUMBER};
+use dtkv_contract::keyspace::catalog::{ENTRIES, LAST_NUMBER, rate_limits_key};
 use dtkv_contract::keyspace::{CATALOG_GROUP, check_name};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::keyspace::{Kind, State};
-use dtkv_contract::v1::{self, Consistency, Keyspace};
+use dtkv_contract::v1::{self, Consistency, Keyspace, RateLimits};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -58,12 +58,22 @@ struct Question {
     index: u64,
     #[prost(bool, tag = "3")]
     is_fresh: bool,
+    /// The copy was made by 0.25.0 or earlier, so one of the same index is news if it has the rate limits.
+    #[prost(bool, tag = "4")]
+    lacks_rate_limits: bool,
 }
 
 impl Question {
     /// Only the leader of the catalog can say which of two generations is the newer one.
-    fn is_older_than(&self, generation: u64, index: u64) -> bool {
-        [0, generation].contains(&self.generation) && self.index < index
+    fn is_older_than(&self, generation: u64, index: u64, has_rate_limits: bool) -> bool {
+        [0, generation].contains(&self.generation)
+            && (self.index, !self.lacks_rate_limits) < (index, has_rate_limits)
+    }
+
+    /// Whether an answer has entries, and differs from the copy.
+    fn is_changed_by(&self, answer: &CatalogCopy) -> bool {
+        (answer.generation, answer.index) != (self.generation, self.index)
+            || (self.lacks_rate_limits && answer.has_rate_limits)
     }
 }
 
@@ -123,13 +133,16 @@ impl Service {
     /// What a caller may see of the copy.
     pub(crate) fn visible_keyspaces(&self, pass: &Pass) -> v1::ListKeyspacesResponse {
         let catalog = self.0.store.catalog();
-        let (seen, hidden): (Vec<_>, Vec<_>) =
+        let (seen, hidden): (Vec<&Arc<Keyspace>>, Vec<_>) =
             catalog.all().partition(|keyspace| pass.may_see(&keyspace.name));
         let shown = |entry: &Arc<Keyspace>| {
             if pass.may_operate() { Keyspace::clone(entry) } else { entry.without_keys() }
         };
+        let limits = seen.iter().map(|keyspace| catalog.rate_limits(keyspace.number));
+        let rate_limits = limits.filter(|limits| !limits.is_unlimited()).collect();
         let keyspaces = seen.into_iter().map(shown).collect();
-        v1::ListKeyspacesResponse { keyspaces, hidden: hidden.len() as u32, last_number: catalog.last_number }
+        let (hidden, last_number) = (hidden.len() as u32, catalog.last_number);
+        v1::ListKeyspacesResponse { keyspaces, hidden, last_number, rate_limits }
     }
 
     /// Makes the copy as new as the catalog is now. Callers that wait share one read.
@@ -159,12 +172,16 @@ impl Service {
             Ok(Some(copy)) if copy.last_number == 0 && self.0.store.catalog().last_number > 0 => {
                 Err(Failure::precondition("it was replaced by an empty one"))
             }
-            Ok(Some(copy)) => self.0.store.save_catalog(copy).await,
+            Ok(Some(copy)) => self.save_copy(copy).await,
             Err(failure) if failure.reason != Reason::GroupNotFound || self.has_heard_of_catalog() => {
                 Err(failure)
             }
             Ok(None) | Err(_) => Ok(()),
         }
+    }
+
+    async fn save_copy(&self, copy: CatalogCopy) -> Result<(), Failure> {
+        self.0.store.save_catalog(copy, || self.update_rate_limits()).await
     }
 
     fn has_heard_of_catalog(&self) -> bool {
@@ -183,8 +200,10 @@ impl Service {
                 // After a failure, the next round tries again.
                 let _ = match known.exists() {
                     true if known.generation != copy.generation => self.update_copy().await,
-                    true if known.index >= copy.index => Ok(()),
-                    _ => self.0.store.save_catalog(copy).await,
+                    true if (known.index, known.has_rate_limits) >= (copy.index, copy.has_rate_limits) => {
+                        Ok(())
+                    }
+                    _ => self.save_copy(copy).await,
                 };
             }
             task.succeeded();
@@ -192,13 +211,14 @@ impl Service {
     }
 
     /// While the catalog has no leader, the replicas that are left may know less than the copy of some other node.
+    /// During an upgrade, the replica that this node reads may also leave out rate limits that another node knows.
     pub(super) async fn compare_copies(&self, task: Task) -> Infallible {
         loop {
             sleep(FOLLOW_INTERVAL).await;
             let was_missed = self.0.catalog.was_missed.swap(false, Relaxed);
             let is_stuck =
                 self.0.store.group(CATALOG).is_ok_and(|group| group.is_of_keyspaces() && !group.is_ready());
-            if was_missed || is_stuck {
+            if was_missed || is_stuck || self.question(false).lacks_rate_limits {
                 futures::future::join_all(self.peers().map(|peer| self.take_newer_copy(peer))).await;
             }
             task.succeeded();
@@ -212,22 +232,24 @@ impl Service {
             return;
         }
         let _turn = self.0.catalog.last_read.lock().await;
-        if self.question(false).is_older_than(copy.generation, copy.index) {
+        if self.question(false).is_older_than(copy.generation, copy.index, copy.has_rate_limits) {
             // After a failure, the next change is saved.
-            let _ = self.0.store.save_catalog(copy).await;
+            let _ = self.save_copy(copy).await;
         }
     }
 
     /// Answers [`COPY`], with nothing unless this node's copy is newer.
     pub(crate) fn answer_copy(&self, question: Bytes) -> Result<Vec<u8>, Failure> {
         let own = self.0.store.catalog();
-        let is_newer = decode::<Question>(question)?.is_older_than(own.generation, own.index);
+        let is_newer =
+            decode::<Question>(question)?.is_older_than(own.generation, own.index, own.has_rate_limits);
         Ok(if is_newer { own.to_copy().encode_to_vec() } else { Vec::new() })
     }
 
     fn question(&self, is_fresh: bool) -> Question {
         let known = self.0.store.catalog();
-        Question { generation: known.generation, index: known.index, is_fresh }
+        let lacks_rate_limits = known.exists() && !known.has_rate_limits;
+        Question { generation: known.generation, index: known.index, is_fresh, lacks_rate_limits }
     }
 
     /// For the nodes that have no shard. Every replica does it, because the catalog may have no leader.
@@ -271,10 +293,7 @@ impl Service {
                 }
             };
             match answer {
-                Ok(copy) => {
-                    return Ok(((copy.generation, copy.index) != (question.generation, question.index))
-                        .then_some(copy));
-                }
+                Ok(copy) => return Ok(question.is_changed_by(&copy).then_some(copy)),
                 Err(failure) => target = route.after(target, failure).await?,
             }
         }
@@ -301,7 +320,8 @@ impl Service {
         }
         let read = |tree: &Tree, _| {
             let (generation, index) = (group.generation(), tree.nearest(b"").meta().update_index);
-            let is_known = (generation, index) == (question.generation, question.index);
+            let is_known =
+                (generation, index) == (question.generation, question.index) && !question.lacks_rate_limits;
             CatalogCopy {
                 generation,
                 index,
@@ -319,7 +339,7 @@ impl Service {
 
 fn contents(tree: &Tree) -> CatalogCopy {
     let last_number = || str::from_utf8(tree.get(LAST_NUMBER.as_bytes()).ok()?.value()?).ok()?.parse().ok();
-    let (mut entries, mut after) = (Vec::new(), Some(Vec::new()));
+    let (mut entries, mut after) = (Vec::<Vec<u8>>::new(), Some(Vec::new()));
     while let Some(continuation) = &after {
         let page = tree
             .list(&ListQuery { key: ENTRIES.as_bytes(), continuation, ..ListQuery::default() })
@@ -327,7 +347,17 @@ fn contents(tree: &Tree) -> CatalogCopy {
         entries.extend(page.nodes.into_iter().map(|node| node.into_message(0).value().to_vec()));
         after = Some(page.continuation).filter(|next| !next.is_empty());
     }
-    CatalogCopy { last_number: last_number().unwrap_or(0), entries, ..CatalogCopy::default() }
+    let rate_limits = entries.iter().filter_map(|entry| rate_limits_of(tree, entry)).collect();
+    let last_number = last_number().unwrap_or(0);
+    CatalogCopy { last_number, entries, rate_limits, has_rate_limits: true, ..CatalogCopy::default() }
+}
+
+/// The encoded limits of an encoded entry. Programs of 0.25.0 leave those of a destroyed keyspace behind.
+fn rate_limits_of(tree: &Tree, entry: &[u8]) -> Option<Vec<u8>> {
+    let keyspace = Keyspace::decode(entry).ok()?;
+    let key = rate_limits_key(&keyspace.name);
+    let limits = RateLimits::decode(&tree.get(key.as_bytes()).ok()?.value()?[..]).ok()?;
+    (limits.number == keyspace.number && !limits.is_unlimited()).then(|| limits.encode_to_vec())
 }
 
 fn usable(name: &str, entry: Option<&Arc<Keyspace>>) -> Result<Arc<Keyspace>, Failure> {
@@ -344,4 +374,25 @@ fn usable(name: &str, entry: Option<&Arc<Keyspace>>) -> Result<Arc<Keyspace>, Fa
         Some((keyspace, State::Ready)) => return Ok(keyspace.clone()),
     };
     Err(Failure::new(reason, format!("keyspace {name} {why}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_the_same_index_is_news_only_if_it_adds_the_rate_limits() {
+        for (lacks_rate_limits, has_rate_limits) in
+            [(false, false), (false, true), (true, false), (true, true)]
+        {
+            let question = Question { generation: 1, index: 5, is_fresh: false, lacks_rate_limits };
+            let answer = CatalogCopy { generation: 1, index: 5, has_rate_limits, ..CatalogCopy::default() };
+            let is_news = lacks_rate_limits && has_rate_limits;
+            assert_eq!(question.is_changed_by(&answer), is_news);
+            assert_eq!(
+                [4, 5, 6].map(|index| question.is_older_than(1, index, has_rate_limits)),
+                [false, is_news, true]
+            );
+        }
+    }
 }

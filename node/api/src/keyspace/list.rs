@@ -6,7 +6,7 @@ use super::router::Router;
 use crate::calls;
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::submit::unknown_consistency;
-use crate::pacing::work::Work;
+use crate::rate_limits::cost::Cost;
 use bytes::Bytes;
 use dtkv_contract::key::by_segment;
 use dtkv_contract::keyspace::cursor::{Cursor, Position};
@@ -90,7 +90,7 @@ impl Router<'_> {
             None => self.scan_all(request).await?,
         };
         // A search or a count costs far more than its answer shows.
-        self.service.add_work(GroupId(self.keyspace.group_id(0)), Work::of_scan(response.scanned));
+        self.service.add_debt(GroupId(self.keyspace.group_id(0)), Cost::of_scan(response.scanned));
         Ok(response)
     }
 

@@ -3,8 +3,10 @@
 use super::routes::Answer;
 use super::{Address, Routed};
 use crate::access::Pass;
-use crate::admission::Hold;
+use crate::admission::{Access, Hold};
 use crate::caller::{Caller, Forwarding};
+use crate::calls::Needs;
+use crate::rate_limits::cost::Cost;
 use crate::service::Service;
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::check_key_or_root;
@@ -30,8 +32,8 @@ pub(crate) struct Router<'a> {
     pub keyspace: Arc<Keyspace>,
     pub caller: Caller,
     pub pass: &'a Pass,
-    /// Only one part of the first call of a connection pays for that.
-    is_first: AtomicBool,
+    /// The cost of a call covers its first part. Further ones add to the estimated load.
+    has_asked: AtomicBool,
 }
 
 impl Service {
@@ -44,13 +46,25 @@ impl Service {
         attempt: impl Fn(Router<'a>) -> F,
     ) -> Result<T, Failure> {
         let deadline = self.deadline_of(caller);
-        let latest_turn = Some(self.latest_turn_of(caller));
-        let caller = Caller { forwarding: Forwarding::On, deadline: Some(deadline), latest_turn, ..caller };
-        let mut keyspace = self.resolve(&address.name, false, deadline).await?;
+        let keyspace = self.resolve(&address.name, false, deadline).await?;
+        self.route_from(keyspace, address, Caller { deadline: Some(deadline), ..caller }, pass, attempt).await
+    }
+
+    /// Like [`Service::route`], for a caller that has looked up the map.
+    pub(super) async fn route_from<'a, T, F: Future<Output = Result<T, Failure>>>(
+        &'a self,
+        mut keyspace: Arc<Keyspace>,
+        address: &'a Address,
+        caller: Caller,
+        pass: &'a Pass,
+        attempt: impl Fn(Router<'a>) -> F,
+    ) -> Result<T, Failure> {
+        let deadline = self.deadline_of(caller);
+        let caller = Caller { forwarding: Forwarding::On, deadline: Some(deadline), ..caller };
         loop {
-            let is_first = caller.is_first.into();
+            let has_asked = AtomicBool::new(false);
             let router =
-                Router { service: self, address, keyspace: keyspace.clone(), caller, pass, is_first };
+                Router { service: self, address, keyspace: keyspace.clone(), caller, pass, has_asked };
             let failure = match attempt(router).await {
                 Err(failure) if is_map_in_doubt(&failure) => failure,
                 result => return result,
@@ -151,8 +165,12 @@ impl Router<'_> {
         Box::pin(async move {
             let group = self.keyspace.group_id(shard);
             C::set_group(&mut request, group);
-            let caller = Caller { is_first: self.is_first.swap(false, Relaxed), stamp, ..self.caller };
-            let result = self.service.answer_allowed::<C>(caller, self.pass, &request).await;
+            if self.has_asked.swap(true, Relaxed) {
+                let access = Access::of(C::destination(&request).1 != Needs::Write);
+                self.service.add_debt(GroupId(group), Cost::of_part(access));
+            }
+            let caller = Caller { stamp, ..self.caller };
+            let result = self.service.answer_allowed::<C>(caller, self.pass, None, &request).await;
             self.service.0.metrics.traffic.add(group, 1, result.as_ref().err());
             match result {
                 Ok(answer) if answer.is_misdirected() => {

@@ -5,14 +5,17 @@ use super::router::Router;
 use super::shard_watch::{Arrival, Opening, ShardWatch, is_tolerated, part_for};
 use crate::access::{Need, Pass};
 use crate::caller::Caller;
+use crate::rate_limits::cost::Cost;
 use crate::service::Service;
 use crate::watch::plain::{Plain, Responses};
 use dtkv_contract::keyspace::cursor::{Cursor, Position};
 use dtkv_contract::v1::{self, Code, WatchEventsRequest, WatchEventsResponse, WatchKeyspaceResponse};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
+use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -119,11 +122,11 @@ impl Router<'_> {
     }
 
     async fn watch_shards(
-        self,
+        mut self,
         request: &WatchEventsRequest,
         from: Option<Cursor>,
     ) -> Result<Responses<WatchKeyspaceResponse>, Failure> {
-        let shards = match &from {
+        let shards: Vec<(v1::Shard, Option<v1::WatchCursor>)> = match &from {
             None => (0..self.keyspace.shards).map(|number| (self.keyspace.shard(number), None)).collect(),
             Some(cursor) => match self.shards_in(cursor, request).await? {
                 Ok(shards) => shards,
@@ -135,6 +138,11 @@ impl Router<'_> {
                 }
             },
         };
+        let watched = shards.iter().filter(|(shard, _)| part_for(shard, request).is_some()).count();
+        let (group, cost) =
+            (GroupId(self.keyspace.group_id(0)), Cost::of_watch(watched, request.encoded_len()));
+        self.service.limit_watch(self.caller, group, cost, from.is_some()).await?;
+        self.caller.is_admitted = true;
         let mut opening = Vec::new();
         for (shard, cursor) in shards {
             let Some(part) = part_for(&shard, request) else { continue };

@@ -1,7 +1,9 @@
 //! Metrics of the node and of each of its replicas. They are collected when Prometheus asks, because groups
 //! come and go and nothing should be maintained between two scrapes.
 
-use dtkv_contract::v1::{GroupStatus, HistoryStatus, IdentityResponse, Integrity, KeyspaceActivity, Role};
+use dtkv_contract::v1::{
+    GroupStatus, HistoryStatus, IdentityResponse, Integrity, KeyspaceActivity, RateLimits, Role,
+};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::telemetry::register;
 use dtkv_node_raft::store::keyspaces::catalog::Catalog;
@@ -37,7 +39,7 @@ const COLUMNS: [Column; 13] = [
     ),
 ];
 
-const ACTIVITY: [Column<KeyspaceActivity>; 5] = [
+const ACTIVITY: [Column<KeyspaceActivity>; 7] = [
     (
         "dtkv_keyspace_inflight_bytes",
         "Bytes of a keyspace's requests and responses in flight on this node.",
@@ -54,8 +56,31 @@ const ACTIVITY: [Column<KeyspaceActivity>; 5] = [
     }),
     (
         "dtkv_keyspace_is_paced",
-        "1 while a keyspace's calls wait, because they have slowed another one.",
+        "1 while a keyspace is at a rate limit on this node, so that its calls wait or are refused.",
         |a| a.paced.into(),
+    ),
+    (
+        "dtkv_keyspace_operations_per_second",
+        "Recent rate of a keyspace's operations that enter at this node, as its rate limit counts them.",
+        |a| a.operations_per_second,
+    ),
+    (
+        "dtkv_keyspace_bytes_per_second",
+        "Recent rate of the bytes in a keyspace's requests, responses and events on this node.",
+        |a| a.bytes_per_second,
+    ),
+];
+
+const RATE_LIMITS: [Column<RateLimits>; 2] = [
+    (
+        "dtkv_keyspace_limit_operations_per_second",
+        "The limit for a keyspace's operations on each node, if it has one.",
+        |l| l.operations_per_second,
+    ),
+    (
+        "dtkv_keyspace_limit_bytes_per_second",
+        "The limit for a keyspace's bytes on each node, if it has one.",
+        |l| l.bytes_per_second,
     ),
 ];
 
@@ -97,7 +122,8 @@ pub struct GroupGauges {
     shard_bytes: IntGaugeVec,
     answers_bytes: IntGaugeVec,
     quota_bytes: IntGaugeVec,
-    activity: [IntGaugeVec; 5],
+    activity: [IntGaugeVec; 7],
+    rate_limits: [IntGaugeVec; 2],
     history: [IntGaugeVec; 3],
     history_limit_bytes: IntGaugeVec,
     columns: Vec<IntGaugeVec>,
@@ -153,6 +179,7 @@ impl GroupGauges {
                 &["keyspace", "shard"],
             ),
             activity: ACTIVITY.map(|(name, help, _)| vector(name, help, &["keyspace"])),
+            rate_limits: RATE_LIMITS.map(|(name, help, _)| vector(name, help, &["keyspace"])),
             history: HISTORY.map(|(name, help, _)| vector(name, help, &["keyspace", "shard"])),
             history_limit_bytes: vector(
                 "dtkv_keyspace_history_limit_bytes",
@@ -204,8 +231,16 @@ impl GroupGauges {
 
     /// To be called during a scrape.
     pub(super) fn set_activities(&self, catalog: &Catalog, activities: &[KeyspaceActivity]) {
-        self.activity.iter().for_each(IntGaugeVec::reset);
+        self.activity.iter().chain(&self.rate_limits).for_each(IntGaugeVec::reset);
         for keyspace in catalog.all() {
+            let limits = catalog.rate_limits(keyspace.number);
+            for (vector, (_, _, value)) in self.rate_limits.iter().zip(RATE_LIMITS) {
+                if value(&limits) > 0 {
+                    vector
+                        .with_label_values(&[&keyspace.name])
+                        .set(i64::try_from(value(&limits)).unwrap_or(i64::MAX));
+                }
+            }
             let Some(activity) = activities.iter().find(|it| it.number == keyspace.number) else { continue };
             for (vector, (_, _, value)) in self.activity.iter().zip(ACTIVITY) {
                 vector.with_label_values(&[&keyspace.name]).set(value(activity) as i64);

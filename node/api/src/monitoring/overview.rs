@@ -205,6 +205,7 @@ impl Service {
                 keyspaces,
                 hidden: 0,
                 last_number: catalog.last_number,
+                rate_limits: catalog.all_rate_limits().collect(),
             });
         }
         let health = dtkv_health::assess(&reports);

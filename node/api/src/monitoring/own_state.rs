@@ -45,19 +45,19 @@ impl Service {
             connections_max: self.0.options.connections_max.into(),
             duplicates: self.0.transport.duplicates(),
             fenced: self.0.transport.is_fenced(),
+            enforces_rate_limits: true,
         }
     }
 
     /// What each keyspace uses of this node at the moment.
     pub fn activities(&self) -> Vec<v1::KeyspaceActivity> {
-        let (loads, watches) = (self.own_loads(), &self.0.watch_budgets);
+        let watches = &self.0.watch_budgets;
         let activity = |number| v1::KeyspaceActivity {
             number,
             inflight_bytes: self.0.budget.used_by(number) as u64,
             watches: watches.count.used_by(number) as u64,
             watch_bytes: watches.memory.used_by(number) as u64,
-            load_millicores: loads.of(number).rate as u64 / 1_000,
-            paced: loads.of(number).is_paced,
+            ..self.rates_of(number)
         };
         self.0.store.catalog().all().map(|keyspace| activity(keyspace.number)).collect()
     }

@@ -2,13 +2,12 @@
 
 use crate::caller::audience::Audience;
 use crate::calls::forward::relay::LOCATE;
-use crate::calls::{self, frame};
+use crate::calls::{self, frame, renewal};
 use crate::errors;
 use crate::keyspace::split;
 use crate::keyspace::{catalog, quota};
 use crate::monitoring::load;
 use crate::monitoring::overview;
-use crate::pacing::loads;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};
 use crate::watch::plain::{Plain, StateWatch};
 use dtkv_contract::v1::WatchEventsRequest;
@@ -103,8 +102,7 @@ impl Service {
             catalog::FOLLOW => Ok(self.note_catalog()),
             split::METHOD | calls::SPLIT_COPY => Box::pin(self.answer_split(group, request)).await,
             quota::METHOD => self.answer_usage(request),
-            loads::LOADS => Ok(self.own_loads().encode_to_vec()),
-            loads::CUT => self.answer_cut(request),
+            renewal::METHOD => self.answer_renews(group, request),
             PROBE => Ok(Vec::new()),
             overview::METHOD => Ok(self.report().encode_to_vec()),
             load::METHOD => Ok(self.0.history.samples().encode_to_vec()),

@@ -5,6 +5,7 @@ use crate::access::{Need, Pass};
 use crate::admission;
 use crate::caller::Caller;
 use crate::errors;
+use crate::rate_limits::cost::Cost;
 use crate::service::Service;
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::check_key_or_root;
@@ -20,7 +21,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -81,9 +82,13 @@ impl Stream for Deliveries {
         while self.progress.poll_tick(context).is_ready() {
             self.outbox.progress_due();
         }
-        self.outbox
-            .poll(context)
-            .map(|response| response.map(Ok).or_else(|| self.error.try_recv().ok().map(Err)))
+        let Some(response) = ready!(self.outbox.poll(context)) else {
+            return Poll::Ready(self.error.try_recv().ok().map(Err));
+        };
+        for (group, bytes) in self.outbox.bytes_by_group(&response.deliveries) {
+            self.service.add_debt(group, Cost::of_events(bytes));
+        }
+        Poll::Ready(Some(Ok(response)))
     }
 }
 
@@ -196,6 +201,10 @@ impl Service {
                 let (id, pass) = (create.watch_id, pass.lock());
                 let allowed = pass.require(create.group_id, Need::Read(&create.key));
                 let group = allowed.and_then(|()| self.0.store.group(GroupId(create.group_id)));
+                if group.is_ok() {
+                    // Waiting would hold up the acknowledgements of the stream, and so its events.
+                    self.add_debt(GroupId(create.group_id), Cost::of_watch(1, create.key.len()));
+                }
                 if let Err(failure) = group.and_then(|group| self.create_watch(&group, &create, outbox)) {
                     outbox.refuse(id, self.failure(failure));
                 }

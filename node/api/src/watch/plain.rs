@@ -17,13 +17,13 @@ use crate::admission::Hold;
 use crate::caller::{Caller, Forwarding};
 use crate::calls::forward::{Hop, Route, Target, may_retry};
 use crate::calls::{self, Needs};
-use crate::pacing::work::Work;
+use crate::rate_limits::cost::Cost;
+use crate::rate_limits::wait_max;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, check_key_or_root};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Code};
-use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use feed::{Changes, Feed};
@@ -32,9 +32,6 @@ use permit::Permit;
 use prost::Message;
 use std::pin::pin;
 use std::time::{Duration, Instant};
-
-/// After a larger response, a watch does not wait for its turn.
-const PACED_BYTES_MAX: usize = 4 << 10;
 
 /// The responses of a watch. The first one is ready at once.
 pub(crate) type Responses<R> = stream::BoxStream<'static, Result<R, Failure>>;
@@ -81,8 +78,6 @@ struct Watcher<W> {
     home: Option<Box<v1::Shard>>,
     /// None before the first response.
     source: Option<Supplier>,
-    /// The size of the last response.
-    sent_bytes: usize,
     is_over: bool,
     _hold: Hold,
 }
@@ -98,9 +93,12 @@ impl Service {
     ) -> Result<Responses<W::Response>, Failure> {
         request.prepare()?;
         let mut permit = Permit::new(pass, &request)?;
+        if !caller.is_admitted {
+            let (cost, is_resumed) =
+                (Cost::of_watch(1, request.encoded_len()), request.resumes_at().is_some());
+            self.limit_watch(caller, request.group(), cost, is_resumed).await?;
+        }
         let _hold = self.0.watch_budgets.take_stream(request.group(), request.encoded_len())?;
-        let wait_max = self.latest_turn_of(caller).saturating_duration_since(clock::now());
-        self.pace_watch(request.group(), Work::of_watch(request.encoded_len()), wait_max).await;
         let (service, identity) = (self.clone(), String::new());
         let mut watcher = Watcher {
             service,
@@ -109,7 +107,6 @@ impl Service {
             request,
             home: home.map(Box::new),
             source: None,
-            sent_bytes: 0,
             is_over: false,
             _hold,
         };
@@ -118,6 +115,23 @@ impl Service {
             if watcher.is_over { None } else { Some((watcher.next(&mut permit).await, (watcher, permit))) }
         });
         Ok(stream::iter([Ok(first)]).chain(rest).boxed())
+    }
+
+    /// Returns when a watch may open. One that resumes from a cursor does so at once, because its events must not wait.
+    pub(crate) async fn limit_watch(
+        &self,
+        caller: Caller,
+        group: GroupId,
+        cost: Cost,
+        is_resumed: bool,
+    ) -> Result<(), Failure> {
+        let Some(ticket) = self.ticket(group, || Some(cost)) else { return Ok(()) };
+        if is_resumed {
+            ticket.begin_in_debt();
+            return Ok(());
+        }
+        // Boxed, so that an open watch does not carry its state.
+        Box::pin(self.await_tokens(&ticket, wait_max(self.deadline_of(caller)))).await
     }
 
     /// The next response to a request that a peer has forwarded.
@@ -166,17 +180,8 @@ impl<W: Plain> Watcher<W> {
     async fn find_next(&mut self) -> Result<W::Response, Failure> {
         let interval = self.service.0.options.watch.progress_interval;
         let forwards = self.caller.forwarding == Forwarding::On;
-        let due = clock::now() + interval;
-        if let Some(source) = &self.source {
-            // Small events gather meanwhile, and then share a response. A busy watch would fall behind the history, and
-            // a peer keeps nothing else for it.
-            let may_wait = matches!(source, Supplier::Here(_)) && self.sent_bytes <= PACED_BYTES_MAX;
-            let wait_max = if may_wait { interval } else { Duration::ZERO };
-            self.service.pace_watch(self.request.group(), Work::of_watch(self.sent_bytes), wait_max).await;
-        }
-        let wait = due.saturating_duration_since(clock::now());
         let mut response = match self.source.take() {
-            Some(source) => match self.read(source, wait, self.deadline() + wait).await {
+            Some(source) => match self.read(source, interval, self.deadline() + interval).await {
                 // After a split, the events before it are still to be read.
                 Err(failure)
                     if failure.reason == Reason::WrongShard
@@ -194,7 +199,7 @@ impl<W: Plain> Watcher<W> {
             response = Box::pin(self.find_history()).await.unwrap_or(response);
         }
         self.request.advance(&mut response, u32::try_from(interval.as_millis()).unwrap_or(u32::MAX));
-        self.sent_bytes = response.encoded_len();
+        self.service.add_debt(self.request.group(), Cost::of_events(response.encoded_len()));
         Ok(response)
     }
 

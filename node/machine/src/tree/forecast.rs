@@ -12,7 +12,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use std::collections::HashMap;
 
 /// A temporary node counts as a registration if its key, its value and its missing parents have at most this many bytes.
-const REGISTRATION_BYTES_MAX: usize = 4 << 10;
+pub const REGISTRATION_BYTES_MAX: usize = 4 << 10;
 
 /// What writes need of a node's memory, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

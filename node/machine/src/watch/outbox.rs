@@ -13,6 +13,7 @@ mod build;
 mod catch_up;
 mod more;
 mod queue;
+mod traffic;
 
 use crate::watch::ahead::Ahead;
 use crate::watch::history::EntryEvents;

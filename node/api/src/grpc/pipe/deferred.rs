@@ -1,5 +1,5 @@
-//! Frames that cannot go to their group at once: those of a paced keyspace, and those that are forwarded for a client that
-//! cannot reach the leader.
+//! Frames that cannot go to their group at once: those that wait for a rate limit, and those that are forwarded for a
+//! client that cannot reach the leader.
 //!
 //! Each has a task, so that the stream goes on. Tasks can overtake each other, so a frame of writes waits for the previous one
 //! of its group.
@@ -8,7 +8,7 @@ use super::Taken;
 use crate::access::Pass;
 use crate::admission::Access;
 use crate::caller::Caller;
-use crate::pacing::latest_turn;
+use crate::rate_limits::Reservation;
 use crate::service::Service;
 use dtkv_contract::v1::Frame;
 use dtkv_contract::v1::failure::Reason;
@@ -26,7 +26,7 @@ pub(super) struct LastWrites(HashMap<u32, Deferred>);
 
 struct Deferred {
     task: JoinHandle<()>,
-    /// Ends its wait for a turn, because the next frame may begin. That one may renew a lock, or have less time.
+    /// Ends its wait for tokens, because the next frame may begin. That one may renew a lock, or have less time.
     hurry: CancellationToken,
 }
 
@@ -47,20 +47,21 @@ impl LastWrites {
 }
 
 impl Service {
-    /// `must_wait`: its turn has not begun.
     pub(super) fn defer_frame(
         &self,
         caller: Caller,
         mut pass: Pass,
-        mut taken: Taken,
-        must_wait: bool,
+        taken: Taken,
+        reservation: Option<Reservation>,
         LastWrites(last_writes): &mut LastWrites,
     ) {
         let (service, group, is_read) = (self.clone(), taken.frame.group_id, taken.frame.read);
         let has_room = taken.replies.account.check_call();
         // A caller without rights must not use up the share of a keyspace.
         let payer = GroupId(if pass.may_use(group) { group } else { 0 });
-        let hold = match has_room.and_then(|()| self.hold_waiting(payer, taken.frame.ops.len())) {
+        // A reservation holds the memory itself.
+        let take_hold = || self.hold_waiting(payer, taken.frame.ops.len());
+        let hold = match has_room.and_then(|()| reservation.is_none().then(take_hold).transpose()) {
             Ok(hold) => hold,
             Err(failure) => return self.submit_frame(taken, Err(failure)),
         };
@@ -69,14 +70,14 @@ impl Service {
         let hurry = CancellationToken::new();
         let hurried = hurry.clone().cancelled_owned();
         let work = self.0.store.supervisor().contain(async move {
-            if let Some(turn) = taken.turn.as_mut().filter(|_| must_wait) {
-                service.queue_turn(turn, latest_turn(taken.deadline), hurried).await;
+            if let Some(reservation) = &reservation {
+                service.await_reservation(reservation, hurried).await;
             }
             let waited = match &mut previous {
                 Some(previous) => previous.finish_by(taken.deadline).await,
                 None => Ok(()),
             };
-            drop(hold);
+            drop((hold, reservation));
             // The rules may have changed meanwhile.
             match waited.and_then(|()| pass.renew()) {
                 Ok(_) if caller.forwards_frames => service.forward_taken(caller, &pass, taken).await,
@@ -95,11 +96,11 @@ impl Service {
     }
 
     async fn forward_taken(&self, caller: Caller, pass: &Pass, taken: Taken) {
-        let Taken { frame, arrived, deadline, turn, place, replies, .. } = taken;
+        let Taken { frame, arrived, deadline, ticket, place, replies, .. } = taken;
         let (id, group, count, access) = (frame.id, frame.group_id, frame.count, Access::of(frame.read));
         let result = self.forward_frame(caller, pass, frame, deadline).await;
-        if let (Some(turn), Ok(reply)) = (turn, &result) {
-            turn.end(reply.results.len());
+        if let (Some(ticket), Ok(reply)) = (ticket, &result) {
+            ticket.end(reply.results.len());
         }
         let result = result
             .and_then(|reply| replies.account.check_answer(reply.results.len(), access).map(|()| reply));

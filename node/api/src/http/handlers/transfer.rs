@@ -11,6 +11,7 @@ pub mod plan;
 mod step;
 
 use crate::access::Need;
+use crate::admission::Access;
 use crate::admission::slot::TakenSlot;
 use crate::caller::Caller;
 use crate::calls;
@@ -18,14 +19,14 @@ use crate::http::exchange::Exchange;
 use crate::http::key_edit::Values;
 use crate::http::parameters::{FILE_FORMAT, PLAN, Parameter, WHOLE_VALUES};
 use crate::http::problem::{ProblemDetails, accepted};
-use crate::pacing::latest_turn;
-use crate::pacing::work::{Queue, Work};
+use crate::rate_limits::cost::Cost;
+use crate::rate_limits::wait_max;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use dtkv_contract::Node;
+use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1::{self, Code};
-use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_text::text::size;
@@ -66,20 +67,20 @@ impl<'a> Transfer<'a> {
         let service = &exchange.service;
         let deadline = service.deadline_of(exchange.caller());
         let keyspace = exchange.find_keyspace().await?;
-        let pace = async {
-            let work = || Work::of_request(if is_write { Queue::Writes } else { Queue::Reads }, 0, 0);
-            let turn =
-                keyspace.as_ref().and_then(|keyspace| service.turn(GroupId(keyspace.group_id(0)), work));
-            if let Some(mut turn) = turn.filter(|turn| !turn.try_begin()) {
-                service.queue_turn(&mut turn, latest_turn(deadline), std::future::pending()).await;
+        let group = keyspace.as_ref().map_or(exchange.group_id, |keyspace| keyspace.group_id(0));
+        let admission = async {
+            let cost = Cost::of_request(Access::of(!is_write), 1, 0).bulk(true);
+            match service.ticket(GroupId(group), || Some(cost)) {
+                Some(ticket) => service.await_tokens(&ticket, wait_max(deadline)).await,
+                None => Ok(()),
             }
         };
-        let turn = service.0.transfers.take(keyspace.as_ref().map(|keyspace| keyspace.number), pace);
+        let turn = service.0.transfers.take(numbers_of(group).map(|(keyspace, _)| keyspace), admission);
         let Ok(turn) = tokio::time::timeout_at(deadline.into(), turn).await else {
             let message = "this node is busy with another import, export, rollback, copy or move; try again";
             return Err(Failure::overloaded(message, RETRY_AFTER_MS).into());
         };
-        Ok(Transfer { exchange, turn: Arc::new(turn), nodes: Vec::new(), bytes: 0 })
+        Ok(Transfer { exchange, turn: Arc::new(turn?), nodes: Vec::new(), bytes: 0 })
     }
 
     /// Runs work on another thread. It keeps the turn until it ends, even if the caller goes away.
@@ -110,10 +111,10 @@ impl<'a> Transfer<'a> {
         let (exchange, group_id) = (self.exchange, self.exchange.group_id);
         let found = if moment.is_some() {
             let request = v1::GetAtRequest { group_id, key, moment, ..Default::default() };
-            exchange.call_as::<calls::GetAt>(unpaced(exchange), &request).await?
+            exchange.call_as::<calls::GetAt>(admitted(exchange), &request).await?
         } else {
             let request = v1::GetRequest { group_id, key, ..Default::default() };
-            exchange.call_as::<calls::Get>(unpaced(exchange), &request).await?
+            exchange.call_as::<calls::Get>(admitted(exchange), &request).await?
         };
         Ok(found.node)
     }
@@ -128,10 +129,10 @@ impl<'a> Transfer<'a> {
         if moment.is_some() {
             let request =
                 v1::ListAtRequest { group_id, key, recursive, continuation, moment, ..Default::default() };
-            return exchange.call_as::<calls::ListAt>(unpaced(exchange), &request).await;
+            return exchange.call_as::<calls::ListAt>(admitted(exchange), &request).await;
         }
         let request = v1::ListRequest { group_id, key, recursive, continuation, ..Default::default() };
-        exchange.call_as::<calls::List>(unpaced(exchange), &request).await
+        exchange.call_as::<calls::List>(admitted(exchange), &request).await
     }
 
     /// Reads a node, if it exists, and everything below it.
@@ -197,9 +198,9 @@ fn shown_values(exchange: &Exchange) -> Values {
     if exchange.query.flag(WHOLE_VALUES) { Values::Whole } else { Values::Beginnings }
 }
 
-/// A transfer is paced before it begins. Afterwards, its waiting would hold up those of other keyspaces.
-fn unpaced(exchange: &Exchange) -> Caller {
-    Caller { latest_turn: Some(clock::now()), ..exchange.caller() }
+/// A transfer passes the rate limits as one large request. Later waiting would hold up the transfers of other keyspaces.
+fn admitted(exchange: &Exchange) -> Caller {
+    Caller { is_admitted: true, ..exchange.caller() }
 }
 
 fn too_large(what: &str) -> ProblemDetails {

@@ -9,6 +9,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::memory::{MemoryState, MemoryWatch};
 use openraft::EntryPayload;
 use std::io;
+use std::time::Duration;
 
 impl Group {
     /// About how many bytes the gets in these transactions return.
@@ -25,6 +26,11 @@ impl Group {
     /// While a snapshot is being installed.
     pub fn bytes_created_by(&self, ops: &[u8]) -> Result<usize, Failure> {
         Ok(self.0.replica.state()?.machine.tree.bytes_created_by(ops))
+    }
+
+    /// Whether these operations may end a TTL, or keep one from ending, within this time.
+    pub fn decides_ttl(&self, ops: &[u8], within: Duration) -> bool {
+        self.0.replica.decides_ttl(ops, within)
     }
 }
 

@@ -4,7 +4,7 @@ use crate::store::admin::io_failure;
 use crate::store::{Store, records};
 use dtkv_contract::keyspace::SHARDS_MAX;
 use dtkv_contract::keyspace::numbers_of;
-use dtkv_contract::v1::Keyspace;
+use dtkv_contract::v1::{Keyspace, RateLimits};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::storage_v1::CatalogCopy;
 use prost::Message;
@@ -21,15 +21,18 @@ pub struct Catalog {
     pub index: u64,
     /// The highest number that a keyspace has had.
     pub last_number: u32,
+    /// False if the copy was made by 0.25.0 or earlier. Its rate limits are then the last ones that this node has known.
+    pub has_rate_limits: bool,
+    rate_limits: BTreeMap<u32, RateLimits>,
     by_name: BTreeMap<String, Arc<Keyspace>>,
     by_number: FxHashMap<u32, Arc<Keyspace>>,
 }
 
 impl Catalog {
     pub(in crate::store) fn read(
-        CatalogCopy { generation, index, last_number, entries }: CatalogCopy,
+        CatalogCopy { generation, index, last_number, entries, rate_limits, has_rate_limits }: CatalogCopy,
     ) -> Catalog {
-        let mut catalog = Catalog { generation, index, last_number, ..Catalog::default() };
+        let mut catalog = Catalog { generation, index, last_number, has_rate_limits, ..Catalog::default() };
         for entry in entries {
             let Some(keyspace) = Keyspace::decode(&entry[..]).ok().filter(Keyspace::is_valid).map(Arc::new)
             else {
@@ -39,14 +42,42 @@ impl Catalog {
             catalog.by_number.insert(keyspace.number, keyspace.clone());
             catalog.by_name.insert(keyspace.name.clone(), keyspace);
         }
+        let limits = rate_limits.iter().filter_map(|limits| RateLimits::decode(&limits[..]).ok());
+        catalog.rate_limits = limits.map(|limits| (limits.number, limits)).collect();
         catalog
     }
 
     /// As another node gets it.
     pub fn to_copy(&self) -> CatalogCopy {
-        let Catalog { generation, index, last_number, .. } = *self;
+        let Catalog { generation, index, last_number, has_rate_limits, .. } = *self;
         let entries = self.all().map(|keyspace| keyspace.encode_to_vec()).collect();
-        CatalogCopy { generation, index, last_number, entries }
+        let rate_limits = self.all_rate_limits().map(|limits| limits.encode_to_vec()).collect();
+        CatalogCopy { generation, index, last_number, entries, rate_limits, has_rate_limits }
+    }
+
+    /// Gives a copy without rate limits those that are known, so that a node of 0.25.0 cannot lift them.
+    fn completed(&self, copy: CatalogCopy) -> CatalogCopy {
+        if copy.has_rate_limits {
+            return copy;
+        }
+        let known_limits = |entry: &Vec<u8>| {
+            let keyspace = Keyspace::decode(&entry[..]).ok()?;
+            // After a restore, a number may belong to another keyspace.
+            self.named(&keyspace.name).filter(|known| known.number == keyspace.number)?;
+            self.rate_limits.get(&keyspace.number).map(|limits| limits.encode_to_vec())
+        };
+        let rate_limits = copy.entries.iter().filter_map(known_limits).collect();
+        CatalogCopy { rate_limits, ..copy }
+    }
+
+    /// The rate limits of the keyspace with this number; zeros if it has none.
+    pub fn rate_limits(&self, number: u32) -> RateLimits {
+        self.rate_limits.get(&number).copied().unwrap_or_default()
+    }
+
+    /// The rate limits of the keyspaces that have any.
+    pub fn all_rate_limits(&self) -> impl Iterator<Item = RateLimits> {
+        self.rate_limits.values().copied()
     }
 
     /// Whether this node has ever read the catalog.
@@ -93,13 +124,41 @@ impl Store {
         *known = shards.min(SHARDS_MAX).max(*known);
     }
 
-    /// Replaces the copy. Callers take turns. The new one is used at once, so that a slow disk delays no quota.
+    /// Replaces the copy. Callers take turns. The new one is used at once, and `on_use` is called, so that a slow disk delays
+    /// no quota or rate limit.
     ///
     /// # Errors
     /// When the engine fails.
-    pub async fn save_catalog(&self, copy: CatalogCopy) -> Result<(), Failure> {
+    pub async fn save_catalog(&self, copy: CatalogCopy, on_use: impl FnOnce()) -> Result<(), Failure> {
+        let copy = self.catalog().completed(copy);
         let (op, catalog) = (records::catalog_op(&copy), Arc::new(Catalog::read(copy)));
         *self.0.catalog.write() = catalog;
+        on_use();
         self.0.engine.write(vec![op]).await.map_err(io_failure)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_copy_with_rate_limits_changes_those_of_a_keyspace() {
+        let limits = RateLimits { number: 1, operations_per_second: 10, bytes_per_second: 0 };
+        let entry = |name: &str| Keyspace { name: name.to_owned(), number: 1, ..Keyspace::default() };
+        let known = Catalog {
+            rate_limits: [(1, limits)].into(),
+            by_name: [("carts".to_owned(), Arc::new(entry("carts")))].into(),
+            ..Catalog::default()
+        };
+        let after = |name: &str, has_rate_limits| {
+            let entries = vec![entry(name).encode_to_vec()];
+            let copy = known.completed(CatalogCopy { entries, has_rate_limits, ..CatalogCopy::default() });
+            let saved = Catalog::read(Catalog::read(copy).to_copy());
+            (saved.rate_limits(1), saved.has_rate_limits)
+        };
+        assert_eq!(after("carts", false), (limits, false));
+        assert_eq!(after("carts", true), (RateLimits::default(), true));
+        assert_eq!(after("other", false), (RateLimits::default(), false));
     }
 }

@@ -105,7 +105,7 @@ impl Step {
     async fn apply(&self, exchange: &Exchange) -> Result<Code, Failure> {
         let request =
             v1::TxnRequest { group_id: exchange.group_id, then_ops: self.ops.clone(), ..Default::default() };
-        Ok(exchange.call_as::<calls::Txn>(super::unpaced(exchange), &request).await?.code())
+        Ok(exchange.call_as::<calls::Txn>(super::admitted(exchange), &request).await?.code())
     }
 }
 

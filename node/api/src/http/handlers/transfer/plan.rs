@@ -1,7 +1,7 @@
 //! Rollback, copy and move. Each reads keys, makes a plan of them, and reports it or writes it in one step.
 
 use super::step::{self, Readings};
-use super::{SHOWN_MAX, Transfer, check_plan, check_rights, shown_values, unpaced};
+use super::{SHOWN_MAX, Transfer, admitted, check_plan, check_rights, shown_values};
 use crate::calls;
 use crate::http::exchange::Exchange;
 use crate::http::key_edit::{self, KeyEdit, Values};
@@ -126,7 +126,7 @@ async fn plan_rollback(transfer: &Transfer<'_>, to: Option<v1::Moment>) -> Resul
         v1::DiffRequest { group_id: exchange.group_id, key: exchange.key.clone(), to, ..Default::default() };
     let (mut edits, mut bytes) = (Vec::new(), 0);
     loop {
-        let page = exchange.call_as::<calls::Diff>(unpaced(exchange), &request).await?;
+        let page = exchange.call_as::<calls::Diff>(admitted(exchange), &request).await?;
         bytes += page.edits.iter().map(Message::encoded_len).sum::<usize>();
         edits.extend(page.edits);
         transfer.check_size("the difference", &edits, bytes)?;

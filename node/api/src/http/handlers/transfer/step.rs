@@ -1,6 +1,6 @@
 //! Writes a plan in one step, for a rollback, a copy, a move or an atomic import.
 
-use super::unpaced;
+use super::admitted;
 use crate::caller::Caller;
 use crate::calls;
 use crate::http::exchange::Exchange;
@@ -126,7 +126,7 @@ async fn send(
     guard: Option<v1::Guard>,
 ) -> Result<v1::ApplyResponse, Failure> {
     let what = || [&exchange.query.text(PLAN).unwrap_or_default()[..], b" ", &exchange.key].concat();
-    let caller = Caller { once: exchange.once::<calls::Apply>(what).await?.once, ..unpaced(exchange) };
+    let caller = Caller { once: exchange.once::<calls::Apply>(what).await?.once, ..admitted(exchange) };
     let request = v1::ApplyRequest { group_id: exchange.group_id, edits, session: None, guard };
     exchange.call_as::<calls::Apply>(caller, &request).await
 }

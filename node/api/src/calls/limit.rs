@@ -1,0 +1,170 @@
+//! Applies the rate limits of keyspaces to unary calls and frames.
+
+use super::renewal::Renewals;
+use super::rights::Guarded;
+use super::{Call, Needs};
+use crate::access::effects::Effects;
+use crate::access::{Need, Pass};
+use crate::admission::Access;
+use crate::admission::account::Account;
+use crate::caller::Caller;
+use crate::rate_limits::cost::Cost;
+use crate::rate_limits::{HEADROOM_DIVISOR, Reservation, Ticket, wait_max};
+use crate::service::Service;
+use dtkv_contract::limits::FRAME_OPS_MAX;
+use dtkv_contract::packed::{Kind, Op, single_ops};
+use dtkv_contract::v1::{Code, Frame, Keyspace};
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use prost::Message;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+impl Service {
+    /// Returns when a call whose rights have been checked may begin. Without a keyspace, it is for the group in its request.
+    ///
+    /// # Errors
+    /// `OVERLOADED`, or `FORBIDDEN` if the rules have changed while it waited.
+    pub(crate) async fn limit_call<C: Call>(
+        &self,
+        caller: Caller,
+        pass: &Pass,
+        account: &Account,
+        keyspace: Option<&Keyspace>,
+        request: &C::Request,
+    ) -> Result<Option<Ticket>, Failure> {
+        let group = keyspace.map_or(C::destination(request).0, |keyspace| GroupId(keyspace.group_id(0)));
+        let cost = || {
+            let cost = cost_of_call::<C>(pass, group, request)?;
+            Some(cost.with_connection(account.take_first_call()).bulk(caller.is_admitted))
+        };
+        let Some(ticket) = self.ticket(group, cost) else { return Ok(None) };
+        if caller.is_admitted {
+            ticket.begin_in_debt();
+        } else if !ticket.try_begin() {
+            // Boxed, so that calls within the limit do not carry its state.
+            Box::pin(self.delay_call::<C>(caller, account, keyspace, request, &ticket)).await?;
+            check_again::<C>(pass, keyspace, request)?;
+        }
+        Ok(Some(ticket))
+    }
+
+    async fn delay_call<C: Call>(
+        &self,
+        caller: Caller,
+        account: &Account,
+        keyspace: Option<&Keyspace>,
+        request: &C::Request,
+        ticket: &Ticket,
+    ) -> Result<(), Failure> {
+        let deadline = self.deadline_of(caller);
+        let renewals = Renewals::of_call::<C>(request);
+        let shard_of_key = || Some(GroupId(keyspace?.group_id(keyspace?.shard_of(renewals.first_key()?)?)));
+        let group = shard_of_key().unwrap_or(C::destination(request).0);
+        if self.renews(group, &renewals, wait_max(deadline)).await {
+            ticket.begin_in_debt();
+            return Ok(());
+        }
+        let waiting = account.waiting_calls.clone();
+        let streams = self.0.options.streams_per_connection_max as usize;
+        let may_wait = Arc::strong_count(&waiting) <= streams - streams / HEADROOM_DIVISOR;
+        self.await_tokens(ticket, if may_wait { wait_max(deadline) } else { Duration::ZERO }).await
+    }
+
+    /// None for a numbered group, and for a frame that the rules forbid.
+    pub(crate) fn frame_ticket(&self, pass: &Pass, account: &Account, frame: &Frame) -> Option<Ticket> {
+        let cost = || cost_of_frame(frame).with_connection(account.take_first_call());
+        self.ticket(GroupId(frame.group_id), || pass.allows_any(frame.group_id, &frame.ops).then(cost))
+    }
+
+    /// Takes the tokens of a frame. None if it may begin at once.
+    ///
+    /// # Errors
+    /// `OVERLOADED`.
+    pub(crate) fn limit_frame(
+        &self,
+        caller: Caller,
+        frame: &Frame,
+        ticket: &Ticket,
+        deadline: Instant,
+        may_wait: bool,
+    ) -> Result<Option<Reservation>, Failure> {
+        if ticket.try_begin() {
+            return Ok(None);
+        }
+        let (group, time) = (GroupId(frame.group_id), wait_max(deadline));
+        let is_leader = || self.0.store.group(group).is_ok_and(|replica| replica.is_leader());
+        // A client that has yet to find the leader must not wait to hear that, because its renewals would too.
+        let is_misdirected = || !caller.forwards_frames && !is_leader();
+        // The stream cannot wait for the answer of a peer, so without a replica every candidate counts as a renewal.
+        let renews = || self.renews_here(group, &Renewals::of_frame(&frame.ops), time).unwrap_or(true);
+        if !frame.read && (is_misdirected() || renews()) {
+            ticket.begin_in_debt();
+            return Ok(None);
+        }
+        self.reserve_tokens(ticket, if may_wait { time } else { Duration::ZERO }).map(Some)
+    }
+}
+
+/// None for a caller without rights in the keyspace. A request without keys passes the check of rights all the same.
+fn cost_of_call<C: Call>(pass: &Pass, group: GroupId, request: &C::Request) -> Option<Cost> {
+    let (mut needs, mut reads, mut writes) = (0_usize, 0_usize, 0_usize);
+    request.needs(&mut |need| {
+        needs += usize::from(!matches!(need, Need::Owner(_)));
+        reads += usize::from(matches!(need, Need::Read(_)));
+    });
+    request.effects(None, &mut |_: &Op<'_>, _: Option<Code>, _: u32| writes += 1);
+    let access = Access::of(C::destination(request).1 != Needs::Write);
+    let operations = if access == Access::Read { reads } else { writes };
+    (needs > 0 || pass.may_use(group.0)).then(|| Cost::of_request(access, operations, request.encoded_len()))
+}
+
+fn cost_of_frame(frame: &Frame) -> Cost {
+    let operations = match frame.read {
+        true => FRAME_OPS_MAX.min(frame.count as usize),
+        false => single_ops(&frame.ops).filter(|op| op.kind != Kind::Scope).count(),
+    };
+    Cost::of_request(Access::of(frame.read), operations, frame.ops.len())
+}
+
+fn check_again<C: Call>(
+    pass: &Pass,
+    keyspace: Option<&Keyspace>,
+    request: &C::Request,
+) -> Result<(), Failure> {
+    if !pass.is_outdated() {
+        return Ok(());
+    }
+    let mut renewed = pass.clone();
+    renewed.renew()?;
+    match keyspace {
+        Some(keyspace) => renewed.check_keyspace(&keyspace.name, |need| request.needs(need)),
+        None => C::check(&renewed, request),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::AccessControl;
+    use crate::calls::{BatchGet, BatchPut, KeepAlive, Put};
+    use dtkv_contract::v1;
+
+    fn operations<C: Call>(request: &C::Request) -> Option<usize> {
+        let control = AccessControl::new(&Default::default(), Arc::default(), &prometheus::Registry::new());
+        cost_of_call::<C>(&Arc::new(control).vouched("", ""), GroupId(1), request).map(|cost| cost.operations)
+    }
+
+    #[test]
+    fn each_key_is_an_operation_but_sessions_and_guards_are_not() {
+        let (session, guard) = (Some(v1::Session::default()), Some(v1::Guard::default()));
+        let items = vec![v1::KeyValue::default(); 3];
+        let counted = [
+            operations::<Put>(&v1::PutRequest { session, guard, ..Default::default() }),
+            operations::<KeepAlive>(&Default::default()),
+            operations::<BatchPut>(&v1::BatchPutRequest { items, ..Default::default() }),
+            operations::<BatchGet>(&v1::BatchGetRequest { keys: vec!["k".into(); 4], ..Default::default() }),
+        ];
+        assert_eq!(counted, [1, 1, 3, 4].map(Some));
+    }
+}

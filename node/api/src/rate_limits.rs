@@ -1,0 +1,203 @@
+//! Measures the rates of each keyspace, and enforces its rate limits with token buckets.
+//!
+//! A call reserves the tokens for its `cost` when it arrives, so the `bucket` knows at once when it may begin. The call then
+//! sleeps until that time, or is refused. No queue is needed for calls to begin in order. Each node counts only the calls
+//! that enter at it, and keeps their `usage` for each keyspace.
+
+mod bucket;
+pub(crate) mod cost;
+mod usage;
+
+use crate::admission::{Budget, Hold};
+use crate::service::Service;
+use cost::Cost;
+use dtkv_contract::keyspace::numbers_of;
+use dtkv_contract::v1::KeyspaceActivity;
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use usage::{Delay, Usage};
+
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// A call keeps this fraction of its timeout for its work, so that waiting does not lead to an unknown outcome.
+const WORK_TIME_DIVISOR: u32 = 4;
+const WORK_TIME_MIN: Duration = Duration::from_millis(100);
+/// The Rust library pauses all writes to a shard for the time to retry, renewals too, so it stays well below a second.
+const RETRY_AFTER_MIN: Duration = Duration::from_millis(10);
+const RETRY_AFTER_MAX: Duration = Duration::from_millis(500);
+/// Waiting calls leave this fraction of a connection's streams, and of a pipe's frames, to renewals and other keyspaces.
+pub(crate) const HEADROOM_DIVISOR: usize = 4;
+/// Waiting calls take at most this fraction of the memory for calls, for the same reason.
+const WAITING_MEMORY_DIVISOR: usize = 4;
+/// What a waiting call holds besides its request.
+const WAITING_BYTES: usize = 2 << 10;
+
+/// The keyspaces that clients have used through this node.
+pub(crate) struct Meters {
+    by_number: RwLock<BTreeMap<u32, Arc<Mutex<Usage>>>>,
+    waiting: Arc<Budget>,
+}
+
+/// One call or frame of a keyspace.
+pub(crate) struct Ticket {
+    usage: Arc<Mutex<Usage>>,
+    group: GroupId,
+    cost: Cost,
+}
+
+/// The tokens of a call that has to wait, and its memory until then.
+pub(crate) struct Reservation {
+    begins: Instant,
+    _holds: [Hold; 2],
+}
+
+impl Meters {
+    pub fn new(inflight_bytes_max: usize) -> Meters {
+        let unit = "bytes of requests that wait for a rate limit";
+        let waiting = Budget::new(inflight_bytes_max / WAITING_MEMORY_DIVISOR, unit);
+        Meters { by_number: RwLock::default(), waiting }
+    }
+}
+
+/// How long a call with this deadline may wait for tokens.
+pub(crate) fn wait_max(deadline: Instant) -> Duration {
+    let left = deadline.saturating_duration_since(clock::now());
+    let for_work = WORK_TIME_MIN.max(left / WORK_TIME_DIVISOR);
+    left.saturating_sub(for_work).min(WAIT_MAX)
+}
+
+impl Service {
+    /// None for a numbered group. The caller must have rights in the keyspace, or it could use up another team's tokens.
+    pub(crate) fn ticket(&self, group: GroupId, cost: impl FnOnce() -> Option<Cost>) -> Option<Ticket> {
+        let (number, _) = numbers_of(group.0)?;
+        let cost = cost()?;
+        let known = self.0.meters.by_number.read().get(&number).cloned();
+        let usage = known.or_else(|| self.add_meter(group))?;
+        Some(Ticket { usage, group, cost })
+    }
+
+    fn add_meter(&self, group: GroupId) -> Option<Arc<Mutex<Usage>>> {
+        // Locked first, so that `update_rate_limits` cannot miss a meter that has the limits of an older catalog.
+        let mut all = self.0.meters.by_number.write();
+        let catalog = self.0.store.catalog();
+        let number = catalog.of_group(group.0)?.number;
+        let new = || Arc::new(Mutex::new(Usage::new(catalog.rate_limits(number), clock::now())));
+        Some(all.entry(number).or_insert_with(new).clone())
+    }
+
+    /// Applies a new copy of the catalog, and forgets the keyspaces that are gone.
+    pub(crate) fn update_rate_limits(&self) {
+        let mut all = self.0.meters.by_number.write();
+        let catalog = self.0.store.catalog();
+        let kept = catalog.all().filter_map(|keyspace| all.remove_entry(&keyspace.number)).collect();
+        *all = kept;
+        for (number, usage) in all.iter() {
+            usage.lock().set_limits(catalog.rate_limits(*number));
+        }
+    }
+
+    /// The rates of a keyspace. The other fields are left empty.
+    pub(crate) fn rates_of(&self, number: u32) -> KeyspaceActivity {
+        let usage = self.0.meters.by_number.read().get(&number).cloned();
+        usage.map(|usage| usage.lock().activity(clock::now())).unwrap_or_default()
+    }
+
+    /// Counts work that cannot wait. Later calls wait for it.
+    pub(crate) fn add_debt(&self, group: GroupId, cost: Cost) {
+        if let Some(ticket) = self.ticket(group, || Some(cost)) {
+            ticket.begin_in_debt();
+        }
+    }
+
+    /// Returns when the call may begin.
+    ///
+    /// # Errors
+    /// See [`Service::reserve_tokens`].
+    pub(crate) async fn await_tokens(&self, ticket: &Ticket, wait_max: Duration) -> Result<(), Failure> {
+        if !ticket.try_begin() {
+            let reservation = self.reserve_tokens(ticket, wait_max)?;
+            self.await_reservation(&reservation, pending()).await;
+        }
+        Ok(())
+    }
+
+    /// Takes the tokens for a call that could not begin at once.
+    ///
+    /// # Errors
+    /// `OVERLOADED`, if it would wait for longer than `wait_max`, or too many bytes are waiting. It has no tokens then.
+    pub(crate) fn reserve_tokens(&self, ticket: &Ticket, wait_max: Duration) -> Result<Reservation, Failure> {
+        let (group, bytes) = (ticket.group, ticket.cost.bytes);
+        let _holds =
+            [self.0.meters.waiting.take(group, bytes + WAITING_BYTES)?, self.hold_waiting(group, bytes)?];
+        let now = clock::now();
+        let reserved = ticket.usage.lock().reserve(ticket.cost, wait_max, now);
+        match reserved {
+            Ok(delay) => Ok(Reservation { begins: now + delay, _holds }),
+            Err(delay) => Err(self.over_limit(group, delay, wait_max)),
+        }
+    }
+
+    /// Waits for reserved tokens, or until `hurry` completes.
+    pub(crate) async fn await_reservation(&self, reservation: &Reservation, hurry: impl Future<Output = ()>) {
+        tokio::select! {
+            biased;
+            () = tokio::time::sleep_until(reservation.begins.into()) => {}
+            () = self.0.stopping.cancelled() => {}
+            () = hurry => {}
+        }
+    }
+
+    /// Reserves memory for a request of this size while it waits.
+    pub(crate) fn hold_waiting(&self, group: GroupId, bytes: usize) -> Result<Hold, Failure> {
+        self.0.budget.take(group, bytes + WAITING_BYTES)
+    }
+
+    fn over_limit(&self, group: GroupId, delay: Delay, wait_max: Duration) -> Failure {
+        let catalog = self.0.store.catalog();
+        let name = catalog.of_group(group.0).map_or("", |keyspace| keyspace.name.as_str());
+        let message = format!(
+            "keyspace {name} is at its rate limit of {} {} a second on this node; try again, call less often, or raise \
+             the limit with dtkv keyspace set",
+            delay.limit, delay.unit
+        );
+        let retry_after = delay.time.saturating_sub(wait_max).clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX);
+        Failure::overloaded(message, retry_after.as_millis() as u32)
+    }
+}
+
+impl Ticket {
+    /// Takes its tokens, unless it would have to wait for them.
+    pub fn try_begin(&self) -> bool {
+        self.usage.lock().reserve(self.cost, Duration::ZERO, clock::now()).is_ok()
+    }
+
+    /// Takes its tokens even if there are none.
+    pub fn begin_in_debt(&self) {
+        self.usage.lock().owe(self.cost, clock::now());
+    }
+
+    /// To be called after a success.
+    pub fn end(self, answer_bytes: usize) {
+        self.usage.lock().owe(self.cost.of_answer(answer_bytes), clock::now());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_keeps_a_part_of_its_timeout_for_its_work() {
+        let of_timeout = |ms| wait_max(clock::now() + Duration::from_millis(ms));
+        assert_eq!(
+            [of_timeout(0), of_timeout(100), of_timeout(3_600_000)],
+            [Duration::ZERO, Duration::ZERO, WAIT_MAX]
+        );
+        assert!(of_timeout(4_000) <= Duration::from_secs(3));
+    }
+}

@@ -1,0 +1,167 @@
+//! The recent rates of one keyspace on this node, as exponential moving averages, and the buckets of its limits.
+
+use super::bucket::Bucket;
+use super::cost::Cost;
+use dtkv_contract::v1::{KeyspaceActivity, RateLimits};
+use std::time::{Duration, Instant};
+
+/// The rates are averages over about this many seconds.
+const AVERAGED_SECONDS: f64 = 1.0;
+/// A keyspace counts as being at its limit for this long after a call has found no tokens.
+const AT_LIMIT_FOR: Duration = Duration::from_secs(2);
+
+pub(super) struct Usage {
+    operations: Resource,
+    bytes: Resource,
+    /// In µs a second.
+    cpu_rate: f64,
+    updated: Instant,
+    at_limit_until: Instant,
+}
+
+/// Operations or bytes.
+#[derive(Default)]
+struct Resource {
+    rate: f64,
+    /// 0 for none.
+    limit: u64,
+    bucket: Option<Bucket>,
+}
+
+/// How long a call has to wait, and for which limit.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Delay {
+    pub time: Duration,
+    pub limit: u64,
+    pub unit: &'static str,
+}
+
+impl Usage {
+    pub fn new(limits: RateLimits, now: Instant) -> Usage {
+        let (operations, bytes) = Default::default();
+        let mut usage = Usage { operations, bytes, cpu_rate: 0.0, updated: now, at_limit_until: now };
+        usage.set_limits(limits);
+        usage
+    }
+
+    pub fn set_limits(&mut self, limits: RateLimits) {
+        self.operations.set_limit(limits.operations_per_second);
+        self.bytes.set_limit(limits.bytes_per_second);
+    }
+
+    /// Takes the tokens of a call, and returns how long it has to wait. Takes none if that is longer than `wait_max`.
+    pub fn reserve(&mut self, cost: Cost, wait_max: Duration, now: Instant) -> Result<Duration, Delay> {
+        self.advance(now);
+        let for_operations = self.operations.delay(cost.operations, cost.is_bulk, "operations");
+        let for_bytes = self.bytes.delay(cost.bytes, cost.is_bulk, "bytes");
+        let delay = if for_bytes.time > for_operations.time { for_bytes } else { for_operations };
+        if !delay.time.is_zero() {
+            self.at_limit_until = self.at_limit_until.max(now + delay.time.min(wait_max) + AT_LIMIT_FOR);
+        }
+        if delay.time > wait_max {
+            return Err(delay);
+        }
+        self.add(cost, Bucket::take);
+        Ok(delay.time)
+    }
+
+    /// Counts a cost for which nothing has waited.
+    pub fn owe(&mut self, cost: Cost, now: Instant) {
+        self.advance(now);
+        self.add(cost, Bucket::owe);
+    }
+
+    /// The rates. The other fields are left empty.
+    pub fn activity(&mut self, now: Instant) -> KeyspaceActivity {
+        self.advance(now);
+        KeyspaceActivity {
+            load_millicores: self.cpu_rate as u64 / 1_000,
+            paced: now < self.at_limit_until,
+            operations_per_second: self.operations.rate.round() as u64,
+            bytes_per_second: self.bytes.rate.round() as u64,
+            ..KeyspaceActivity::default()
+        }
+    }
+
+    fn add(&mut self, cost: Cost, charge: fn(&mut Bucket, f64, bool)) {
+        self.cpu_rate += cost.cpu_us / AVERAGED_SECONDS;
+        for (resource, amount) in [(&mut self.operations, cost.operations), (&mut self.bytes, cost.bytes)] {
+            resource.rate += amount as f64 / AVERAGED_SECONDS;
+            if let Some(bucket) = &mut resource.bucket {
+                charge(bucket, amount as f64, cost.is_bulk);
+            }
+        }
+    }
+
+    fn advance(&mut self, now: Instant) {
+        let seconds = now.saturating_duration_since(self.updated).as_secs_f64();
+        let decay = (-seconds / AVERAGED_SECONDS).exp();
+        self.updated = self.updated.max(now);
+        self.cpu_rate *= decay;
+        for resource in [&mut self.operations, &mut self.bytes] {
+            resource.rate *= decay;
+            if let Some(bucket) = &mut resource.bucket {
+                bucket.refill(seconds);
+            }
+        }
+    }
+}
+
+impl Resource {
+    /// A new limit begins with a full bucket, because debt from a higher one would take too long to repay.
+    fn set_limit(&mut self, limit: u64) {
+        if limit != self.limit {
+            self.limit = limit;
+            self.bucket = (limit > 0).then(|| Bucket::new(limit));
+        }
+    }
+
+    fn delay(&self, amount: usize, is_bulk: bool, unit: &'static str) -> Delay {
+        let time = |bucket: Bucket| Duration::from_secs_f64(bucket.delay(amount as f64, is_bulk));
+        Delay { time: self.bucket.map_or(Duration::ZERO, time), limit: self.limit, unit }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admission::Access;
+    use dtkv_node_base::clock;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn write(operations: usize, bytes: usize) -> Cost {
+        Cost::of_request(Access::Write, operations, bytes)
+    }
+
+    #[test]
+    fn without_a_limit_nothing_waits_and_the_rates_are_measured() {
+        let began = clock::now();
+        let mut usage = Usage::new(RateLimits::default(), began);
+        for now in (1..=10_000).map(|ms| began + Duration::from_millis(ms)) {
+            assert_eq!(usage.reserve(write(2, 100), Duration::ZERO, now), Ok(Duration::ZERO));
+        }
+        let activity = usage.activity(began + 10 * SECOND);
+        assert!(activity.operations_per_second.abs_diff(2_000) < 20, "{activity:?}");
+        assert!(activity.bytes_per_second.abs_diff(100_000) < 1_000, "{activity:?}");
+        assert!(!activity.paced && activity.load_millicores > 0, "{activity:?}");
+        assert_eq!(usage.activity(began + 60 * SECOND), KeyspaceActivity::default());
+    }
+
+    #[test]
+    fn a_refusal_names_the_tighter_limit_and_takes_no_tokens() {
+        let now = clock::now();
+        let limits = RateLimits { number: 1, operations_per_second: 10, bytes_per_second: 100 };
+        let mut usage = Usage::new(limits, now);
+        assert_eq!(usage.reserve(write(1, 100), SECOND, now), Ok(Duration::ZERO));
+        assert_eq!(usage.reserve(write(1, 100), SECOND, now), Ok(SECOND));
+        let refusal = Err(Delay { time: 2 * SECOND, limit: 100, unit: "bytes" });
+        assert_eq!(usage.reserve(write(1, 100), SECOND, now), refusal);
+        usage.set_limits(limits);
+        assert_eq!(usage.reserve(write(1, 100), SECOND, now), refusal);
+        assert!(usage.activity(now).paced);
+        usage.set_limits(RateLimits { bytes_per_second: 0, ..limits });
+        assert_eq!(usage.reserve(write(8, 100), SECOND, now), Ok(Duration::ZERO));
+        assert!(!usage.activity(now + 10 * SECOND).paced);
+    }
+}
