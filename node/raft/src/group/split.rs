@@ -20,6 +20,8 @@ use std::io;
 use std::time::{Duration, Instant};
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// A link of 1 Mbit/s carries a byte five times in this time: to the leader of a child, and on to four followers.
+const TIME_PER_BYTE: Duration = Duration::from_micros(40);
 /// A child takes no piece while one of its voters lacks more entries. So none needs a snapshot, or is empty at the switch.
 pub const LAG_MAX: u64 = 4;
 /// How long a piece waits for that voter, and how often it checks.
@@ -138,6 +140,11 @@ impl Drop for Freeze {
     }
 }
 
+/// What to add to the timeout of a step of this size. A piece contains at least one value, however narrow the link is.
+pub fn time_to_carry(bytes: usize) -> Duration {
+    TIME_PER_BYTE.saturating_mul(u32::try_from(bytes).unwrap_or(u32::MAX))
+}
+
 /// The operations of the entry for an encoded step. As a put, it counts against every limit of the log.
 pub fn pack_step(step: &[u8]) -> Bytes {
     let mut ops = Vec::new();
@@ -250,7 +257,7 @@ impl Group {
     pub async fn commit_packed_step(&self, ops: Bytes) -> Result<Option<u64>, Failure> {
         // Steps do not wait in the queue, as other writes do while the group wakes or a new leader gets ready.
         let _awake = self.keep_awake();
-        let deadline = clock::now() + STEP_TIMEOUT;
+        let deadline = clock::now() + STEP_TIMEOUT + time_to_carry(ops.len());
         self.read_tree(Consistency::Lease, deadline, |_, _| ()).await?;
         let answer = self
             .write_entry(ops, 1, Some(ShardNote { is_split_step: true, ..ShardNote::default() }), deadline)

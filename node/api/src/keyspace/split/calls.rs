@@ -17,7 +17,7 @@ use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::split_call::Call;
 use dtkv_node_base::peer_v1::split_step::Step;
 use dtkv_node_base::peer_v1::{ChangeEntry, ChildStep, SplitCall, SplitStep};
-use dtkv_node_raft::group::split::pack_step;
+use dtkv_node_raft::group::split::{pack_step, time_to_carry};
 use futures::future::join_all;
 use prost::Message;
 use std::sync::Arc;
@@ -59,7 +59,8 @@ impl Service {
             Target::Peer(to) => {
                 let is_copy = matches!(&call, Call::Step(step) if step.is_copy);
                 let method = if is_copy { SPLIT_COPY } else { METHOD };
-                self.forward(Hop::own(to, method, group, TIMEOUT), &SplitCall { call: Some(call) }).await
+                let timeout = TIMEOUT + time_to_carry(call.encoded_len());
+                self.forward(Hop::own(to, method, group, timeout), &SplitCall { call: Some(call) }).await
             }
         }
     }
