@@ -16,7 +16,7 @@ use dtkv_contract::v1::{self, Code, Consistency, KeyState, Moment};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1::{Forget, journal_step};
-use dtkv_node_machine::journal::{Page, Past, Present, Query, Unreadable};
+use dtkv_node_machine::journal::{Clocks, Page, Past, Present, Query, Unreadable};
 use dtkv_node_machine::tree::Tree;
 use dtkv_node_raft::group::Group;
 use std::time::Instant;
@@ -40,13 +40,18 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
+    fn present(&self) -> Present {
+        let Clocks { time_ms, clock_ms, .. } = self.group.entry_clocks();
+        Present { time_ms, clock_ms, is_disputed: self.service.0.transport.cluster_time().is_disputed() }
+    }
+
     /// Reads the tree once it is fresh enough, and checks that it has reached the moments.
     async fn take<T>(&mut self, moments: &[Moment], read: impl Fn(&Tree) -> T) -> Result<T, Failure> {
         let (taken, latest);
         let read = |tree: &Tree, _| (read(tree), tree.journal().is_on().then(|| tree.journal().latest()));
         ((taken, latest), self.index, self.lag_ms) =
             self.group.read_tree(self.consistency, self.deadline, read).await?;
-        let now_ms = self.service.present().time_ms;
+        let now_ms = self.service.now_ms();
         for moment in moments {
             refusals::check_reached(*moment, self.index, now_ms)?;
             if let Some(latest) = latest.filter(|_| self.consistency == Consistency::Stale) {
@@ -89,7 +94,7 @@ impl Reading<'_> {
     async fn list(&mut self, query: &Query, moment: Moment) -> Result<Result<Page<v1::Node>, Code>, Failure> {
         let read = |tree: &Tree| (tree.past(), (tree.key_state(&query.key), tree.permanent_page(query)));
         let (past, present) = self.take(&[moment], read).await?;
-        let (query, now) = (query.clone(), self.service.present());
+        let (query, now) = (query.clone(), self.present());
         self.search(past, move |past| past.list(&query, past.index_at(moment, now)?, present)).await
     }
 
@@ -141,9 +146,8 @@ fn check_continuation(query: &Query) -> Result<(), Failure> {
 
 impl Service {
     /// The time by which this node dates changes.
-    pub(crate) fn present(&self) -> Present {
-        let time = self.0.transport.cluster_time();
-        Present { time_ms: time.now_ms(), is_disputed: time.is_disputed() }
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.0.transport.cluster_time().now_ms()
     }
 
     fn reading(&self, group_id: u32, consistency: i32, deadline: Instant) -> Result<Reading<'_>, Failure> {
@@ -164,7 +168,7 @@ impl Service {
         }
         let _hold = self.hold_page(reading.group.id())?;
         let (past, present) = reading.take(&[moment], |tree| (tree.past(), tree.key_state(&key))).await?;
-        let now = self.present();
+        let now = reading.present();
         let node =
             reading.search(past, move |past| past.get(&key, past.index_at(moment, now)?, present)).await?;
         let code = if node.is_some() { Code::Success } else { Code::NotFound };
@@ -241,7 +245,7 @@ impl Service {
             horizon_index: horizon.index,
             horizon_ms: horizon.time_ms,
             is_removal_too_large,
-            now_ms: self.present().time_ms,
+            now_ms: self.now_ms(),
         })
     }
 
@@ -260,7 +264,7 @@ impl Service {
 
         let [from, to] = [from, to].map(Option::unwrap_or_default);
         let past = reading.take(&[from, to], Tree::past).await?;
-        let (picking, now) = (query.clone(), self.present());
+        let (picking, now) = (query.clone(), reading.present());
         let pick = move |past: &Past| {
             let indexes = [past.index_at(from, now)?, past.index_at(to, now)?];
             Ok((past.pick_edits(&picking, indexes), indexes))

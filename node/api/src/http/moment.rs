@@ -25,7 +25,7 @@ impl<'a> PastRead<'a> {
     pub fn of(exchange: &'a Exchange) -> Result<PastRead<'a>, ProblemDetails> {
         let token = exchange.after()?;
         if token.is_empty() {
-            let began_ms = exchange.service.present().time_ms;
+            let began_ms = exchange.service.now_ms();
             return Ok(PastRead { exchange, began_ms, continuation: token });
         }
         let (began, rest) =

@@ -33,6 +33,8 @@ const UNBOUNDED_MS: i64 = 1 << 60;
 pub struct Present {
     /// In ms since the Unix epoch.
     pub time_ms: u64,
+    /// The group clock of its replica.
+    pub clock_ms: u64,
     /// Another node shows another time, and no majority decides between them.
     pub is_disputed: bool,
 }
@@ -107,13 +109,12 @@ impl Timeline {
         Timeline::new(&periods_of(head), false)
     }
 
-    /// Includes a clock that has gone back since the last entry. The log may learn of that only later.
+    /// Includes a jump of the clock since the last entry. The log may learn of that only later.
     pub fn seen_at(head: &JournalHead, present: Present) -> Timeline {
         let (mut periods, latest) = (periods_of(head), head.latest.unwrap_or_default());
-        let fall_ms = signed(latest.time_ms) - signed(present.time_ms);
-        if let Some(last) = periods.last().filter(|_| fall_ms > TOLERANCE_MS) {
+        if let Some(skew_ms) = periods.last().and_then(|last| skew_after_jump(last, latest, present)) {
             let first = Point { index: latest.index + 1, time_ms: present.time_ms };
-            periods.push(new_period(Kind::Resumed, first, last.skew_min_ms - fall_ms));
+            periods.push(new_period(Kind::Resumed, first, skew_ms));
         }
         Timeline::new(&periods, present.is_disputed)
     }
@@ -153,6 +154,18 @@ fn periods_of(head: &JournalHead) -> Vec<Period> {
         true => vec![new_period(Kind::Unmeasured, head.horizon.unwrap_or_default(), 0)],
         false => head.periods.clone(),
     }
+}
+
+/// The present skew, if it has left the last period.
+fn skew_after_jump(last: &Period, latest: Point, present: Present) -> Option<i64> {
+    let fall_ms = signed(latest.time_ms) - signed(present.time_ms);
+    if fall_ms > TOLERANCE_MS {
+        return Some(last.skew_min_ms - fall_ms);
+    }
+    // A rise may correct the last period. In a dispute it proves nothing, and must not hide the recorded jump.
+    let skew_ms = signed(present.time_ms) - signed(present.clock_ms);
+    let has_risen = is_measured(last) && skew_ms - last.skew_max_ms > TOLERANCE_MS;
+    (has_risen && !present.is_disputed).then_some(skew_ms)
 }
 
 fn is_measured(period: &Period) -> bool {

@@ -105,7 +105,11 @@ impl Lone {
 
     /// The position of the write that a read at this time returns.
     fn read(&self, time_ms: u64) -> Result<Option<usize>, Unreadable> {
-        self.read_with(time_ms, Present { time_ms: self.clocks().time_ms, is_disputed: false })
+        self.read_with(time_ms, self.present(false))
+    }
+
+    fn present(&self, is_disputed: bool) -> Present {
+        Present { time_ms: self.clocks().time_ms, clock_ms: self.clock_ms, is_disputed }
     }
 
     fn read_with(&self, time_ms: u64, present: Present) -> Result<Option<usize>, Unreadable> {
@@ -200,13 +204,24 @@ fn the_times_that_a_clock_has_skipped_are_refused_until_it_is_corrected() {
 }
 
 #[test]
+fn a_correction_counts_before_an_entry_has_recorded_it() {
+    let mut lone = Lone::new(30 * DAY);
+    let before = lone.write();
+    lone.write();
+    lone.crash(SECOND, -HOUR.cast_signed());
+    lone.write();
+    lone.error_ms = 0;
+    assert!(lone.is_exact(before), "{:?}", lone.read(before));
+}
+
+#[test]
 fn downtime_can_be_read_unless_another_node_disputes_the_clock() {
     let mut lone = Lone::new(30 * DAY);
     let down = lone.write() + HOUR;
     lone.crash(DAY, 0);
     lone.write();
     assert!(lone.is_exact(down));
-    assert!(lone.read_with(down, Present { time_ms: lone.true_ms, is_disputed: true }).is_err());
+    assert!(lone.read_with(down, lone.present(true)).is_err());
 }
 
 #[test]
@@ -219,7 +234,7 @@ fn while_nodes_dispute_the_time_all_moments_since_the_last_jump_are_refused() {
         lone.pass(HOUR);
         let affected = lone.write();
         lone.write();
-        let disputed = Present { time_ms: lone.clocks().time_ms, is_disputed: true };
+        let disputed = lone.present(true);
         assert!(matches!(lone.read_with(affected, disputed), Err(Unreadable::Misdated(_))), "{error_ms}");
         assert_eq!(lone.read_with(before + HOUR / 2, disputed), Ok(lone.truth(before)), "{error_ms}");
     }
