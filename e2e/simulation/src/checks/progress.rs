@@ -28,8 +28,8 @@ const PROMPT_SYNC_MAX: Ms = 1_000;
 
 #[derive(Default)]
 pub(crate) struct Progress {
-    /// For each group with a waiting probe: the majorities that can work, and since when.
-    working: BTreeMap<u32, BTreeMap<ProcessSet, Ms>>,
+    /// For each group with a waiting probe: the majorities that can work.
+    working: BTreeMap<u32, BTreeMap<ProcessSet, Working>>,
     /// Since when a probe has waited on a node that says that it is ready.
     claimed: BTreeMap<(u32, ProcessId), Ms>,
     /// Since when a voter has been ready although the processes of a majority are gone.
@@ -43,6 +43,24 @@ pub(crate) struct Progress {
     disturbed_at: BTreeMap<ProcessId, Ms>,
     /// The longest time for which a probe has waited although a majority could work.
     pub longest_wait: Ms,
+}
+
+/// A majority that can work.
+#[derive(Clone, Copy)]
+struct Working {
+    since: Ms,
+    /// One of its nodes cannot dial another one.
+    needs_tunnel: bool,
+}
+
+impl Working {
+    /// A link that begins to need a tunnel loses its connections and may cost the leader, so the wait begins again.
+    fn now(nodes: ProcessSet, before: Option<&Working>, probe_began: Ms) -> Working {
+        let is_clean = |a, b| network::with(|network| network.rules.is_clean(a, b));
+        let needs_tunnel = nodes.iter().any(|a| nodes.iter().any(|b| a < b && !is_clean(a, b)));
+        let lasting = before.filter(|before| before.needs_tunnel || !needs_tunnel);
+        Working { since: lasting.map_or(time::tick(), |before| before.since).max(probe_began), needs_tunnel }
+    }
 }
 
 fn is_majority(nodes: ProcessSet, voters: ProcessSet) -> bool {
@@ -146,10 +164,10 @@ impl Progress {
         });
         for (&group, &began) in probes {
             let before = self.working.remove(&group).unwrap_or_default();
-            let since = |nodes| (nodes, before.get(&nodes).copied().unwrap_or(now).max(began));
+            let since = |nodes| (nodes, Working::now(nodes, before.get(&nodes), began));
             let working: BTreeMap<_, _> =
                 working_majorities(cluster, replicas, group).into_iter().map(since).collect();
-            if let Some((nodes, since)) = working.iter().min_by_key(|(_, since)| **since) {
+            if let Some((nodes, Working { since, .. })) = working.iter().min_by_key(|(_, it)| it.since) {
                 let is_quiet = cluster.records.setup.quiet_group() == Some(group);
                 let awaited = if is_quiet { cluster.records.probes.borrow().on_quiet_group } else { "write" };
                 self.longest_wait = self.longest_wait.max(now - since);

@@ -6,7 +6,7 @@
 use super::{Program, noted};
 use crate::plan::{FAULTS_FREEZE, WORK_END, pick, pick_group};
 use crate::time::{self, Ms};
-use crate::trace::ProcessId;
+use crate::trace::{self, Detail, ProcessId};
 use dtkv_client::{Error, v1};
 use std::collections::BTreeMap;
 use tokio::task::spawn_local;
@@ -97,6 +97,11 @@ async fn probe_node(program: Program, group_id: u32, node: ProcessId) {
         probes.borrow_mut().of_nodes.insert((group_id, node), time::now());
         let request = || {
             let group = program.probed(group_id);
+            let backlog = time::show(program.records.backlog.get());
+            trace::print(
+                Detail::All,
+                format_args!("probes g{group_id} on n{node}, with {backlog} for the backlog"),
+            );
             group.plain(|group_id| v1::RemoveRequest {
                 group_id,
                 key: group.key(KEY).into(),
