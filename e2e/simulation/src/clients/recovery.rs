@@ -5,8 +5,8 @@ pub(super) mod revival;
 
 use super::admin::CLUSTER;
 use super::history::Recovered;
-use super::{Program, insist};
-use crate::plan::{Addition, spread};
+use super::{Program, attempt, insist};
+use crate::plan::{Addition, FAULTS_END, spread};
 use crate::time;
 use crate::trace::{self, ProcessId, reach, require};
 use anyhow::Result;
@@ -66,7 +66,12 @@ impl Recovery {
             replicas,
             ..Default::default()
         };
-        insist("the restore", async || self.restore(&backup, &options).await).await;
+        while attempt("the restore", async || self.restore(&backup, &options).await).await.is_none() {
+            // A node without memory may never take a replica.
+            if time::now() >= FAULTS_END && !self.program.setup().has_room() {
+                return;
+            }
+        }
         self.written.borrow_mut().extend(written);
         let index = backup.group(self.group.id()).expect("it was asked for").index;
         self.check("a restored group has exactly what its backup had", index, index).await;
