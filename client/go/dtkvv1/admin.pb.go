@@ -747,9 +747,11 @@ type NodeHealth struct {
 	// The second processes with the identity of a peer that this node has recently refused.
 	Duplicates []*DuplicateNode `protobuf:"bytes,15,rep,name=duplicates,proto3" json:"duplicates,omitempty"`
 	// Peers refuse this process, because another one has its identity.
-	Fenced        bool `protobuf:"varint,16,opt,name=fenced,proto3" json:"fenced,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Fenced bool `protobuf:"varint,16,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	// False for releases up to 0.25.0, which ignore the rate limits of keyspaces.
+	EnforcesRateLimits bool `protobuf:"varint,17,opt,name=enforces_rate_limits,json=enforcesRateLimits,proto3" json:"enforces_rate_limits,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NodeHealth) Reset() {
@@ -894,6 +896,13 @@ func (x *NodeHealth) GetFenced() bool {
 	return false
 }
 
+func (x *NodeHealth) GetEnforcesRateLimits() bool {
+	if x != nil {
+		return x.EnforcesRateLimits
+	}
+	return false
+}
+
 // Two processes that claim to be the same node, because one runs on a copy of the other's data directory.
 type DuplicateNode struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -969,10 +978,13 @@ type KeyspaceActivity struct {
 	WatchBytes uint64 `protobuf:"varint,4,opt,name=watch_bytes,json=watchBytes,proto3" json:"watch_bytes,omitempty"`
 	// The estimated work of the calls that enter at this node, in thousandths of a core.
 	LoadMillicores uint64 `protobuf:"varint,5,opt,name=load_millicores,json=loadMillicores,proto3" json:"load_millicores,omitempty"`
-	// Whether its calls wait, because they have slowed another keyspace.
-	Paced         bool `protobuf:"varint,6,opt,name=paced,proto3" json:"paced,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Whether it is at a rate limit, so that its calls wait or are refused.
+	Paced bool `protobuf:"varint,6,opt,name=paced,proto3" json:"paced,omitempty"`
+	// The recent rates of the calls that enter at this node, counted as rate limits count them.
+	OperationsPerSecond uint64 `protobuf:"varint,7,opt,name=operations_per_second,json=operationsPerSecond,proto3" json:"operations_per_second,omitempty"`
+	BytesPerSecond      uint64 `protobuf:"varint,8,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *KeyspaceActivity) Reset() {
@@ -1045,6 +1057,20 @@ func (x *KeyspaceActivity) GetPaced() bool {
 		return x.Paced
 	}
 	return false
+}
+
+func (x *KeyspaceActivity) GetOperationsPerSecond() uint64 {
+	if x != nil {
+		return x.OperationsPerSecond
+	}
+	return 0
+}
+
+func (x *KeyspaceActivity) GetBytesPerSecond() uint64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
 }
 
 // The connections that a node opens to another one. Those in the other direction may work when these do not.
@@ -6654,7 +6680,9 @@ type ListKeyspacesResponse struct {
 	// Number of keyspaces that are left out, because the caller has no right in them.
 	Hidden uint32 `protobuf:"varint,2,opt,name=hidden,proto3" json:"hidden,omitempty"`
 	// The highest number that a keyspace has had.
-	LastNumber    uint32 `protobuf:"varint,3,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
+	LastNumber uint32 `protobuf:"varint,3,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
+	// Of those of `keyspaces` that have any.
+	RateLimits    []*RateLimits `protobuf:"bytes,4,rep,name=rate_limits,json=rateLimits,proto3" json:"rate_limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6710,6 +6738,77 @@ func (x *ListKeyspacesResponse) GetLastNumber() uint32 {
 	return 0
 }
 
+func (x *ListKeyspacesResponse) GetRateLimits() []*RateLimits {
+	if x != nil {
+		return x.RateLimits
+	}
+	return nil
+}
+
+// How fast the clients of a keyspace may call each node. The catalog keeps them beside the entry of the keyspace.
+type RateLimits struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the keyspace. They do not apply to a later keyspace of the same name.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// 0 = no limit.
+	OperationsPerSecond uint64 `protobuf:"varint,2,opt,name=operations_per_second,json=operationsPerSecond,proto3" json:"operations_per_second,omitempty"`
+	// Of requests, responses and events together; 0 = no limit.
+	BytesPerSecond uint64 `protobuf:"varint,3,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RateLimits) Reset() {
+	*x = RateLimits{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RateLimits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RateLimits) ProtoMessage() {}
+
+func (x *RateLimits) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RateLimits.ProtoReflect.Descriptor instead.
+func (*RateLimits) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *RateLimits) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *RateLimits) GetOperationsPerSecond() uint64 {
+	if x != nil {
+		return x.OperationsPerSecond
+	}
+	return 0
+}
+
+func (x *RateLimits) GetBytesPerSecond() uint64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
 type DefineShardRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -6721,7 +6820,7 @@ type DefineShardRequest struct {
 
 func (x *DefineShardRequest) Reset() {
 	*x = DefineShardRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6733,7 +6832,7 @@ func (x *DefineShardRequest) String() string {
 func (*DefineShardRequest) ProtoMessage() {}
 
 func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6746,7 +6845,7 @@ func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardRequest.ProtoReflect.Descriptor instead.
 func (*DefineShardRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DefineShardRequest) GetEpoch() uint64 {
@@ -6778,7 +6877,7 @@ type DefineShardResponse struct {
 
 func (x *DefineShardResponse) Reset() {
 	*x = DefineShardResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6790,7 +6889,7 @@ func (x *DefineShardResponse) String() string {
 func (*DefineShardResponse) ProtoMessage() {}
 
 func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6803,7 +6902,7 @@ func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardResponse.ProtoReflect.Descriptor instead.
 func (*DefineShardResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
@@ -6859,7 +6958,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06groups\x18\x03 \x03(\v2\x12.dtkv.v1.GroupLoadR\x06groups\"Z\n" +
 	"\tGroupLoad\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x122\n" +
-	"\x15operations_per_second\x18\x02 \x01(\x04R\x13operationsPerSecond\"\xf1\x04\n" +
+	"\x15operations_per_second\x18\x02 \x01(\x04R\x13operationsPerSecond\"\xa3\x05\n" +
 	"\n" +
 	"NodeHealth\x12\x1a\n" +
 	"\bstopping\x18\x01 \x01(\bR\bstopping\x12 \n" +
@@ -6881,11 +6980,12 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"duplicates\x18\x0f \x03(\v2\x16.dtkv.v1.DuplicateNodeR\n" +
 	"duplicates\x12\x16\n" +
-	"\x06fenced\x18\x10 \x01(\bR\x06fenced\"|\n" +
+	"\x06fenced\x18\x10 \x01(\bR\x06fenced\x120\n" +
+	"\x14enforces_rate_limits\x18\x11 \x01(\bR\x12enforcesRateLimits\"|\n" +
 	"\rDuplicateNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12)\n" +
 	"\x10accepted_address\x18\x02 \x01(\tR\x0facceptedAddress\x12'\n" +
-	"\x0frefused_address\x18\x03 \x01(\tR\x0erefusedAddress\"\xcb\x01\n" +
+	"\x0frefused_address\x18\x03 \x01(\tR\x0erefusedAddress\"\xa9\x02\n" +
 	"\x10KeyspaceActivity\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12%\n" +
 	"\x0einflight_bytes\x18\x02 \x01(\x04R\rinflightBytes\x12\x18\n" +
@@ -6893,7 +6993,9 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\vwatch_bytes\x18\x04 \x01(\x04R\n" +
 	"watchBytes\x12'\n" +
 	"\x0fload_millicores\x18\x05 \x01(\x04R\x0eloadMillicores\x12\x14\n" +
-	"\x05paced\x18\x06 \x01(\bR\x05paced\"\x90\x02\n" +
+	"\x05paced\x18\x06 \x01(\bR\x05paced\x122\n" +
+	"\x15operations_per_second\x18\a \x01(\x04R\x13operationsPerSecond\x12(\n" +
+	"\x10bytes_per_second\x18\b \x01(\x04R\x0ebytesPerSecond\"\x90\x02\n" +
 	"\bPeerLink\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12#\n" +
@@ -7328,12 +7430,19 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05fresh\x18\x02 \x01(\bR\x05fresh\",\n" +
 	"\x14ListKeyspacesRequest\x12\x14\n" +
-	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\x81\x01\n" +
+	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\xb7\x01\n" +
 	"\x15ListKeyspacesResponse\x12/\n" +
 	"\tkeyspaces\x18\x01 \x03(\v2\x11.dtkv.v1.KeyspaceR\tkeyspaces\x12\x16\n" +
 	"\x06hidden\x18\x02 \x01(\rR\x06hidden\x12\x1f\n" +
 	"\vlast_number\x18\x03 \x01(\rR\n" +
-	"lastNumber\"k\n" +
+	"lastNumber\x124\n" +
+	"\vrate_limits\x18\x04 \x03(\v2\x13.dtkv.v1.RateLimitsR\n" +
+	"rateLimits\"\x82\x01\n" +
+	"\n" +
+	"RateLimits\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x122\n" +
+	"\x15operations_per_second\x18\x02 \x01(\x04R\x13operationsPerSecond\x12(\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x04R\x0ebytesPerSecond\"k\n" +
 	"\x12DefineShardRequest\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\rR\agroupId\x12$\n" +
@@ -7410,7 +7519,7 @@ func file_dtkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_dtkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 95)
+var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
 var file_dtkv_v1_admin_proto_goTypes = []any{
 	(Role)(0),                             // 0: dtkv.v1.Role
 	(Integrity)(0),                        // 1: dtkv.v1.Integrity
@@ -7509,139 +7618,141 @@ var file_dtkv_v1_admin_proto_goTypes = []any{
 	(*GetKeyspaceRequest)(nil),            // 94: dtkv.v1.GetKeyspaceRequest
 	(*ListKeyspacesRequest)(nil),          // 95: dtkv.v1.ListKeyspacesRequest
 	(*ListKeyspacesResponse)(nil),         // 96: dtkv.v1.ListKeyspacesResponse
-	(*DefineShardRequest)(nil),            // 97: dtkv.v1.DefineShardRequest
-	(*DefineShardResponse)(nil),           // 98: dtkv.v1.DefineShardResponse
-	(*NodeAddress)(nil),                   // 99: dtkv.v1.NodeAddress
+	(*RateLimits)(nil),                    // 97: dtkv.v1.RateLimits
+	(*DefineShardRequest)(nil),            // 98: dtkv.v1.DefineShardRequest
+	(*DefineShardResponse)(nil),           // 99: dtkv.v1.DefineShardResponse
+	(*NodeAddress)(nil),                   // 100: dtkv.v1.NodeAddress
 }
 var file_dtkv_v1_admin_proto_depIdxs = []int32{
-	99, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
-	12, // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
-	14, // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
-	80, // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
-	81, // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
-	53, // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
-	8,  // 6: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
-	6,  // 7: dtkv.v1.IdentityResponse.load:type_name -> dtkv.v1.NodeLoad
-	7,  // 8: dtkv.v1.NodeLoad.groups:type_name -> dtkv.v1.GroupLoad
-	11, // 9: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
-	10, // 10: dtkv.v1.NodeHealth.keyspaces:type_name -> dtkv.v1.KeyspaceActivity
-	9,  // 11: dtkv.v1.NodeHealth.duplicates:type_name -> dtkv.v1.DuplicateNode
-	13, // 12: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
-	13, // 13: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
-	22, // 14: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
-	0,  // 15: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
-	23, // 16: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
-	1,  // 17: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
-	69, // 18: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
-	93, // 19: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
-	89, // 20: dtkv.v1.GroupStatus.history:type_name -> dtkv.v1.HistoryStatus
-	26, // 21: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
-	99, // 22: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
-	99, // 23: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	29, // 24: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
-	29, // 25: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
-	99, // 26: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	99, // 27: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
-	53, // 28: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
-	62, // 29: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
-	72, // 30: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
-	73, // 31: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
-	93, // 32: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
-	75, // 33: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
-	69, // 34: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
-	72, // 35: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
-	73, // 36: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
-	82, // 37: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
-	2,  // 38: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
-	3,  // 39: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
-	92, // 40: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
-	90, // 41: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
-	88, // 42: dtkv.v1.Keyspace.history:type_name -> dtkv.v1.HistoryLimits
-	88, // 43: dtkv.v1.HistoryStatus.limits:type_name -> dtkv.v1.HistoryLimits
-	91, // 44: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
-	87, // 45: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
-	93, // 46: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
-	4,  // 47: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
-	15, // 48: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
-	17, // 49: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
-	19, // 50: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
-	21, // 51: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
-	24, // 52: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
-	27, // 53: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
-	30, // 54: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
-	32, // 55: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
-	34, // 56: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
-	36, // 57: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
-	38, // 58: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
-	39, // 59: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
-	41, // 60: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
-	43, // 61: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
-	45, // 62: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
-	47, // 63: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
-	49, // 64: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
-	51, // 65: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
-	54, // 66: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
-	56, // 67: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
-	58, // 68: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
-	60, // 69: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
-	63, // 70: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
-	65, // 71: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
-	67, // 72: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
-	70, // 73: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
-	74, // 74: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
-	51, // 75: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
-	77, // 76: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
-	79, // 77: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
-	83, // 78: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
-	85, // 79: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
-	86, // 80: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
-	81, // 81: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
-	94, // 82: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
-	95, // 83: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
-	97, // 84: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
-	5,  // 85: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
-	16, // 86: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
-	18, // 87: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
-	20, // 88: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
-	22, // 89: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
-	25, // 90: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
-	28, // 91: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
-	31, // 92: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
-	33, // 93: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
-	35, // 94: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
-	37, // 95: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
-	40, // 96: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
-	40, // 97: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
-	42, // 98: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
-	44, // 99: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
-	46, // 100: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
-	48, // 101: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
-	50, // 102: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
-	52, // 103: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
-	55, // 104: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
-	57, // 105: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
-	59, // 106: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
-	61, // 107: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
-	64, // 108: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
-	66, // 109: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
-	68, // 110: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
-	71, // 111: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
-	76, // 112: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
-	52, // 113: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
-	78, // 114: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
-	50, // 115: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
-	84, // 116: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
-	80, // 117: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
-	80, // 118: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
-	81, // 119: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
-	87, // 120: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
-	96, // 121: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
-	98, // 122: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
-	85, // [85:123] is the sub-list for method output_type
-	47, // [47:85] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	100, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
+	12,  // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
+	14,  // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
+	80,  // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
+	81,  // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
+	53,  // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
+	8,   // 6: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
+	6,   // 7: dtkv.v1.IdentityResponse.load:type_name -> dtkv.v1.NodeLoad
+	7,   // 8: dtkv.v1.NodeLoad.groups:type_name -> dtkv.v1.GroupLoad
+	11,  // 9: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
+	10,  // 10: dtkv.v1.NodeHealth.keyspaces:type_name -> dtkv.v1.KeyspaceActivity
+	9,   // 11: dtkv.v1.NodeHealth.duplicates:type_name -> dtkv.v1.DuplicateNode
+	13,  // 12: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
+	13,  // 13: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
+	22,  // 14: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
+	0,   // 15: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
+	23,  // 16: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
+	1,   // 17: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
+	69,  // 18: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
+	93,  // 19: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
+	89,  // 20: dtkv.v1.GroupStatus.history:type_name -> dtkv.v1.HistoryStatus
+	26,  // 21: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
+	100, // 22: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
+	100, // 23: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	29,  // 24: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
+	29,  // 25: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
+	100, // 26: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	100, // 27: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
+	53,  // 28: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
+	62,  // 29: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
+	72,  // 30: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
+	73,  // 31: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
+	93,  // 32: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
+	75,  // 33: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
+	69,  // 34: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
+	72,  // 35: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
+	73,  // 36: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
+	82,  // 37: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
+	2,   // 38: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
+	3,   // 39: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
+	92,  // 40: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
+	90,  // 41: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
+	88,  // 42: dtkv.v1.Keyspace.history:type_name -> dtkv.v1.HistoryLimits
+	88,  // 43: dtkv.v1.HistoryStatus.limits:type_name -> dtkv.v1.HistoryLimits
+	91,  // 44: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
+	87,  // 45: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
+	97,  // 46: dtkv.v1.ListKeyspacesResponse.rate_limits:type_name -> dtkv.v1.RateLimits
+	93,  // 47: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
+	4,   // 48: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
+	15,  // 49: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
+	17,  // 50: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
+	19,  // 51: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
+	21,  // 52: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
+	24,  // 53: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
+	27,  // 54: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
+	30,  // 55: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
+	32,  // 56: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
+	34,  // 57: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
+	36,  // 58: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
+	38,  // 59: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
+	39,  // 60: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
+	41,  // 61: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
+	43,  // 62: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
+	45,  // 63: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
+	47,  // 64: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
+	49,  // 65: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
+	51,  // 66: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
+	54,  // 67: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
+	56,  // 68: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
+	58,  // 69: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
+	60,  // 70: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
+	63,  // 71: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
+	65,  // 72: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
+	67,  // 73: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
+	70,  // 74: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
+	74,  // 75: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
+	51,  // 76: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
+	77,  // 77: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
+	79,  // 78: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
+	83,  // 79: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
+	85,  // 80: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
+	86,  // 81: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
+	81,  // 82: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
+	94,  // 83: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
+	95,  // 84: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
+	98,  // 85: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
+	5,   // 86: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
+	16,  // 87: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
+	18,  // 88: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
+	20,  // 89: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
+	22,  // 90: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
+	25,  // 91: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
+	28,  // 92: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
+	31,  // 93: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
+	33,  // 94: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
+	35,  // 95: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
+	37,  // 96: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
+	40,  // 97: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
+	40,  // 98: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
+	42,  // 99: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
+	44,  // 100: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
+	46,  // 101: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
+	48,  // 102: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
+	50,  // 103: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
+	52,  // 104: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
+	55,  // 105: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
+	57,  // 106: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
+	59,  // 107: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
+	61,  // 108: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
+	64,  // 109: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
+	66,  // 110: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
+	68,  // 111: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
+	71,  // 112: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
+	76,  // 113: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
+	52,  // 114: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
+	78,  // 115: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
+	50,  // 116: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
+	84,  // 117: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
+	80,  // 118: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
+	80,  // 119: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
+	81,  // 120: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
+	87,  // 121: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
+	96,  // 122: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
+	99,  // 123: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
+	86,  // [86:124] is the sub-list for method output_type
+	48,  // [48:86] is the sub-list for method input_type
+	48,  // [48:48] is the sub-list for extension type_name
+	48,  // [48:48] is the sub-list for extension extendee
+	0,   // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_dtkv_v1_admin_proto_init() }
@@ -7663,7 +7774,7 @@ func file_dtkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_dtkv_v1_admin_proto_rawDesc), len(file_dtkv_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   95,
+			NumMessages:   96,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

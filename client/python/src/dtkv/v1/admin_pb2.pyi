@@ -128,7 +128,7 @@ class GroupLoad(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., operations_per_second: _Optional[int] = ...) -> None: ...
 
 class NodeHealth(_message.Message):
-    __slots__ = ("stopping", "disk_wait_ms", "disk_stalled", "replicas_gone_back", "overload", "certificate_problem", "rules_problem", "links", "rules_warning", "keyspaces", "sync_ms", "storage_problem", "connections", "connections_max", "duplicates", "fenced")
+    __slots__ = ("stopping", "disk_wait_ms", "disk_stalled", "replicas_gone_back", "overload", "certificate_problem", "rules_problem", "links", "rules_warning", "keyspaces", "sync_ms", "storage_problem", "connections", "connections_max", "duplicates", "fenced", "enforces_rate_limits")
     STOPPING_FIELD_NUMBER: _ClassVar[int]
     DISK_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     DISK_STALLED_FIELD_NUMBER: _ClassVar[int]
@@ -145,6 +145,7 @@ class NodeHealth(_message.Message):
     CONNECTIONS_MAX_FIELD_NUMBER: _ClassVar[int]
     DUPLICATES_FIELD_NUMBER: _ClassVar[int]
     FENCED_FIELD_NUMBER: _ClassVar[int]
+    ENFORCES_RATE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     stopping: bool
     disk_wait_ms: int
     disk_stalled: bool
@@ -161,7 +162,8 @@ class NodeHealth(_message.Message):
     connections_max: int
     duplicates: _containers.RepeatedCompositeFieldContainer[DuplicateNode]
     fenced: bool
-    def __init__(self, stopping: bool = ..., disk_wait_ms: _Optional[int] = ..., disk_stalled: bool = ..., replicas_gone_back: _Optional[int] = ..., overload: _Optional[str] = ..., certificate_problem: _Optional[str] = ..., rules_problem: _Optional[str] = ..., links: _Optional[_Iterable[_Union[PeerLink, _Mapping]]] = ..., rules_warning: _Optional[str] = ..., keyspaces: _Optional[_Iterable[_Union[KeyspaceActivity, _Mapping]]] = ..., sync_ms: _Optional[int] = ..., storage_problem: _Optional[str] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., duplicates: _Optional[_Iterable[_Union[DuplicateNode, _Mapping]]] = ..., fenced: bool = ...) -> None: ...
+    enforces_rate_limits: bool
+    def __init__(self, stopping: bool = ..., disk_wait_ms: _Optional[int] = ..., disk_stalled: bool = ..., replicas_gone_back: _Optional[int] = ..., overload: _Optional[str] = ..., certificate_problem: _Optional[str] = ..., rules_problem: _Optional[str] = ..., links: _Optional[_Iterable[_Union[PeerLink, _Mapping]]] = ..., rules_warning: _Optional[str] = ..., keyspaces: _Optional[_Iterable[_Union[KeyspaceActivity, _Mapping]]] = ..., sync_ms: _Optional[int] = ..., storage_problem: _Optional[str] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., duplicates: _Optional[_Iterable[_Union[DuplicateNode, _Mapping]]] = ..., fenced: bool = ..., enforces_rate_limits: bool = ...) -> None: ...
 
 class DuplicateNode(_message.Message):
     __slots__ = ("node_id", "accepted_address", "refused_address")
@@ -174,20 +176,24 @@ class DuplicateNode(_message.Message):
     def __init__(self, node_id: _Optional[int] = ..., accepted_address: _Optional[str] = ..., refused_address: _Optional[str] = ...) -> None: ...
 
 class KeyspaceActivity(_message.Message):
-    __slots__ = ("number", "inflight_bytes", "watches", "watch_bytes", "load_millicores", "paced")
+    __slots__ = ("number", "inflight_bytes", "watches", "watch_bytes", "load_millicores", "paced", "operations_per_second", "bytes_per_second")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     INFLIGHT_BYTES_FIELD_NUMBER: _ClassVar[int]
     WATCHES_FIELD_NUMBER: _ClassVar[int]
     WATCH_BYTES_FIELD_NUMBER: _ClassVar[int]
     LOAD_MILLICORES_FIELD_NUMBER: _ClassVar[int]
     PACED_FIELD_NUMBER: _ClassVar[int]
+    OPERATIONS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    BYTES_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
     number: int
     inflight_bytes: int
     watches: int
     watch_bytes: int
     load_millicores: int
     paced: bool
-    def __init__(self, number: _Optional[int] = ..., inflight_bytes: _Optional[int] = ..., watches: _Optional[int] = ..., watch_bytes: _Optional[int] = ..., load_millicores: _Optional[int] = ..., paced: bool = ...) -> None: ...
+    operations_per_second: int
+    bytes_per_second: int
+    def __init__(self, number: _Optional[int] = ..., inflight_bytes: _Optional[int] = ..., watches: _Optional[int] = ..., watch_bytes: _Optional[int] = ..., load_millicores: _Optional[int] = ..., paced: bool = ..., operations_per_second: _Optional[int] = ..., bytes_per_second: _Optional[int] = ...) -> None: ...
 
 class PeerLink(_message.Message):
     __slots__ = ("node_id", "connected", "unanswered_ms", "failure", "last_contact_ms", "lookup_problem", "clock_offset_ms")
@@ -1120,14 +1126,26 @@ class ListKeyspacesRequest(_message.Message):
     def __init__(self, fresh: bool = ...) -> None: ...
 
 class ListKeyspacesResponse(_message.Message):
-    __slots__ = ("keyspaces", "hidden", "last_number")
+    __slots__ = ("keyspaces", "hidden", "last_number", "rate_limits")
     KEYSPACES_FIELD_NUMBER: _ClassVar[int]
     HIDDEN_FIELD_NUMBER: _ClassVar[int]
     LAST_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    RATE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     keyspaces: _containers.RepeatedCompositeFieldContainer[Keyspace]
     hidden: int
     last_number: int
-    def __init__(self, keyspaces: _Optional[_Iterable[_Union[Keyspace, _Mapping]]] = ..., hidden: _Optional[int] = ..., last_number: _Optional[int] = ...) -> None: ...
+    rate_limits: _containers.RepeatedCompositeFieldContainer[RateLimits]
+    def __init__(self, keyspaces: _Optional[_Iterable[_Union[Keyspace, _Mapping]]] = ..., hidden: _Optional[int] = ..., last_number: _Optional[int] = ..., rate_limits: _Optional[_Iterable[_Union[RateLimits, _Mapping]]] = ...) -> None: ...
+
+class RateLimits(_message.Message):
+    __slots__ = ("number", "operations_per_second", "bytes_per_second")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    OPERATIONS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    BYTES_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    operations_per_second: int
+    bytes_per_second: int
+    def __init__(self, number: _Optional[int] = ..., operations_per_second: _Optional[int] = ..., bytes_per_second: _Optional[int] = ...) -> None: ...
 
 class DefineShardRequest(_message.Message):
     __slots__ = ("epoch", "group_id", "shard")
