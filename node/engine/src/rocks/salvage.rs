@@ -34,6 +34,8 @@ pub(crate) const ORIGINALS: &str = "damaged-tables";
 const SEQUENCE: &str = "copy.sequence";
 /// The end of a log that no rescue has recorded.
 const UNKNOWN_END: u64 = u64::MAX;
+/// No log has this many entries. An end that is further away is unknown, or that of an earlier replica of the group.
+const LOG_ENTRIES_MAX: u64 = 1 << 24;
 /// No block has this many entries. After so many unreadable ones, the search for an unknown end gives up.
 const UNREADABLE_ENTRIES_MAX: u64 = 2_048;
 /// The end of a damaged block is searched among keys that are this much longer than the last readable one.
@@ -311,7 +313,7 @@ impl Copier<'_> {
                 Some(true) => unreadable = 0,
                 Some(false) => unreadable += 1,
             }
-            if unreadable == UNREADABLE_ENTRIES_MAX && end == UNKNOWN_END {
+            if unreadable >= UNREADABLE_ENTRIES_MAX && end - next > LOG_ENTRIES_MAX {
                 return self.put(&disk_format::log_key(id, u64::MAX), b"");
             }
             from = disk_format::log_key(id, next + 1).to_vec();

@@ -130,6 +130,13 @@ fn a_known_end_is_reached_after_any_number_of_unreadable_entries() {
 }
 
 #[test]
+fn an_end_that_no_log_can_reach_counts_as_unknown() {
+    let directory = rescued(1 << 50);
+    let unknown_end = disk_format::log_key(GROUPS[0], u64::MAX);
+    assert_eq!(open(directory.path()).unwrap().get(Family::Log, &unknown_end).unwrap(), Some(Vec::new()));
+}
+
+#[test]
 fn a_start_ignores_ends_of_logs_that_are_outdated_or_damaged() {
     for is_outdated in [true, false] {
         let directory = rescued(RECORDS);
