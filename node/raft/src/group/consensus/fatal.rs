@@ -11,6 +11,7 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::metrics::RaftServerMetrics;
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -42,10 +43,29 @@ impl ReplicaTasks {
     ) -> JoinHandle<()> {
         let tasks = self.clone();
         tokio::spawn(catch_panic(work).map(move |outcome| {
-            if let (Err(panic), Some(inner)) = (outcome, tasks.group.get().and_then(Weak::upgrade)) {
-                Group(inner).stop_after_panic(name, &panic);
+            if let Err(panic) = outcome {
+                tasks.stop_replica(name, &panic);
             }
         }))
+    }
+
+    /// Runs work on a blocking thread. Its panic stops the replica, and is an error for the caller.
+    pub async fn run_blocking<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let outcome = dtkv_host::thread::spawn_blocking(work).await;
+        if let Some(panic) = outcome.as_ref().err().filter(|error| error.is_panic()) {
+            self.stop_replica(name, &panic.to_string());
+        }
+        outcome.map_err(io::Error::other)
+    }
+
+    fn stop_replica(&self, name: &str, panic: &str) {
+        if let Some(inner) = self.group.get().and_then(Weak::upgrade) {
+            Group(inner).stop_after_panic(name, panic);
+        }
     }
 }
 

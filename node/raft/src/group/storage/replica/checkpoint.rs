@@ -170,8 +170,8 @@ impl Replica {
         self.move_stored_state().await?;
         let replica = self.clone();
         // On a blocking thread, because this work would delay clients on a thread of the runtime.
-        let written = dtkv_host::thread::spawn_blocking(move || replica.write_frozen());
-        let (mark, checkpointed) = written.await.map_err(io::Error::other)??;
+        let written = self.tasks.run_blocking("checkpoint", move || replica.write_frozen());
+        let (mark, checkpointed) = written.await??;
         self.metrics.checkpoints.inc();
         debug_assert!(
             self.repairable_indexes().contains(&checkpointed.position.index()),

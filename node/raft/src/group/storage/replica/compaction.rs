@@ -7,7 +7,6 @@ use super::{Replica, State};
 use dtkv_node_base::memory::release_pages;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::JoinError;
 
 /// Number of nodes that are moved or copied while the lock is held, which takes about a millisecond ...
 const COMPACTED_AT_ONCE: usize = 2_048;
@@ -28,10 +27,7 @@ impl Replica {
             };
             let compacting = replica.clone();
             // A thread of the runtime would put the copies into the holes of its own pages.
-            let ended = dtkv_host::thread::spawn_blocking(move || compacting.finish_compaction()).await;
-            if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
-                std::panic::resume_unwind(panic);
-            }
+            let _ = replica.tasks.run_blocking("compaction", move || compacting.finish_compaction()).await;
             release_pages().await;
             replica.memory().look();
         });
