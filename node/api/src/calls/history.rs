@@ -42,7 +42,8 @@ struct Reading<'a> {
 impl Reading<'_> {
     fn present(&self) -> Present {
         let Clocks { time_ms, clock_ms, .. } = self.group.entry_clocks();
-        Present { time_ms, clock_ms, is_disputed: self.service.0.transport.cluster_time().is_disputed() }
+        let is_disputed = self.service.0.transport.cluster_time().is_disputed();
+        Present { time_ms, clock_ms, may_lag: !self.group.is_leader(), is_disputed }
     }
 
     /// Reads the tree once it is fresh enough, and checks that it has reached the moments.

@@ -35,6 +35,8 @@ pub struct Present {
     pub time_ms: u64,
     /// The group clock of its replica.
     pub clock_ms: u64,
+    /// That clock may be behind the one that the next entry will carry, as on a follower that has restarted.
+    pub may_lag: bool,
     /// Another node shows another time, and no majority decides between them.
     pub is_disputed: bool,
 }

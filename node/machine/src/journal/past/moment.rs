@@ -27,8 +27,21 @@ impl Past {
         }
     }
 
+    /// A group clock that lags looks like a wall clock that was corrected. Then both readings must agree.
     fn index_at_time(&self, time_ms: i64, present: Present) -> Result<u64, Unreadable> {
-        let (timeline, horizon) = (Timeline::seen_at(&self.head, present), self.recorded_horizon());
+        let by_own_clock = self.index_on(&Timeline::seen_at(&self.head, present), time_ms)?;
+        if !present.may_lag {
+            return Ok(by_own_clock);
+        }
+        let without_rise = Present { clock_ms: u64::MAX, ..present };
+        match self.index_on(&Timeline::seen_at(&self.head, without_rise), time_ms)? {
+            other if other == by_own_clock => Ok(other),
+            other => Err(Unreadable::Misdated([other.min(by_own_clock), other.max(by_own_clock)])),
+        }
+    }
+
+    fn index_on(&self, timeline: &Timeline, time_ms: i64) -> Result<u64, Unreadable> {
+        let horizon = self.recorded_horizon();
         let earliest = |at: Point| timeline.span_of(at.index).earliest(at.time_ms);
         if time_ms < earliest(horizon) {
             return Err(Unreadable::BeforeHorizon(self.horizon()?));

@@ -16,7 +16,7 @@ use dtkv_node_base::work;
 const LONG_MS: u64 = 1 << 40;
 
 /// A reader whose clock contradicts no entry.
-const LATER: Present = Present { time_ms: LONG_MS, clock_ms: LONG_MS, is_disputed: false };
+const LATER: Present = Present { time_ms: LONG_MS, clock_ms: LONG_MS, may_lag: false, is_disputed: false };
 
 /// Both clocks show the index.
 fn at(index: u64) -> ApplyContext {

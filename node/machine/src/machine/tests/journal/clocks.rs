@@ -109,7 +109,7 @@ impl Lone {
     }
 
     fn present(&self, is_disputed: bool) -> Present {
-        Present { time_ms: self.clocks().time_ms, clock_ms: self.clock_ms, is_disputed }
+        Present { time_ms: self.clocks().time_ms, clock_ms: self.clock_ms, may_lag: false, is_disputed }
     }
 
     fn read_with(&self, time_ms: u64, present: Present) -> Result<Option<usize>, Unreadable> {
@@ -212,6 +212,21 @@ fn a_correction_counts_before_an_entry_has_recorded_it() {
     lone.write();
     lone.error_ms = 0;
     assert!(lone.is_exact(before), "{:?}", lone.read(before));
+    let on_follower = lone.read_with(before, Present { may_lag: true, ..lone.present(false) });
+    assert!(matches!(on_follower, Err(Unreadable::Misdated(_))), "{on_follower:?}");
+}
+
+#[test]
+fn a_group_clock_that_lags_is_not_taken_for_a_correction() {
+    let mut lone = Lone::starting(30 * DAY, 60_000, disk_format::FORMAT_VERSION);
+    let misdated = [(); 12].map(|()| lone.write());
+    lone.set_clock(0);
+    lone.write();
+    let lagging = Present { clock_ms: lone.clock_ms - 60_000, may_lag: true, ..lone.present(false) };
+    for time_ms in misdated {
+        let found = lone.read_with(time_ms, lagging);
+        assert!(found.is_err() || found == Ok(lone.truth(time_ms)), "{found:?} at {time_ms}");
+    }
 }
 
 #[test]
