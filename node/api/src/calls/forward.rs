@@ -100,7 +100,8 @@ impl Service {
             timeout_us: hop.timeout.as_micros() as u64,
             onward: way.map(|node| node.0).collect(),
         };
-        let forwarder = self.forwarder_for(next, hop.group, &call, hop.is_write);
+        let write = hop.is_write.then(|| renewal::describe(hop.group, &call));
+        let forwarder = self.forwarder_for(next, &call, write);
         let answer = pass_on(forwarder, hop.group, call, hop.is_write, hop.deadline).await;
         self.0.metrics.forwarded(hop.method, &answer);
         match answer? {
@@ -113,18 +114,15 @@ impl Service {
     fn forwarder_for(
         &self,
         next: NodeId,
-        group: GroupId,
         call: &pb::ForwardedCall,
-        is_write: bool,
+        write: Option<ForwardedWrite>,
     ) -> Forwarder<'_> {
         let transport = &self.0.transport;
         if super::is_urgent(call) {
             transport.urgent_forwarder(next)
         } else if call.method == super::SPLIT_COPY {
             transport.bulk_forwarder(next)
-        } else if is_write {
-            let write =
-                ForwardedWrite { group, bytes: call.encoded_len(), may_renew: renewal::may_renew(call) };
+        } else if let Some(write) = write {
             transport.write_forwarder(next, write)
         } else {
             transport.forwarder(next)

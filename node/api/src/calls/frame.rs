@@ -35,12 +35,10 @@ struct ForwardedFrame {
     forbidden: Vec<u32>,
 }
 
-/// Whether an encoded [`ForwardedFrame`] has a write that may renew a TTL or a lock.
-pub(super) fn may_renew(request: Bytes) -> bool {
-    let Ok(ForwardedFrame { frame, .. }) = decode(request) else { return false };
-    let mut ops = packed::ops(&frame.ops).flatten();
-    let may_renew = |kind| is_renewal(kind) || matches!(kind, Kind::TryLock | Kind::Txn);
-    !frame.read && ops.any(|op| op.ttl_ms.is_some() || may_renew(op.kind))
+/// The packed operations of an encoded [`ForwardedFrame`], if it writes.
+pub(super) fn write_ops(request: Bytes) -> Option<Bytes> {
+    let ForwardedFrame { frame, .. } = decode(request).ok()?;
+    (!frame.read).then_some(frame.ops)
 }
 
 /// Whether an encoded [`ForwardedFrame`] has no other operations than renewals.

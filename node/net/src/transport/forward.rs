@@ -117,6 +117,18 @@ impl ForwardLane {
         health.large_sent > health.large_passed || moved_at.is_some_and(|at| at.elapsed() < within)
     }
 
+    /// Whether there are signs that the network drops large packets.
+    fn may_drop_large(&self) -> bool {
+        let is_silent = self.link.get().is_some_and(|link| link.silent_pings() > 0);
+        is_silent || self.health.lock().doubts_large
+    }
+
+    /// What had left the queue by this time has arrived, or has ended with its connection.
+    fn settled(&self) -> Option<Instant> {
+        let ended = self.link.get().and_then(|link| link.ended_at());
+        ended.max(self.passed(0))
+    }
+
     fn has_moved_since(&self, since: Instant) -> bool {
         self.link.get().and_then(|link| link.moved_at()).is_some_and(|at| at >= since)
     }
@@ -179,7 +191,7 @@ impl Transport {
             shared: &self.0,
             peer: self.0.watch(to),
             connection: Connection::Usual,
-            _reservation: None,
+            reservation: None,
         }
     }
 
@@ -195,17 +207,22 @@ impl Transport {
     /// Like [`Transport::forwarder`], for a write. It counts as unanswered until the forwarder is dropped.
     pub fn write_forwarder(&self, to: NodeId, write: ForwardedWrite) -> Forwarder<'_> {
         let usual = self.forwarder(to);
-        let bypass = if !usual.peer.bypass.is_usable() {
+        let Peer { forward: lane, bypass, backlog, .. } = &*usual.peer;
+        backlog.settle(lane.settled(), bypass.settled());
+        let is_usable = if write.may_renew { bypass.failed_link().is_none() } else { bypass.is_usable() };
+        // Its large probe would block the renewals there.
+        let may_block = write.bytes >= LARGE_BYTES_MIN && lane.may_drop_large();
+        let bypass = if !is_usable || may_block {
             Bypass::Unusable
-        } else if write.may_renew && write.bytes < LARGE_BYTES_MIN && usual.is_busy() {
+        } else if write.is_small_renewal() && usual.is_busy() {
             // Large answers, and uploads whose callers have given up, fill the lane as well.
             Bypass::Preferred
         } else {
             Bypass::Usable
         };
-        let reservation = usual.peer.backlog.reserve(write, bypass);
+        let reservation = backlog.reserve(write, bypass);
         let connection = if reservation.takes_bypass() { Connection::Bypass } else { Connection::Usual };
-        Forwarder { connection, _reservation: Some(reservation), ..usual }
+        Forwarder { connection, reservation: Some(reservation), ..usual }
     }
 
     /// Like [`Transport::forwarder`], for much data that no client waits for.
@@ -240,7 +257,7 @@ pub struct Forwarder<'a> {
     shared: &'a Arc<Shared>,
     peer: Arc<Peer>,
     connection: Connection,
-    _reservation: Option<Reservation>,
+    reservation: Option<Reservation>,
 }
 
 impl Forwarder<'_> {
@@ -279,7 +296,7 @@ impl Forwarder<'_> {
             let _turn = lane.probing.lock().await;
             if !works() && lane.has_stalled() == had_stalled {
                 let padding = if bytes >= LARGE_BYTES_MIN { LARGE_PROBE_BYTES } else { 0 };
-                return self.send(probe(padding), deadline).await.map(drop);
+                return self.exchange(probe(padding), deadline).await.map(drop);
             }
             if works() { Ok(()) } else { Err(unreachable(to, "its lane for forwarded calls has stalled")) }
         };
@@ -297,6 +314,20 @@ impl Forwarder<'_> {
     /// # Errors
     /// As [`Transport::call_within`]. The failure is definite only if the peer has not acted on the request.
     pub async fn send(&self, message: pb::Message, deadline: Instant) -> Result<pb::Message, Failure> {
+        let set_on_its_way = |is_on_its_way: bool| {
+            if let Some(reservation) = &self.reservation {
+                reservation.set_on_its_way(is_on_its_way);
+            }
+        };
+        // The caller may drop this future.
+        set_on_its_way(true);
+        let answer = self.exchange(message, deadline).await;
+        let is_late = |failure: &Failure| failure.outcome_unknown && failure.reason == Reason::Timeout;
+        set_on_its_way(answer.as_ref().is_err_and(is_late));
+        answer
+    }
+
+    async fn exchange(&self, message: pb::Message, deadline: Instant) -> Result<pb::Message, Failure> {
         let lane = self.lane();
         while lane.is_offered().is_none() && !self.peer.is_lost() && clock::now() < deadline {
             tokio::time::sleep(HELLO_INTERVAL).await;

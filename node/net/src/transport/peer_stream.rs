@@ -71,6 +71,8 @@ struct LinkState {
     stalled: Option<(Instant, u32)>,
     /// Since the lane has needed a tunnel: the last answer on a connection of its own, and why it has none.
     undialled: Option<(Instant, String)>,
+    /// When the last connection ended, and with it all its messages.
+    ended: Option<Instant>,
     /// Cancelled to close the stream.
     cut: CancellationToken,
 }
@@ -123,6 +125,7 @@ impl Link {
             silent_pings: 0,
             stalled: None,
             undialled: None,
+            ended: None,
             is_answered: false,
             cut: CancellationToken::new(),
         };
@@ -165,6 +168,11 @@ impl Link {
     /// When the lane last carried more than small messages.
     pub fn moved_at(&self) -> Option<Instant> {
         self.state.lock().moved
+    }
+
+    /// When the last connection ended.
+    pub fn ended_at(&self) -> Option<Instant> {
+        self.state.lock().ended
     }
 
     /// The rule for a stuck lane, to be applied at every ping interval: a lane on which the peer has neither answered nor
@@ -536,6 +544,7 @@ impl Link {
         let (outbound, pending) = {
             let mut state = self.state.lock();
             state.phase = phase(&failure);
+            state.ended = Some(clock::now());
             state.meter = Arc::default();
             let fresh = Outbound::new(self.queue_limits, self.metrics.clone());
             (std::mem::replace(&mut state.outbound, fresh), std::mem::take(&mut state.pending))

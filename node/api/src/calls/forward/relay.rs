@@ -7,9 +7,12 @@
 //! sends it on once. So it cannot circle or multiply, and a relay's failure is as definite as that of a direct call.
 
 use super::{Hop, pass_on, renewal};
+use crate::caller::margin;
 use crate::calls::decode;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};
+use crate::watch::plain::{Plain, StateWatch};
 use bytes::Bytes;
+use dtkv_contract::v1::WatchEventsRequest;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -17,6 +20,7 @@ use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_net::transport::ForwardedWrite;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use prost::Message;
@@ -108,14 +112,29 @@ impl Service {
     /// Sends a peer's call to the next node on its way. The node where it entered checks, audits and retries it.
     pub(crate) async fn relay(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
         let _hold = self.0.budget.take(group, call.request.len() + REQUEST_OVERHEAD_BYTES)?;
-        // A watch may take longer than its timeout, which only says how long it waits for changes.
-        let timeout = Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX);
-        let deadline = clock::now() + timeout + self.0.options.request_timeout;
-        let (next, call) = next_step(call)?;
+        let (next, mut call) = next_step(call)?;
+        let deadline = clock::now() + share_time(&mut call, self.0.options.request_timeout);
         // A call does not say whether it writes, and the large answers of reads must stay off the bypass.
-        let forwarder = self.forwarder_for(next, group, &call, renewal::may_renew(&call));
+        let write = renewal::describe(group, &call);
+        let write = ForwardedWrite { may_read: write.may_read || !write.may_renew, ..write };
+        let forwarder = self.forwarder_for(next, &call, (!is_watch(&call)).then_some(write));
         pass_on(forwarder, group, call, true, deadline).await
     }
+}
+
+fn is_watch(call: &pb::ForwardedCall) -> bool {
+    [StateWatch::METHOD, WatchEventsRequest::METHOD].contains(&call.method.as_str())
+}
+
+/// Returns how long a relay waits for a call, and leaves the next node less, so that its answer is in time.
+fn share_time(call: &mut pb::ForwardedCall, request_timeout: Duration) -> Duration {
+    let timeout = Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX);
+    if is_watch(call) {
+        // Its timeout only says how long it waits for changes.
+        return timeout + request_timeout;
+    }
+    call.timeout_us = (timeout - margin(timeout)).as_micros() as u64;
+    timeout
 }
 
 /// The node after this relay, and the call as that node gets it.
@@ -155,6 +174,16 @@ mod tests {
         assert!(is_kept());
         let _planted = Mistake::RelayDropsCaller.plant();
         assert!(!is_kept());
+    }
+
+    #[test]
+    fn only_a_watch_gets_more_time_than_its_timeout() {
+        let second = Duration::from_secs(1);
+        let mut put = pb::ForwardedCall { timeout_us: 1_000_000, ..call(&[]) };
+        let mut watch = pb::ForwardedCall { method: StateWatch::METHOD.into(), ..put.clone() };
+        assert_eq!(share_time(&mut put, second), second);
+        assert_eq!(share_time(&mut watch, second), 2 * second);
+        assert!(put.timeout_us < 1_000_000 && watch.timeout_us == 1_000_000);
     }
 
     #[test]

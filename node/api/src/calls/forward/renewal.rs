@@ -1,23 +1,44 @@
-//! Recognizes the forwarded writes that may renew a TTL or a lock. Only the leader knows whether they do.
+//! Recognizes the forwarded writes that may renew a TTL or a lock. Only the leader knows whether they do. Also
+//! recognizes those that read.
 
 use crate::calls::{Call, Put, TryLock, Txn, decode, frame};
+use dtkv_contract::packed::{self, Kind};
 use dtkv_contract::v1;
 use dtkv_contract::v1::txn_op::Op;
+use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1::ForwardedCall;
+use dtkv_node_net::transport::ForwardedWrite;
+use prost::Message;
 
 /// Larger requests wait with the uploads anyway, and are not worth decoding.
 const BYTES_MAX: usize = 16 << 10;
 
-pub(super) fn may_renew(call: &ForwardedCall) -> bool {
+pub(super) fn describe(group: GroupId, call: &ForwardedCall) -> ForwardedWrite {
+    let mut write = ForwardedWrite { group, bytes: call.encoded_len(), may_renew: false, may_read: false };
     let request = call.request.clone();
     match call.method.as_str() {
-        _ if request.len() > BYTES_MAX => false,
-        TryLock::METHOD => true,
-        Put::METHOD => decode::<v1::PutRequest>(request).is_ok_and(|put| put.ttl_ms.is_some()),
-        Txn::METHOD => decode::<v1::TxnRequest>(request)
-            .is_ok_and(|txn| txn.then_ops.iter().chain(&txn.else_ops).any(sets_ttl)),
-        frame::METHOD => frame::may_renew(request),
-        _ => false,
+        _ if request.len() > BYTES_MAX => {}
+        TryLock::METHOD => write.may_renew = true,
+        Put::METHOD => {
+            write.may_renew = decode::<v1::PutRequest>(request).is_ok_and(|put| put.ttl_ms.is_some())
+        }
+        Txn::METHOD => {
+            let txn = decode::<v1::TxnRequest>(request).unwrap_or_default();
+            for op in txn.then_ops.iter().chain(&txn.else_ops) {
+                write.may_renew |= sets_ttl(op);
+                write.may_read |= matches!(op.op, Some(Op::Get(_)));
+            }
+        }
+        frame::METHOD => note_frame(&mut write, &frame::write_ops(request).unwrap_or_default()),
+        _ => {}
+    }
+    write
+}
+
+fn note_frame(write: &mut ForwardedWrite, ops: &[u8]) {
+    for op in packed::single_ops(ops) {
+        write.may_renew |= op.ttl_ms.is_some() || op.kind == Kind::TryLock || frame::is_renewal(op.kind);
+        write.may_read |= op.kind == Kind::Get;
     }
 }
 
@@ -32,11 +53,41 @@ fn sets_ttl(op: &v1::TxnOp) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use prost::Message;
+
+    fn described(method: &str, request: &impl Message) -> ForwardedWrite {
+        let request = request.encode_to_vec().into();
+        describe(
+            GroupId(1),
+            &ForwardedCall { method: method.to_owned(), request, ..ForwardedCall::default() },
+        )
+    }
 
     fn renews(method: &str, request: &impl Message) -> bool {
-        let request = request.encode_to_vec().into();
-        may_renew(&ForwardedCall { method: method.to_owned(), request, ..ForwardedCall::default() })
+        described(method, request).may_renew
+    }
+
+    #[test]
+    fn a_transaction_with_a_get_reads() {
+        let get = v1::TxnOp { op: Some(Op::Get(Default::default())) };
+        assert!(described("Txn", &v1::TxnRequest { else_ops: vec![get], ..Default::default() }).may_read);
+        assert!(!described("Txn", &v1::TxnRequest::default()).may_read);
+    }
+
+    #[test]
+    fn a_transaction_in_a_frame_is_judged_by_its_operations() {
+        let judge = |op: packed::Op<'_>| {
+            let (mut inner, mut txn, mut ops) = (Vec::new(), Vec::new(), Vec::new());
+            op.pack(&mut inner);
+            packed::txn::Txn { compares: Vec::new(), then_ops: &[], else_ops: &inner }.pack(&mut txn);
+            packed::Op::new(Kind::Txn, b"", &txn).pack(&mut ops);
+            let mut write = described("Frame", &());
+            note_frame(&mut write, &ops);
+            (write.may_renew, write.may_read)
+        };
+        let put = || packed::Op::new(Kind::Put, b"k", b"v");
+        assert_eq!(judge(put()), (false, false));
+        assert_eq!(judge(packed::Op { ttl_ms: Some(10_000), ..put() }), (true, false));
+        assert_eq!(judge(packed::Op::new(Kind::Get, b"k", b"")), (false, true));
     }
 
     #[test]

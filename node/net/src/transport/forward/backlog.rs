@@ -3,13 +3,20 @@
 //! A fair queue cannot reorder the megabytes in the buffers of HTTP/2 and TCP, which take seconds on a narrow link. So while
 //! the lane has a backlog of writes, small ones take the bypass. Each keyspace may have only a few bytes there, which keeps
 //! the buffers of the bypass short.
+//!
+//! A write is *abandoned* if it was sent and nobody waits for its answer any more. It may still arrive, so the later writes
+//! of its group follow it on its connection.
 
+use super::LARGE_BYTES_MIN;
 use crate::transport::fair_queue::FlowId;
+use dtkv_node_base::clock;
 use dtkv_node_base::ids::GroupId;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::hash::Hash;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 /// More unanswered bytes than this are a backlog. They take 50 ms at 10 Mbit/s.
 const BACKLOG_BYTES: usize = 64 << 10;
@@ -25,6 +32,19 @@ pub struct ForwardedWrite {
     pub bytes: usize,
     /// Whether it may renew a TTL or a lock. Only such a write overtakes the backlog of its own group.
     pub may_renew: bool,
+    /// Whether it may read values. Its answer can be large then, so it never takes the bypass.
+    pub may_read: bool,
+}
+
+impl ForwardedWrite {
+    pub(super) fn is_small_renewal(&self) -> bool {
+        self.may_renew && self.bytes < LARGE_BYTES_MIN
+    }
+
+    /// On the bypass, the other writes of a keyspace cannot crowd out its small renewals.
+    fn allowance(&self) -> (FlowId, bool) {
+        (FlowId::of(self.group.0), self.is_small_renewal())
+    }
 }
 
 /// Whether a write can take the bypass.
@@ -38,9 +58,9 @@ pub(super) enum Bypass {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Path {
-    /// The lane, ahead of any backlog.
+    /// The lane, without holding back its group.
     Lane,
-    /// The lane, as part of a backlog.
+    /// The lane, as part of a backlog, because it did not fit on the bypass.
     Backlog,
     Bypass,
 }
@@ -53,47 +73,65 @@ pub(in crate::transport) struct Backlog(Mutex<Unanswered>);
 struct Unanswered {
     on_lane: usize,
     in_backlog: FxHashMap<GroupId, usize>,
-    on_bypass: FxHashMap<FlowId, usize>,
+    on_bypass: FxHashMap<(FlowId, bool), usize>,
+    abandoned_on_lane: Abandoned,
+    abandoned_on_bypass: Abandoned,
 }
+
+/// When each group last abandoned a write on one connection.
+type Abandoned = FxHashMap<GroupId, Instant>;
 
 /// Counts a write until it is dropped.
 pub(super) struct Reservation {
     backlog: Arc<Backlog>,
     write: ForwardedWrite,
     path: Path,
+    is_on_its_way: AtomicBool,
 }
 
 impl Backlog {
     pub(super) fn reserve(self: &Arc<Self>, write: ForwardedWrite, bypass: Bypass) -> Reservation {
         let mut unanswered = self.0.lock();
         let path = unanswered.choose(write, bypass);
-        unanswered.update(write.group, path, |bytes| bytes + write.bytes);
-        Reservation { backlog: self.clone(), write, path }
+        unanswered.update(write, path, |bytes| bytes + write.bytes);
+        Reservation { backlog: self.clone(), write, path, is_on_its_way: AtomicBool::new(false) }
+    }
+
+    /// Forgets the writes that were abandoned on each connection up to these times.
+    pub(super) fn settle(&self, lane: Option<Instant>, bypass: Option<Instant>) {
+        let mut unanswered = self.0.lock();
+        unanswered.abandoned_on_lane.retain(|_, at| Some(*at) > lane);
+        unanswered.abandoned_on_bypass.retain(|_, at| Some(*at) > bypass);
     }
 }
 
 impl Unanswered {
     fn choose(&self, write: ForwardedWrite, bypass: Bypass) -> Path {
-        let is_wanted =
-            bypass == Bypass::Preferred || (bypass == Bypass::Usable && self.on_lane > BACKLOG_BYTES);
-        let may_overtake = write.may_renew || !self.in_backlog.contains_key(&write.group);
-        let on_bypass = self.on_bypass.get(&FlowId::of(write.group.0)).copied().unwrap_or(0);
-        let fits = write.bytes <= SMALL_BYTES_MAX && on_bypass + write.bytes <= BACKLOG_BYTES;
-        if is_wanted && may_overtake && fits {
-            return Path::Bypass;
+        let on_bypass = self.on_bypass.get(&write.allowance()).copied().unwrap_or(0);
+        if write.bytes > SMALL_BYTES_MAX || on_bypass + write.bytes > BACKLOG_BYTES {
+            return if self.on_lane + write.bytes > BACKLOG_BYTES { Path::Backlog } else { Path::Lane };
         }
-        if self.on_lane + write.bytes > BACKLOG_BYTES { Path::Backlog } else { Path::Lane }
+        // Abandoned uploads still fill the buffers.
+        let has_backlog = self.on_lane > BACKLOG_BYTES || !self.abandoned_on_lane.is_empty();
+        let is_wanted = match bypass {
+            Bypass::Unusable => false,
+            Bypass::Usable => has_backlog || self.abandoned_on_bypass.contains_key(&write.group),
+            Bypass::Preferred => true,
+        };
+        let must_follow = self.abandoned_on_lane.contains_key(&write.group)
+            || (!write.may_renew && self.in_backlog.contains_key(&write.group));
+        if is_wanted && !must_follow && !write.may_read { Path::Bypass } else { Path::Lane }
     }
 
-    /// Applies a change to each count that includes the writes of this group on this path.
-    fn update(&mut self, group: GroupId, path: Path, change: impl Fn(usize) -> usize) {
+    /// Applies a change to each count that includes this write on this path.
+    fn update(&mut self, write: ForwardedWrite, path: Path, change: impl Fn(usize) -> usize) {
         if path != Path::Bypass {
             self.on_lane = change(self.on_lane);
         }
         match path {
             Path::Lane => {}
-            Path::Backlog => update_count(&mut self.in_backlog, group, change),
-            Path::Bypass => update_count(&mut self.on_bypass, FlowId::of(group.0), change),
+            Path::Backlog => update_count(&mut self.in_backlog, write.group, change),
+            Path::Bypass => update_count(&mut self.on_bypass, write.allowance(), change),
         }
     }
 }
@@ -110,12 +148,25 @@ impl Reservation {
     pub fn takes_bypass(&self) -> bool {
         self.path == Path::Bypass
     }
+
+    /// A write that is on its way when this is dropped is abandoned.
+    pub fn set_on_its_way(&self, is_on_its_way: bool) {
+        self.is_on_its_way.store(is_on_its_way, Ordering::Relaxed);
+    }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let ForwardedWrite { group, bytes, .. } = self.write;
-        self.backlog.0.lock().update(group, self.path, |count| count - bytes);
+        let write = self.write;
+        let mut unanswered = self.backlog.0.lock();
+        unanswered.update(write, self.path, |count| count - write.bytes);
+        if self.is_on_its_way.load(Ordering::Relaxed) {
+            let abandoned = match self.path {
+                Path::Lane | Path::Backlog => &mut unanswered.abandoned_on_lane,
+                Path::Bypass => &mut unanswered.abandoned_on_bypass,
+            };
+            abandoned.insert(write.group, clock::now());
+        }
     }
 }
 
@@ -124,7 +175,51 @@ mod tests {
     use super::*;
 
     fn write(group: u32, bytes: usize) -> ForwardedWrite {
-        ForwardedWrite { group: GroupId(group), bytes, may_renew: false }
+        ForwardedWrite { group: GroupId(group), bytes, may_renew: false, may_read: false }
+    }
+
+    fn renewal(group: u32) -> ForwardedWrite {
+        ForwardedWrite { may_renew: true, ..write(group, 100) }
+    }
+
+    #[test]
+    fn only_its_own_group_follows_a_write_that_was_abandoned_on_the_lane() {
+        let backlog = Arc::new(Backlog::default());
+        backlog.reserve(write(1, 100), Bypass::Usable).set_on_its_way(true);
+        backlog.settle(None, Some(clock::now()));
+        assert!(!backlog.reserve(renewal(1), Bypass::Preferred).takes_bypass());
+        assert!(backlog.reserve(write(2, 100), Bypass::Usable).takes_bypass());
+        backlog.settle(Some(clock::now()), None);
+        assert!(backlog.reserve(renewal(1), Bypass::Preferred).takes_bypass());
+    }
+
+    #[test]
+    fn small_writes_follow_one_that_was_abandoned_on_the_bypass() {
+        let backlog = Arc::new(Backlog::default());
+        let takes_bypass = |write| backlog.reserve(write, Bypass::Usable).takes_bypass();
+        backlog.reserve(renewal(1), Bypass::Preferred).set_on_its_way(true);
+        assert!(takes_bypass(write(1, 100)));
+        assert!(!takes_bypass(write(1, 500_000)) && !takes_bypass(write(2, 100)));
+        backlog.settle(None, Some(clock::now()));
+        assert!(!takes_bypass(write(1, 100)));
+    }
+
+    #[test]
+    fn a_steady_writer_returns_to_the_bypass_after_its_large_write() {
+        let backlog = Arc::new(Backlog::default());
+        let reserve = |write| backlog.reserve(write, Bypass::Usable);
+        let _upload = reserve(write(1, 500_000));
+        let (large, follower) = (reserve(write(2, 20_000)), reserve(write(2, 100)));
+        assert!(!follower.takes_bypass());
+        drop(large);
+        assert!(reserve(write(2, 100)).takes_bypass());
+    }
+
+    #[test]
+    fn a_write_that_reads_never_takes_the_bypass() {
+        let backlog = Arc::new(Backlog::default());
+        let reading = ForwardedWrite { may_read: true, ..renewal(1) };
+        assert!(!backlog.reserve(reading, Bypass::Preferred).takes_bypass());
     }
 
     #[test]
@@ -146,7 +241,7 @@ mod tests {
         let reserve = |write| backlog.reserve(write, Bypass::Usable);
         let _upload = reserve(write(1, 500_000));
         assert!(!reserve(write(1, 100)).takes_bypass());
-        assert!(reserve(ForwardedWrite { may_renew: true, ..write(1, 100) }).takes_bypass());
+        assert!(reserve(renewal(1)).takes_bypass());
     }
 
     #[test]
@@ -156,6 +251,7 @@ mod tests {
         let flood = [1; 6].map(reserve);
         assert_eq!(flood.each_ref().map(Reservation::takes_bypass), [true, true, true, true, false, false]);
         assert!(reserve(2).takes_bypass());
+        assert!(backlog.reserve(renewal(1), Bypass::Preferred).takes_bypass());
         drop(flood);
         let left = backlog.0.lock();
         assert!(left.on_lane == 0 && left.in_backlog.is_empty() && left.on_bypass.is_empty());
