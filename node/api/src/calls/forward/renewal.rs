@@ -20,7 +20,7 @@ pub(super) fn describe(group: GroupId, call: &ForwardedCall) -> ForwardedWrite {
         _ if request.len() > BYTES_MAX => {}
         TryLock::METHOD => write.may_renew = true,
         Put::METHOD => {
-            write.may_renew = decode::<v1::PutRequest>(request).is_ok_and(|put| put.ttl_ms.is_some())
+            write.may_renew = decode::<v1::PutRequest>(request).is_ok_and(|put| put.ttl_ms.is_some());
         }
         Txn::METHOD => {
             let txn = decode::<v1::TxnRequest>(request).unwrap_or_default();
