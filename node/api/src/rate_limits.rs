@@ -20,6 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use usage::{Delay, Usage};
 
@@ -48,6 +49,8 @@ pub(crate) struct Ticket {
     usage: Arc<Mutex<Usage>>,
     group: GroupId,
     cost: Cost,
+    /// The bytes that it has taken for its answer.
+    prepaid: AtomicUsize,
 }
 
 /// The tokens of a call that has to wait, and its memory until then.
@@ -71,6 +74,12 @@ pub(crate) fn wait_max(deadline: Instant) -> Duration {
     left.saturating_sub(for_work).min(WAIT_MAX)
 }
 
+/// Shortens the time to retry of a refusal.
+pub(crate) fn retry_within(failure: Failure, time: Duration) -> Failure {
+    let ms_max = time.clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX).as_millis() as u32;
+    Failure { retry_after_ms: failure.retry_after_ms.map(|ms| ms.min(ms_max)), ..failure }
+}
+
 impl Service {
     /// None for a numbered group. The caller must have rights in the keyspace, or it could use up another team's tokens.
     pub(crate) fn ticket(&self, group: GroupId, cost: impl FnOnce() -> Option<Cost>) -> Option<Ticket> {
@@ -78,7 +87,7 @@ impl Service {
         let cost = cost()?;
         let known = self.0.meters.by_number.read().get(&number).cloned();
         let usage = known.or_else(|| self.add_meter(group))?;
-        Some(Ticket { usage, group, cost })
+        Some(Ticket { usage, group, cost, prepaid: AtomicUsize::new(0) })
     }
 
     fn add_meter(&self, group: GroupId) -> Option<Arc<Mutex<Usage>>> {
@@ -135,8 +144,7 @@ impl Service {
         let _holds =
             [self.0.meters.waiting.take(group, bytes + WAITING_BYTES)?, self.hold_waiting(group, bytes)?];
         let now = clock::now();
-        let reserved = ticket.usage.lock().reserve(ticket.cost, wait_max, now);
-        match reserved {
+        match ticket.reserve(wait_max, now) {
             Ok(delay) => Ok(Reservation { begins: now + delay, _holds }),
             Err(delay) => Err(self.over_limit(group, delay, wait_max)),
         }
@@ -173,7 +181,14 @@ impl Service {
 impl Ticket {
     /// Takes its tokens, unless it would have to wait for them.
     pub fn try_begin(&self) -> bool {
-        self.usage.lock().reserve(self.cost, Duration::ZERO, clock::now()).is_ok()
+        self.reserve(Duration::ZERO, clock::now()).is_ok()
+    }
+
+    fn reserve(&self, wait_max: Duration, now: Instant) -> Result<Duration, Delay> {
+        let mut usage = self.usage.lock();
+        let delay = usage.reserve(self.cost, wait_max, now)?;
+        self.prepaid.store(usage.prepayment(self.cost), Ordering::Relaxed);
+        Ok(delay)
     }
 
     /// Takes its tokens even if there are none.
@@ -183,7 +198,18 @@ impl Ticket {
 
     /// To be called after a success.
     pub fn end(self, answer_bytes: usize) {
-        self.usage.lock().owe(self.cost.of_answer(answer_bytes), clock::now());
+        let prepaid = self.prepaid.swap(0, Ordering::Relaxed);
+        self.usage.lock().settle(self.cost, prepaid, answer_bytes, clock::now());
+    }
+}
+
+impl Drop for Ticket {
+    /// A call that fails has no answer to pay for.
+    fn drop(&mut self) {
+        let prepaid = *self.prepaid.get_mut();
+        if prepaid > 0 {
+            self.usage.lock().refund(prepaid);
+        }
     }
 }
 

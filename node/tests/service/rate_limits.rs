@@ -116,6 +116,7 @@ async fn a_request_above_the_burst_gets_through_and_fails_no_small_call() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_debt_renewals_pass_and_everything_new_is_refused_as_a_whole() {
+    const TTL_MS: u64 = 8_000;
     let (node, _) = start(4, 1, 0).await;
     let mut kv = node.kv().await;
     let lock = |client| {
@@ -124,7 +125,7 @@ async fn in_debt_renewals_pass_and_everything_new_is_refused_as_a_whole() {
     };
     let register = |key: &'static str| {
         let (key, value, session) = (key.into(), "up".into(), session(1));
-        request(v1::PutRequest { key, value, ttl_ms: Some(20_000), session, ..Default::default() }, PATIENCE)
+        request(v1::PutRequest { key, value, ttl_ms: Some(TTL_MS), session, ..Default::default() }, PATIENCE)
     };
     assert_eq!(kv.try_lock(lock(1)).await.expect("a lock").into_inner().code(), Code::Success);
     kv.put(register("mine")).await.expect("a registration");
@@ -147,7 +148,13 @@ async fn in_debt_renewals_pass_and_everything_new_is_refused_as_a_whole() {
     ];
     refusals.iter().for_each(|refusal| assert_limited(refusal, "1 operations a second"));
     assert_eq!(kv.try_lock(lock(1)).await.expect("a renewal").into_inner().code(), Code::LockBySelf);
-    kv.put(register("mine")).await.expect("a renewal");
+    // An early put is refused, until half of the TTL has passed.
+    let began = clock::now();
+    while let Err(refusal) = kv.put(register("mine")).await {
+        assert_limited(&refusal, "1 operations a second");
+        assert!(began.elapsed() < Duration::from_millis(TTL_MS), "the registration has expired");
+        tokio::time::sleep(Duration::from_millis(failure(&refusal).retry_after_ms.into())).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

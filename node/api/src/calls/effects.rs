@@ -55,7 +55,10 @@ writes! {
     CompareAndSetRequest -> WriteResponse: of_key(compare_and_set_op(request));
     UpdateTtlRequest -> WriteResponse: of_key(update_ttl_op(request));
     UnlockRequest -> WriteResponse: of_key(Op::new(Kind::Unlock, &request.key, b""));
-    TryLockRequest -> LockResponse: of_lock(Op::new(Kind::TryLock, &request.key, &request.wait_ms.to_le_bytes()));
+    TryLockRequest -> LockResponse: of_lock(Op {
+        ttl_ms: Some(request.hold_ms),
+        ..Op::new(Kind::TryLock, &request.key, &request.wait_ms.to_le_bytes())
+    });
     UpdateLeaseRequest -> LockResponse: of_lock(Op::new(Kind::UpdateLease, &request.key, b""));
     KeepAliveRequest -> OwnedResponse: of_owner((Kind::KeepAlive, &request.session));
     DropOwnerRequest -> OwnedResponse: of_owner((Kind::DropOwner, &request.session));

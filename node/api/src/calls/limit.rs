@@ -5,11 +5,11 @@ use super::rights::Guarded;
 use super::{Call, Needs};
 use crate::access::effects::Effects;
 use crate::access::{Need, Pass};
-use crate::admission::Access;
 use crate::admission::account::Account;
+use crate::admission::{Access, scope};
 use crate::caller::Caller;
 use crate::rate_limits::cost::Cost;
-use crate::rate_limits::{HEADROOM_DIVISOR, Reservation, Ticket, wait_max};
+use crate::rate_limits::{HEADROOM_DIVISOR, Reservation, Ticket, retry_within, wait_max};
 use crate::service::Service;
 use dtkv_contract::limits::FRAME_OPS_MAX;
 use dtkv_contract::packed::{Kind, Op, single_ops};
@@ -19,6 +19,9 @@ use dtkv_node_base::ids::GroupId;
 use prost::Message;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+/// The slack of an owner's frames of writes. While a few are unanswered, the Rust library sends no renewal.
+const OWNER_SLACK: Duration = Duration::from_millis(100);
 
 impl Service {
     /// Returns when a call whose rights have been checked may begin. Without a keyspace, it is for the group in its request.
@@ -61,14 +64,16 @@ impl Service {
         let renewals = Renewals::of_call::<C>(request);
         let shard_of_key = || Some(GroupId(keyspace?.group_id(keyspace?.shard_of(renewals.first_key()?)?)));
         let group = shard_of_key().unwrap_or(C::destination(request).0);
-        if self.renews(group, &renewals, wait_max(deadline)).await {
+        let slack = self.slack(group, &renewals).await;
+        if slack.is_zero() {
             ticket.begin_in_debt();
             return Ok(());
         }
         let waiting = account.waiting_calls.clone();
         let streams = self.0.options.streams_per_connection_max as usize;
         let may_wait = Arc::strong_count(&waiting) <= streams - streams / HEADROOM_DIVISOR;
-        self.await_tokens(ticket, if may_wait { wait_max(deadline) } else { Duration::ZERO }).await
+        let time = if may_wait { wait_max(deadline).min(slack) } else { Duration::ZERO };
+        self.await_tokens(ticket, time).await.map_err(|failure| retry_within(failure, slack))
     }
 
     /// None for a numbered group, and for a frame that the rules forbid.
@@ -92,17 +97,30 @@ impl Service {
         if ticket.try_begin() {
             return Ok(None);
         }
-        let (group, time) = (GroupId(frame.group_id), wait_max(deadline));
-        let is_leader = || self.0.store.group(group).is_ok_and(|replica| replica.is_leader());
-        // A client that has yet to find the leader must not wait to hear that, because its renewals would too.
-        let is_misdirected = || !caller.forwards_frames && !is_leader();
-        // The stream cannot wait for the answer of a peer, so without a replica every candidate counts as a renewal.
-        let renews = || self.renews_here(group, &Renewals::of_frame(&frame.ops), time).unwrap_or(true);
-        if !frame.read && (is_misdirected() || renews()) {
+        let slack = self.slack_of_frame(caller, frame);
+        if slack.is_zero() {
             ticket.begin_in_debt();
             return Ok(None);
         }
-        self.reserve_tokens(ticket, if may_wait { time } else { Duration::ZERO }).map(Some)
+        let time = if may_wait { wait_max(deadline).min(slack) } else { Duration::ZERO };
+        self.reserve_tokens(ticket, time).map(Some).map_err(|failure| retry_within(failure, slack))
+    }
+
+    /// The stream cannot wait for the answer of a peer, so without a replica every candidate counts as a renewal.
+    fn slack_of_frame(&self, caller: Caller, frame: &Frame) -> Duration {
+        let group = GroupId(frame.group_id);
+        if frame.read {
+            return self.slack_here(group, &Renewals::of_read_frame(&frame.ops)).unwrap_or_default();
+        }
+        let replica = self.0.store.group(group).ok();
+        // A client that has yet to find the leader must not wait to hear that, because its renewals would too.
+        if !caller.forwards_frames && !replica.as_ref().is_some_and(|replica| replica.is_leader()) {
+            return Duration::ZERO;
+        }
+        let slack = self.slack_here(group, &Renewals::of_frame(&frame.ops)).unwrap_or_default();
+        let may_be_owner = scope::first(&frame.ops)
+            .is_some_and(|scope| replica.is_none_or(|replica| replica.may_be_owner(&scope.client_id)));
+        if may_be_owner { slack.min(OWNER_SLACK) } else { slack }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Recognizes the writes that keep a lock or a temporary node alive, which a rate limit must not delay.
+//! Finds the *slack* of a request: how long a rate limit may delay it without costing a lock or a temporary node. A renewal
+//! has none.
 //!
 //! A try-lock or a put with a TTL may renew or create, and only a replica can tell which. In doubt, it counts as a renewal.
 
@@ -21,9 +22,13 @@ use dtkv_node_machine::tree::{ClientId, REGISTRATION_BYTES_MAX};
 use prost::Message;
 use std::time::Duration;
 
-/// The method with which a node without a replica asks a peer whether writes renew anything.
+/// The method with which a node without a replica asks a peer for the slack of operations.
 pub(crate) const METHOD: &str = "Renews";
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(100);
+/// A client counts a hold or a TTL from its request, so only this fraction of it may be spent on waiting.
+const TTL_DIVISOR: u64 = 3;
+/// A read of more keys has to wait even if one is a lock entry.
+const SMALL_READ_KEYS_MAX: usize = 16;
 
 /// What the operations of one request say about that.
 #[derive(Default)]
@@ -31,7 +36,8 @@ pub(super) struct Renewals {
     has_renewal: bool,
     has_release: bool,
     has_other: bool,
-    /// The packed operations that may renew, with their owners and without their values.
+    shortest_ttl_ms: Option<u64>,
+    /// The packed operations that may renew or read a lock entry, with their owners and without their values.
     candidates: Vec<u8>,
 }
 
@@ -39,13 +45,20 @@ pub(super) struct Renewals {
 struct Question {
     #[prost(bytes = "vec", tag = "1")]
     candidates: Vec<u8>,
-    /// How long they would wait otherwise.
-    #[prost(uint64, tag = "2")]
-    wait_ms: u64,
 }
 
 impl Renewals {
     pub fn of_call<C: Call>(request: &C::Request) -> Renewals {
+        if C::destination(request).1 != Needs::Write {
+            let (mut renewals, mut keys) = (Renewals::default(), 0_usize);
+            request.needs(&mut |need| {
+                if let Need::Read(key) = need {
+                    keys += 1;
+                    renewals.add_read(key, keys);
+                }
+            });
+            return renewals;
+        }
         let mut owner: Option<ClientId> = None;
         request.needs(&mut |need| {
             if let Need::Owner(id) = need {
@@ -68,11 +81,29 @@ impl Renewals {
         renewals
     }
 
+    pub fn of_read_frame(ops: &[u8]) -> Renewals {
+        let mut renewals = Renewals::default();
+        for (at, op) in packed::ops(ops).flatten().take(SMALL_READ_KEYS_MAX + 1).enumerate() {
+            renewals.add_read(op.key, at + 1);
+        }
+        renewals
+    }
+
+    /// `keys` counts this key and those before it.
+    fn add_read(&mut self, key: &[u8], keys: usize) {
+        if keys > SMALL_READ_KEYS_MAX {
+            self.candidates.clear();
+        } else if may_be_lock_entry(key) {
+            Op::new(Kind::Get, key, b"").pack(&mut self.candidates);
+        }
+    }
+
     fn add(&mut self, op: &Op<'_>, client: Option<ClientId>) {
         let is_release = matches!(op.kind, Kind::Unlock | Kind::DropOwner);
         self.has_renewal |= is_renewal(op.kind);
         self.has_release |= is_release;
         self.has_other |= !is_release;
+        self.shortest_ttl_ms = self.shortest_ttl_ms.into_iter().chain(op.ttl_ms).min();
         let is_small = op.key.len() <= KEY_BYTES_MAX && op.value.len() <= REGISTRATION_BYTES_MAX;
         if is_small && (op.kind == Kind::TryLock || op.ttl_ms.is_some()) {
             let session = op.session.or(client.map(|id| (id, 0)));
@@ -87,52 +118,72 @@ impl Renewals {
 
     /// None if that depends on the tree. Releases pass too, so that the next holder need not wait. They take no other
     /// writes along, because nearly every frame of a client that uses many locks has one.
-    fn without_tree(&self) -> Option<bool> {
+    fn without_tree(&self) -> Option<Duration> {
         if self.has_renewal || (self.has_release && !self.has_other) {
-            return Some(true);
+            return Some(Duration::ZERO);
         }
-        self.candidates.is_empty().then_some(false)
+        self.candidates.is_empty().then_some(Duration::MAX)
+    }
+
+    /// Shortens a slack to a part of the shortest hold or TTL. That never turns the request into a renewal.
+    fn within_ttl(&self, slack: Duration) -> Duration {
+        let of_ttl = |ttl_ms: u64| Duration::from_millis((ttl_ms / TTL_DIVISOR).max(1));
+        slack.min(self.shortest_ttl_ms.map_or(Duration::MAX, of_ttl))
     }
 }
 
+/// Judged by its form, so that other reads need no question to a peer.
+fn may_be_lock_entry(key: &[u8]) -> bool {
+    let name = key.rsplit(|byte| *byte == b'.').next().unwrap_or_default();
+    key.len() <= KEY_BYTES_MAX
+        && name.len() == 2 * size_of::<ClientId>()
+        && name.iter().all(u8::is_ascii_hexdigit)
+}
+
 impl Service {
-    /// Whether it could cost a lock or a temporary node if these writes waited for so long.
-    pub(super) async fn renews(&self, group: GroupId, renewals: &Renewals, wait: Duration) -> bool {
-        if let Some(renews) = self.renews_here(group, renewals, wait) {
-            return renews;
+    /// Asks a peer if this node has no replica that can tell.
+    pub(super) async fn slack(&self, group: GroupId, renewals: &Renewals) -> Duration {
+        if let Some(slack) = self.slack_here(group, renewals) {
+            return slack;
         }
-        let question = Question { candidates: renewals.candidates.clone(), wait_ms: wait.as_millis() as u64 };
-        let answer = tokio::time::timeout(ANSWER_TIME_MAX, self.ask_replica_about(group, &question)).await;
-        !matches!(answer, Ok(Ok(false)))
+        let question = Question { candidates: renewals.candidates.clone() };
+        match tokio::time::timeout(ANSWER_TIME_MAX, self.ask_replica_about(group, &question)).await {
+            Ok(Ok(slack_ms)) => renewals.within_ttl(Duration::from_millis(slack_ms)),
+            _ => Duration::ZERO,
+        }
     }
 
-    /// Like [`Service::renews`]; None if this node has no replica that can tell.
-    pub(super) fn renews_here(&self, group: GroupId, renewals: &Renewals, wait: Duration) -> Option<bool> {
-        renewals.without_tree().or_else(|| self.find_renewal(group, &renewals.candidates, wait))
+    /// Like [`Service::slack`]; None if this node has no replica that can tell.
+    pub(super) fn slack_here(&self, group: GroupId, renewals: &Renewals) -> Option<Duration> {
+        let slack = renewals.without_tree().or_else(|| self.slack_in_tree(group, &renewals.candidates))?;
+        Some(renewals.within_ttl(slack))
     }
 
-    fn find_renewal(&self, group: GroupId, candidates: &[u8], wait: Duration) -> Option<bool> {
+    fn slack_in_tree(&self, group: GroupId, candidates: &[u8]) -> Option<Duration> {
         let replica = self.0.store.group(group).ok().filter(|replica| replica.is_ready())?;
         // After a split, the other half may have the node.
         let has_moved = |op: Op<'_>| replica.shard().is_some_and(|defined| defined.shard.excludes(op.key));
-        Some(packed::ops(candidates).flatten().any(has_moved) || replica.decides_ttl(candidates, wait))
+        if packed::ops(candidates).flatten().any(has_moved) {
+            return Some(Duration::ZERO);
+        }
+        replica.slack_of(candidates)
     }
 
-    async fn ask_replica_about(&self, group: GroupId, question: &Question) -> Result<bool, Failure> {
+    async fn ask_replica_about(&self, group: GroupId, question: &Question) -> Result<u64, Failure> {
         let deadline = clock::now() + ANSWER_TIME_MAX;
         let mut route =
             Route::new(self, Caller::default(), group, Needs::FreshRead, deadline, 0).without_waiting();
         match route.first().await? {
-            Target::Here => Ok(true),
+            Target::Here => Ok(0),
             Target::Peer(to) => self.forward(Hop::own(to, METHOD, group, ANSWER_TIME_MAX), question).await,
         }
     }
 
-    /// Answers [`METHOD`].
+    /// Answers [`METHOD`], in ms.
     pub(crate) fn answer_renews(&self, group: GroupId, question: Bytes) -> Result<Vec<u8>, Failure> {
-        let Question { candidates, wait_ms } = decode(question)?;
-        let renews = self.find_renewal(group, &candidates, Duration::from_millis(wait_ms));
-        Ok(renews.unwrap_or(true).encode_to_vec())
+        let Question { candidates } = decode(question)?;
+        let slack = self.slack_in_tree(group, &candidates).unwrap_or_default();
+        Ok((slack.as_millis() as u64).encode_to_vec())
     }
 }
 
@@ -168,8 +219,33 @@ mod tests {
             (vec![Op { value: &large, ..temporary }], Some(false)),
         ];
         for (ops, expected) in cases {
-            assert_eq!(of_ops(&ops).without_tree(), expected, "{ops:?}");
+            assert_eq!(of_ops(&ops).without_tree().map(|slack| slack.is_zero()), expected, "{ops:?}");
         }
+    }
+
+    #[test]
+    fn a_new_lock_or_node_waits_for_a_third_of_the_shortest_ttl() {
+        let put = |ttl_ms| Op { ttl_ms, ..Op::new(Kind::Put, b"k", b"v") };
+        let lock = v1::TryLockRequest { key: "lock".into(), hold_ms: 900, ..Default::default() };
+        let requests = [
+            of_ops(&[put(Some(6_000)), put(None), put(Some(3_000))]),
+            of_ops(&[put(Some(0))]),
+            Renewals::of_call::<TryLock>(&lock),
+        ];
+        assert_eq!(requests.map(|renewals| renewals.within_ttl(Duration::MAX).as_millis()), [1_000, 1, 300]);
+    }
+
+    #[test]
+    fn only_a_small_read_of_what_looks_like_a_lock_entry_depends_on_the_tree() {
+        let depends = |key: &[u8], count: usize| {
+            let mut ops = Vec::new();
+            (0..count).for_each(|_| Op::new(Kind::Get, key, b"").pack(&mut ops));
+            Renewals::of_read_frame(&ops).without_tree().is_none()
+        };
+        let entry = packed::lock::entry_key(b"lock", &ME);
+        assert!(depends(&entry, SMALL_READ_KEYS_MAX));
+        assert!(!depends(&entry, SMALL_READ_KEYS_MAX + 1));
+        assert!(!depends(b"lock.other", 1));
     }
 
     #[test]

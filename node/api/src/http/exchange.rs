@@ -16,6 +16,7 @@ use crate::admission::{Hold, NO_GROUP};
 use crate::caller::Caller;
 use crate::errors;
 use crate::keyspace::{Address, Routed};
+use crate::rate_limits::cost::Cost;
 use crate::service::Service;
 use crate::watch::plain::{Plain, Responses};
 use axum::http::StatusCode;
@@ -156,6 +157,15 @@ impl Exchange {
         self.service
             .watch_at(self.keyspace.as_ref(), self.caller(), self.pass.for_call(W::METHOD), request)
             .await
+    }
+
+    /// Like [`Exchange::watch`], but a rate limit only counts it. The caller must have rights in the keyspace.
+    pub async fn watch_in_debt<W: Plain>(&self, request: W) -> Result<Responses<W::Response>, Failure> {
+        let keyspace = self.find_keyspace().await?;
+        let group = keyspace.as_ref().map_or(self.group_id, |keyspace| keyspace.group_id(0));
+        self.service.add_debt(GroupId(group), Cost::of_watch(1, request.encoded_len()));
+        let caller = Caller { is_admitted: true, ..self.caller() };
+        self.service.watch_at(self.keyspace.as_ref(), caller, self.pass.for_call(W::METHOD), request).await
     }
 }
 

@@ -5,6 +5,8 @@
 
 /// Debt beyond this many seconds of the rate is forgiven, so that a keyspace recovers soon after a flood.
 const DEBT_SECONDS_MAX: f64 = 20.0;
+/// The overdraft has room for at least so many debts of one size: a large put, its event, and reading it back.
+const LARGE_DEBTS: f64 = 3.0;
 /// The overdraft gets this fraction of new tokens, and all that overflow. Otherwise small calls could starve large ones.
 const REPAID_FRACTION: f64 = 0.25;
 
@@ -45,11 +47,26 @@ impl Bucket {
         if self.is_large(amount, is_bulk) { self.overdraw(amount) } else { self.withdraw(amount) }
     }
 
-    /// Takes an amount for which nothing has waited. Small requests can have large answers, so only one such amount at a
-    /// time goes to the overdraft: a flood of them has to delay small calls.
+    /// Takes an amount for which nothing has waited. Small requests can have large answers, so what does not fit into the
+    /// overdraft is taken from the balance: a flood of them has to delay small calls.
     pub fn owe(&mut self, amount: f64, is_bulk: bool) {
-        let is_first_large = amount > self.rate && self.overdraft <= 0.0;
-        if is_bulk || is_first_large { self.overdraw(amount) } else { self.withdraw(amount) }
+        if is_bulk || amount <= self.rate {
+            return self.take(amount, is_bulk);
+        }
+        let amount = amount.min(self.debt_max());
+        let room = self.debt_max().max(LARGE_DEBTS * amount) - self.overdraft;
+        let overdrawn = room.clamp(0.0, amount);
+        self.overdraft += overdrawn;
+        self.withdraw(amount - overdrawn);
+    }
+
+    /// Gives back tokens of the balance that a call has not needed.
+    pub fn refund(&mut self, amount: f64) {
+        self.balance = (self.balance + amount).min(self.rate);
+    }
+
+    fn debt_max(&self) -> f64 {
+        self.rate * DEBT_SECONDS_MAX
     }
 
     fn is_large(&self, amount: f64, is_bulk: bool) -> bool {
@@ -57,11 +74,11 @@ impl Bucket {
     }
 
     fn withdraw(&mut self, amount: f64) {
-        self.balance = (self.balance - amount).max(-self.rate * DEBT_SECONDS_MAX);
+        self.balance = (self.balance - amount).max(-self.debt_max());
     }
 
     fn overdraw(&mut self, amount: f64) {
-        self.overdraft = (self.overdraft + amount).min(self.rate * DEBT_SECONDS_MAX);
+        self.overdraft = (self.overdraft + amount).min(self.debt_max()).max(self.overdraft);
     }
 }
 
@@ -134,17 +151,32 @@ mod tests {
             for (amount, is_bulk) in debts {
                 bucket.owe(amount, is_bulk);
             }
-            bucket.refill(2.0 * DEBT_SECONDS_MAX + 2.0);
+            bucket.refill((LARGE_DEBTS + 1.0) * DEBT_SECONDS_MAX + 2.0);
             prop_assert_eq!([bucket.delay(RATE, false), bucket.delay(RATE, true)], [0.0, 0.0]);
         }
     }
 
     #[test]
-    fn one_large_answer_delays_no_small_call_but_a_second_one_does() {
-        let mut bucket = Bucket::new(RATE as u64);
-        bucket.owe(5.0 * RATE, false);
-        assert_eq!(bucket.delay(1.0, false), 0.0);
-        bucket.owe(5.0 * RATE, false);
-        assert!(bucket.delay(1.0, false) > 4.0);
+    fn a_large_put_with_its_event_and_a_get_delays_no_small_call() {
+        for amount in [2.0 * RATE, 10.0 * RATE, 1e3 * RATE] {
+            let mut bucket = Bucket::new(RATE as u64);
+            bucket.take(amount, false);
+            bucket.owe(amount, false);
+            bucket.owe(amount, false);
+            assert_eq!(bucket.delay(1.0, false), 0.0, "{amount}");
+        }
+    }
+
+    #[test]
+    fn a_flood_of_large_answers_gets_the_rate() {
+        let (mut bucket, mut bytes) = (Bucket::new(RATE as u64), 0.0);
+        for _ in 0..10_000 {
+            bucket.refill(0.1);
+            if bucket.delay(1.0, false) <= 0.0 {
+                bucket.owe(5.0 * RATE, false);
+                bytes += 5.0 * RATE;
+            }
+        }
+        assert!((0.95..=1.05).contains(&(bytes / 1_000.0 / RATE)), "{bytes}");
     }
 }

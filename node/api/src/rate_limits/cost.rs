@@ -63,6 +63,11 @@ impl Cost {
         }
     }
 
+    /// Whether the answer is paid for in advance. Otherwise, any number of reads could begin on the tokens of their requests.
+    pub(super) fn prepays_answer(self) -> bool {
+        self.access == Access::Read && !self.is_bulk
+    }
+
     pub fn bulk(self, is_bulk: bool) -> Cost {
         Cost { is_bulk, ..self }
     }

@@ -9,12 +9,16 @@ use std::time::{Duration, Instant};
 const AVERAGED_SECONDS: f64 = 1.0;
 /// A keyspace counts as being at its limit for this long after a call has found no tokens.
 const AT_LIMIT_FOR: Duration = Duration::from_secs(2);
+/// The weight of the latest answer in their average size.
+const ANSWER_WEIGHT: f64 = 0.125;
 
 pub(super) struct Usage {
     operations: Resource,
     bytes: Resource,
     /// In µs a second.
     cpu_rate: f64,
+    /// The average size of recent answers to reads. Each counts as at most the burst, so that one is soon forgotten.
+    answer_bytes: f64,
     updated: Instant,
     at_limit_until: Instant,
 }
@@ -39,7 +43,8 @@ pub(super) struct Delay {
 impl Usage {
     pub fn new(limits: RateLimits, now: Instant) -> Usage {
         let (operations, bytes) = Default::default();
-        let mut usage = Usage { operations, bytes, cpu_rate: 0.0, updated: now, at_limit_until: now };
+        let mut usage =
+            Usage { operations, bytes, cpu_rate: 0.0, answer_bytes: 0.0, updated: now, at_limit_until: now };
         usage.set_limits(limits);
         usage
     }
@@ -52,8 +57,9 @@ impl Usage {
     /// Takes the tokens of a call, and returns how long it has to wait. Takes none if that is longer than `wait_max`.
     pub fn reserve(&mut self, cost: Cost, wait_max: Duration, now: Instant) -> Result<Duration, Delay> {
         self.advance(now);
+        let prepaid = self.prepayment(cost);
         let for_operations = self.operations.delay(cost.operations, cost.is_bulk, "operations");
-        let for_bytes = self.bytes.delay(cost.bytes, cost.is_bulk, "bytes");
+        let for_bytes = self.bytes.delay(cost.bytes + prepaid, cost.is_bulk, "bytes");
         let delay = if for_bytes.time > for_operations.time { for_bytes } else { for_operations };
         if !delay.time.is_zero() {
             self.at_limit_until = self.at_limit_until.max(now + delay.time.min(wait_max) + AT_LIMIT_FOR);
@@ -62,7 +68,33 @@ impl Usage {
             return Err(delay);
         }
         self.add(cost, Bucket::take);
+        if let Some(bucket) = &mut self.bytes.bucket {
+            bucket.take(prepaid as f64, false);
+        }
         Ok(delay.time)
+    }
+
+    /// The bytes that [`Usage::reserve`] takes for the answer. They never make a request larger than the burst.
+    pub fn prepayment(&self, cost: Cost) -> usize {
+        let room = (self.bytes.limit as usize).saturating_sub(cost.bytes);
+        if cost.prepays_answer() { room.min(self.answer_bytes as usize) } else { 0 }
+    }
+
+    /// Counts the answer to a request of this cost, in place of what was prepaid.
+    pub fn settle(&mut self, cost: Cost, prepaid: usize, answer_bytes: usize, now: Instant) {
+        self.advance(now);
+        self.refund(prepaid);
+        self.add(cost.of_answer(answer_bytes), Bucket::owe);
+        if cost.prepays_answer() {
+            let counted = self.bytes.limit.min(answer_bytes as u64) as f64;
+            self.answer_bytes += ANSWER_WEIGHT * (counted - self.answer_bytes);
+        }
+    }
+
+    pub fn refund(&mut self, prepaid: usize) {
+        if let Some(bucket) = &mut self.bytes.bucket {
+            bucket.refund(prepaid as f64);
+        }
     }
 
     /// Counts a cost for which nothing has waited.
@@ -146,6 +178,18 @@ mod tests {
         assert!(activity.bytes_per_second.abs_diff(100_000) < 1_000, "{activity:?}");
         assert!(!activity.paced && activity.load_millicores > 0, "{activity:?}");
         assert_eq!(usage.activity(began + 60 * SECOND), KeyspaceActivity::default());
+    }
+
+    #[test]
+    fn concurrent_reads_pay_for_their_answers_in_advance() {
+        let (began, read) = (clock::now(), Cost::of_request(Access::Read, 1, 0));
+        let mut usage = Usage::new(RateLimits { bytes_per_second: 1_000, ..Default::default() }, began);
+        (0..100).for_each(|_| usage.settle(read, 0, 500, began));
+        let (now, prepaid) = (began + 60 * SECOND, usage.prepayment(read));
+        let admitted = (0..100).filter(|_| usage.reserve(read, 2 * SECOND, now).is_ok()).count();
+        assert_eq!(admitted, 6);
+        (0..admitted).for_each(|_| usage.settle(read, prepaid, 0, now));
+        assert_eq!(usage.reserve(write(1, 1_000), Duration::ZERO, now), Ok(Duration::ZERO));
     }
 
     #[test]

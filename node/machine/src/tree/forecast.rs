@@ -68,16 +68,34 @@ impl Tree {
     /// Whether these operations may end a TTL, or keep one from ending. A small write may renew the node that it names,
     /// which matters once half of its TTL has passed: until then, its owner has the time for another attempt.
     pub fn decides_ttl(&self, ops: &[u8], clock_ms: u64) -> bool {
-        let ttl_of = |key| self.slab[self.find(key)?].ttl.as_deref();
-        single_ops(ops).any(|op| match op.kind {
-            Kind::UpdateTtl | Kind::UpdateLease | Kind::KeepAlive | Kind::Expire => true,
+        single_ops(ops).any(|op| self.ms_until_decisive(&op, clock_ms) == 0)
+    }
+
+    /// How long these operations can wait without a risk for a lock or a temporary node; `u64::MAX` if there is none.
+    /// A get of a lock entry cannot wait, because a waiter learns of its grant that way.
+    pub fn slack_ms(&self, ops: &[u8], clock_ms: u64) -> u64 {
+        let of_op = |op: Op<'_>| match op.kind {
+            Kind::Get if self.get(op.key).is_ok_and(|node| node.is_lock()) => 0,
+            Kind::Get => u64::MAX,
+            _ => self.ms_until_decisive(&op, clock_ms),
+        };
+        single_ops(ops).map(of_op).min().unwrap_or(u64::MAX)
+    }
+
+    fn ms_until_decisive(&self, op: &Op<'_>, clock_ms: u64) -> u64 {
+        match op.kind {
+            Kind::UpdateTtl | Kind::UpdateLease | Kind::KeepAlive | Kind::Expire => 0,
             // Only a holder or a waiter renews anything. Another caller would get the lock after it has given up.
-            Kind::TryLock => self.has_lock_entry(&op),
+            Kind::TryLock if self.has_lock_entry(op) => 0,
+            Kind::TryLock => u64::MAX,
             // They must not be dropped behind such a renewal.
-            Kind::Unlock | Kind::DropOwner => true,
-            _ if op.value.len() > REGISTRATION_BYTES_MAX => false,
-            _ => ttl_of(op.key).is_some_and(|ttl| ttl.remaining_ms(clock_ms) <= ttl.ttl_ms / 2),
-        })
+            Kind::Unlock | Kind::DropOwner => 0,
+            _ if op.value.len() > REGISTRATION_BYTES_MAX => u64::MAX,
+            _ => {
+                let ttl = self.find(op.key).and_then(|slot| self.slab[slot].ttl.as_deref());
+                ttl.map_or(u64::MAX, |ttl| ttl.remaining_ms(clock_ms).saturating_sub(ttl.ttl_ms / 2))
+            }
+        }
     }
 
     /// Size of what the gets in these transactions return, unless other callers write larger values first.
@@ -180,6 +198,10 @@ mod tests {
                 "{op:?}"
             );
         }
+        assert_eq!([put(b"mine"), put(b"new")].map(|op| tree.slack_ms(&pack(&[op]), 100)), [400, u64::MAX]);
+        let keys = [entry_key(b"lock", &[1; 16]), entry_key(b"lock", &[2; 16]), b"mine".to_vec()];
+        let of_gets = keys.map(|key| tree.slack_ms(&pack(&[Op::new(Kind::Get, &key, b"")]), 900));
+        assert_eq!(of_gets, [0, u64::MAX, u64::MAX]);
     }
 
     #[test]

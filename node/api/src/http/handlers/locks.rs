@@ -123,7 +123,7 @@ async fn wait_in_queue(
 async fn grant(exchange: &Exchange, owner: Owner) -> Result<(), Failure> {
     let keys = vec![v1::WatchedKey { key: entry_key(&exchange.key, &owner.0).into(), index: None }];
     let request = v1::WatchStateRequest { group_id: exchange.group_id, keys, ..Default::default() };
-    let mut responses = exchange.watch(StateWatch::new(request)).await?;
+    let mut responses = exchange.watch_in_debt(StateWatch::new(request)).await?;
     let is_granted =
         |state: &v1::WatchedState| LockEntry::read(&state.value).is_some_and(|entry| entry.token != 0);
     while responses.try_next().await?.is_some_and(|response| !response.states.iter().any(is_granted)) {}

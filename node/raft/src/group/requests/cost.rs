@@ -28,9 +28,12 @@ impl Group {
         Ok(self.0.replica.state()?.machine.tree.bytes_created_by(ops))
     }
 
-    /// Whether these operations may end a TTL, or keep one from ending, within this time.
-    pub fn decides_ttl(&self, ops: &[u8], within: Duration) -> bool {
-        self.0.replica.decides_ttl(ops, within)
+    /// How long these operations can wait without a risk for a lock or a temporary node. None while a snapshot is being
+    /// installed.
+    pub fn slack_of(&self, ops: &[u8]) -> Option<Duration> {
+        let clock_ms = self.0.replica.clock_ms();
+        let slack_ms = self.0.replica.state().ok()?.machine.tree.slack_ms(ops, clock_ms);
+        Some(Duration::from_millis(slack_ms))
     }
 }
 
