@@ -10,7 +10,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// Every history keeps such a value: half of the share that one of eight shards has of the smallest size.
+/// Every history keeps this much of the values that one write replaces: half of the share that one of eight shards has of
+/// the smallest size.
 pub(super) const KEPT_VALUE_BYTES: usize = SIZE_BYTES_MIN as usize / 16;
 
 /// Values, and None for directories. Keys have only letters and digits, so they sort by segment.
@@ -125,30 +126,38 @@ impl Diary {
         self.writes.push(Write { ended: time::now(), index, ..write });
     }
 
-    /// The index of the write that has replaced what a key was at an index.
-    fn replaced_at(&self, key: &str, index: u64) -> Option<u64> {
+    /// The write that has replaced what a key was at an index.
+    fn replaced_by(&self, key: &str, index: u64) -> Option<&Write> {
         let mut later = self.writes[self.writes_through(index).len()..].iter().chain(&self.unsure);
-        later.find(|write| write.changed.contains(key)).map(|write| write.index)
+        later.find(|write| write.changed.contains(key))
+    }
+
+    /// The size of all values that a write has replaced.
+    fn replaced_bytes(&self, write: &Write) -> usize {
+        let before = self.state_at(write.index - 1);
+        write.changed.iter().filter_map(|key| before.get(key)?.as_ref()).map(Bytes::len).sum()
     }
 
     /// Whether one of these calls has erased the value that a key had at an index.
     pub fn is_erased(&self, key: &str, index: u64, forgets: &[Forget]) -> bool {
         let through = forgets.iter().filter(|it| covers(&it.key, key)).map(|it| it.certain_through).max();
-        through.is_some_and(|through| self.replaced_at(key, index).is_some_and(|at| at <= through))
+        through.is_some_and(|through| self.replaced_by(key, index).is_some_and(|it| it.index <= through))
     }
 
     /// Whether there is such a cause for the history to lack the value that a key had at an index.
     pub fn may_lack(&self, key: &str, index: u64, gap: Gap) -> bool {
         let state = self.state_at(index);
-        let Some((Some(value), replaced_at)) = state.get(key).zip(self.replaced_at(key, index)) else {
+        let Some((Some(_), write)) = state.get(key).zip(self.replaced_by(key, index)) else {
             return false;
         };
         match gap {
             Gap::None => false,
             Gap::Forgotten => {
-                self.forgets.iter().any(|it| covers(&it.key, key) && replaced_at <= it.possible_through)
+                self.forgets.iter().any(|it| covers(&it.key, key) && write.index <= it.possible_through)
             }
-            Gap::TooLarge => value.len() > KEPT_VALUE_BYTES && self.limits.borrow().may_have_been_small(0),
+            Gap::TooLarge => {
+                self.replaced_bytes(write) > KEPT_VALUE_BYTES && self.limits.borrow().may_have_been_small(0)
+            }
         }
     }
 
