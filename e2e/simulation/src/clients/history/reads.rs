@@ -365,7 +365,9 @@ impl<'a> Reader<'a> {
         let clocks = self.clocks();
         let slack = if clocks.were_exact() { SLACK } else { SLACK + clocks.tolerance() };
         let is_in_time = write.began <= at + slack && at <= write.ended.saturating_add(slack);
-        let is_estimate = !clocks.are_corrected_at(self.began) || clocks.may_affect(write.began, write.ended);
+        // A listing knows of a correction only once an entry has recorded it, and each later write does.
+        let last_began = diary.writes_through(self.last_index).last().map_or(0, |last| last.began);
+        let is_estimate = !clocks.are_corrected_at(last_began) || clocks.may_affect(write.began, write.ended);
         require!(is_in_time || is_estimate, CHANGES, "{} has the time {at}", write.reason);
         if acknowledged.is_some() {
             self.check_key(key, index - 1, &change.before.clone().unwrap_or_default());
