@@ -15,6 +15,7 @@ pub mod reload;
 pub mod supervisor;
 pub mod tally;
 pub mod telemetry;
+pub mod threshold;
 pub mod work;
 
 /// The protocol between store nodes, and the format of log entries on disk.

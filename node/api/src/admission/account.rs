@@ -9,6 +9,7 @@ use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::threshold::DynamicThreshold;
 use dtkv_node_net::accept::Origin;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -97,6 +98,13 @@ impl Ledger {
 
     fn free(&self, direction: Direction) -> usize {
         self.limit(direction).saturating_sub(self.total(direction))
+    }
+
+    /// Whether one connection may hold this many bytes, if its share is `factor` times what is free.
+    fn allows(&self, direction: Direction, factor: u64, bytes: usize) -> bool {
+        let threshold =
+            DynamicThreshold::new(factor, self.limit(direction) as u64, self.total(direction) as u64);
+        threshold.allows(bytes as u64)
     }
 
     /// Connections that read may keep everything for long. Small events must still pass, but the size of an event is known
@@ -189,7 +197,8 @@ impl Account {
     /// Whether a watch may take its next events, however large they are.
     pub fn has_room_for_events(&self) -> bool {
         let held = self.held(Direction::Unsent);
-        held < self.ledger.free(Direction::Unsent) || (held < SHARE_BYTES_MIN && self.ledger.may_overdraw())
+        self.ledger.allows(Direction::Unsent, 1, held + 1)
+            || (held < SHARE_BYTES_MIN && self.ledger.may_overdraw())
     }
 
     /// To be called once the events that a watch has taken are counted.
@@ -205,8 +214,8 @@ impl Account {
 
     fn has_share(&self, direction: Direction, bytes: usize) -> bool {
         let wanted = self.held(direction) + bytes;
-        let shares = if bytes < LARGE_BYTES_MIN { 2 } else { 1 };
-        wanted <= SHARE_BYTES_MIN || wanted <= shares * self.ledger.free(direction)
+        let factor = if bytes < LARGE_BYTES_MIN { 2 } else { 1 };
+        wanted <= SHARE_BYTES_MIN || self.ledger.allows(direction, factor, wanted)
     }
 
     fn charge(self: &Arc<Self>, direction: Direction, bytes: usize) -> Charge {

@@ -9,6 +9,7 @@ use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::threshold::DynamicThreshold;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// For what is on the account of no keyspace.
 pub const NO_GROUP: GroupId = GroupId(0);
 
-const SHARE_FACTOR: usize = 3;
+const SHARE_FACTOR: u64 = 3;
 /// A request is also counted at its earlier steps, where it takes up to this multiple of its size.
 const EARLIER_COPIES: usize = 2;
 /// Accounts that hold nothing are dropped when there are more than this.
@@ -111,8 +112,9 @@ impl Budget {
     fn check_share(&self, account: Option<&AtomicUsize>, amount: usize) -> Result<(), Failure> {
         let account = account.filter(|_| !planted::has(Mistake::ShareIgnored));
         let Some(own) = account.map(|account| account.load(Relaxed)) else { return Ok(()) };
-        let free = self.limit.saturating_sub(self.used()).saturating_sub(amount);
-        if own <= amount.saturating_mul(EARLIER_COPIES) || own + amount <= free.saturating_mul(SHARE_FACTOR) {
+        let used_after = self.used().saturating_add(amount);
+        let threshold = DynamicThreshold::new(SHARE_FACTOR, self.limit as u64, used_after as u64);
+        if own <= amount.saturating_mul(EARLIER_COPIES) || threshold.allows((own + amount) as u64) {
             return Ok(());
         }
         let Budget { unit, limit, .. } = self;

@@ -10,6 +10,7 @@ use dtkv_contract::limits::REQUEST_BYTES_MAX;
 use dtkv_node_base::clock;
 use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::threshold::DynamicThreshold;
 use prometheus::IntGauge;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -137,10 +138,9 @@ impl NodeHistory {
         }
     }
 
-    /// Bytes for shares that are not in use. No group keeps more than this, so a new group gets as much room as each
-    /// existing one.
-    fn free_bytes(&self) -> u64 {
-        self.shares_max().saturating_sub(self.kept.load(Ordering::Relaxed))
+    /// No group keeps more than is still free, so a new group can get as much as each existing one.
+    fn threshold(&self) -> DynamicThreshold {
+        DynamicThreshold::new(1, self.shares_max(), self.kept.load(Ordering::Relaxed))
     }
 
     fn keep(&self, bytes: u64) {
@@ -237,7 +237,7 @@ impl History {
             self.batches.back().map(|last| last.index)
         );
         // The most that the group could keep if it dropped all its other entries.
-        let share = self.bytes_max.min((self.node.free_bytes() + self.bytes) / 2);
+        let share = self.bytes_max.min(self.node.threshold().share_after_release(self.bytes));
         if batch.bytes > share
             && !planted::has(Mistake::LargeEntryDropped)
             && let Some(smaller) =
@@ -286,7 +286,7 @@ impl History {
         let age_max = if is_watched { self.age_max } else { self.age_max.min(UNWATCHED_AGE_MAX) };
         while let Some(first) = self.batches.front() {
             let is_old = now.saturating_duration_since(first.at) > age_max;
-            if !is_old && self.bytes <= self.bytes_max.min(self.node.free_bytes()) {
+            if !is_old && self.bytes <= self.bytes_max && self.node.threshold().allows(self.bytes) {
                 return;
             }
             self.drop_first();

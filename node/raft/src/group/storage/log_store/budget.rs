@@ -1,6 +1,7 @@
 //! What the logs of all groups of a node may take together, in memory and on disk.
 
 use dtkv_node_base::counter::Subtract;
+use dtkv_node_base::threshold::DynamicThreshold;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The limits of the node, and what its groups use of them.
@@ -86,7 +87,8 @@ impl Shared {
         let used = self.used.load(Ordering::Relaxed);
         debug_assert!(used >= own, "the {used} bytes of all logs must include the {own} of this one");
         let others = used.saturating_sub(own);
-        (self.bytes_max - self.withheld.load(Ordering::Relaxed)).saturating_sub(others) / 2
+        let capacity = self.bytes_max - self.withheld.load(Ordering::Relaxed);
+        DynamicThreshold::new(1, capacity, others).share()
     }
 
     fn change(&self, before: u64, after: u64) {
