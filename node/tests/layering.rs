@@ -8,7 +8,7 @@ const CRATES: [(&str, Layers<'static>); 5] = [
     (
         "base",
         Layers(&[
-            &["ids", "clock", "cgroup", "counter", "planted", "peer_v1", "storage_v1"],
+            &["ids", "clock", "cgroup", "counter", "planted", "threshold", "peer_v1", "storage_v1"],
             &[
                 "failure",
                 "config",
