@@ -24,6 +24,8 @@ mod keyspaces;
 mod lifecycle;
 #[path = "service/once.rs"]
 mod once;
+#[path = "service/overload.rs"]
+mod overload;
 #[path = "service/owned.rs"]
 mod owned;
 #[path = "service/pipe.rs"]

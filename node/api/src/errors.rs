@@ -81,6 +81,7 @@ pub fn from_v1(failure: v1::Failure) -> Failure {
         leader: failure.leader.map(|leader| NodeId(leader.node_id)),
         retry_after_ms: Some(failure.retry_after_ms).filter(|ms| *ms > 0),
         field: failure.field,
+        limit: None,
     }
 }
 

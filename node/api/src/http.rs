@@ -86,6 +86,9 @@ impl Service {
             account.check_answer(bytes, Access::Read)?;
             Ok(response)
         });
+        if let Err(problem) = &reply {
+            self.0.transport.count_refusal(problem.limit);
+        }
         let mut response = reply.or_else(|problem| events::keep_trying(source, problem)).into_response();
         for (name, value) in PROTECTION {
             response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));

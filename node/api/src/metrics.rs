@@ -268,6 +268,7 @@ fn histograms(name: &str, help: &str, label: &str) -> HistogramVec {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dtkv_node_base::failure::Limit;
     use dtkv_node_base::telemetry::render;
 
     #[test]
@@ -279,7 +280,13 @@ mod tests {
         drop(call);
         drop(metrics.call("Put"));
         metrics.frame(1, Access::Read, 64, clock::now(), None);
-        metrics.frame(1, Access::Write, 64, clock::now(), Some(&Failure::overloaded("full", 1)));
+        metrics.frame(
+            1,
+            Access::Write,
+            64,
+            clock::now(),
+            Some(&Failure::overloaded(Limit::DiskQueue, "full", 1)),
+        );
         let _stream = metrics.stream();
         let text = String::from_utf8(render(&registry)).expect("text");
         for line in [

@@ -13,7 +13,7 @@ use crate::service::Service;
 use dtkv_contract::details::CONNECTION_LIMIT;
 use dtkv_contract::v1::admin_server::AdminServer;
 use dtkv_host::network::Listener;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_net::accept::{AcceptLimits, Connection, Port};
 use dtkv_node_net::tls::PortKind;
 use futures::{FutureExt, StreamExt};
@@ -139,7 +139,7 @@ impl Service {
             return Ok(());
         }
         let message = format!("this node has {limit} {CONNECTION_LIMIT}");
-        Err(Failure::overloaded(message, LATE_RETRY_AFTER_MS))
+        Err(Failure::overloaded(Limit::Connections, message, LATE_RETRY_AFTER_MS))
     }
 
     /// The services that every connection may use.

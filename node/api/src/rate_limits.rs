@@ -14,7 +14,7 @@ use cost::Cost;
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::v1::KeyspaceActivity;
 use dtkv_node_base::clock;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ pub(crate) struct Reservation {
 impl Meters {
     pub fn new(inflight_bytes_max: usize) -> Meters {
         let unit = "bytes of requests that wait for a rate limit";
-        let waiting = Budget::new(inflight_bytes_max / WAITING_MEMORY_DIVISOR, unit);
+        let waiting = Budget::new(Limit::RateQueue, inflight_bytes_max / WAITING_MEMORY_DIVISOR, unit);
         Meters { by_number: RwLock::default(), waiting }
     }
 }
@@ -174,7 +174,7 @@ impl Service {
             delay.limit, delay.unit
         );
         let retry_after = delay.time.saturating_sub(wait_max).clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX);
-        Failure::overloaded(message, retry_after.as_millis() as u32)
+        Failure::overloaded(Limit::Rate, message, retry_after.as_millis() as u32)
     }
 }
 

@@ -18,7 +18,7 @@ use crate::watch::budgets::WatchBudgets;
 use crate::watch::packed::WatchLimits;
 use dtkv_contract::{limits, v1};
 use dtkv_node_base::clock;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::telemetry::MemoryShare;
 use dtkv_node_engine::Engine;
 use dtkv_node_machine::watch::WatchMetrics;
@@ -110,7 +110,8 @@ impl Service {
         options: ServiceOptions,
         metrics: ServiceMetrics,
     ) -> Service {
-        let budget = Budget::new(options.inflight_bytes_max, "bytes of requests in flight");
+        let budget =
+            Budget::new(Limit::InflightBytes, options.inflight_bytes_max, "bytes of requests in flight");
         let watch_budgets = WatchBudgets::new(options.watch.watches_max, store.memory().state().limit_bytes);
         let ledger =
             Ledger::new(options.inflight_bytes_max, options.request_bytes_max, store.memory().clone());
@@ -159,7 +160,9 @@ impl Service {
         self.0.stop.cancel();
     }
 
+    /// Converts a failure that leaves for a client, and counts it if a limit of this node has caused it.
     pub(crate) fn failure(&self, failure: Failure) -> v1::Failure {
+        self.0.transport.count_refusal(failure.limit);
         errors::to_v1(failure, |node| self.0.store.address(node).map(|address| self.as_reached(address)))
     }
 

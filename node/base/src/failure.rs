@@ -1,5 +1,9 @@
 //! Why a request failed, and whether it may have been applied all the same.
 
+mod limit;
+
+pub use limit::Limit;
+
 use crate::ids::{GroupId, NodeId};
 use dtkv_contract::v1::failure::Reason;
 use std::fmt;
@@ -19,18 +23,27 @@ pub struct Failure {
     pub retry_after_ms: Option<u32>,
     /// The field of an invalid request that breaks the rule; empty for the request as a whole.
     pub field: String,
+    /// The limit of this node that has refused the request. The node counts it when the failure leaves. A failure from a
+    /// peer has none, because the peer has counted it.
+    pub limit: Option<Limit>,
 }
 
 impl Failure {
-    /// A definite failure.
+    /// A definite failure. For `OVERLOADED`, use [`Failure::overloaded`].
     pub fn new(reason: Reason, message: impl Into<String>) -> Failure {
+        debug_assert!(reason != Reason::Overloaded, "a refusal must name its limit; use Failure::overloaded");
+        Failure::definite(reason, message.into())
+    }
+
+    fn definite(reason: Reason, message: String) -> Failure {
         Failure {
             reason,
-            message: message.into(),
+            message,
             outcome_unknown: false,
             leader: None,
             retry_after_ms: None,
             field: String::new(),
+            limit: None,
         }
     }
 
@@ -60,9 +73,16 @@ impl Failure {
         Failure::new(Reason::GroupNotFound, format!("this node has no replica of {group}"))
     }
 
-    /// The node refuses the request because it has too much to do.
-    pub fn overloaded(what: impl Into<String>, retry_after_ms: u32) -> Failure {
-        Failure { retry_after_ms: Some(retry_after_ms), ..Failure::new(Reason::Overloaded, what) }
+    /// This node refuses the request at one of its limits, whose name ends the message. A delay of 0 suggests none.
+    pub fn overloaded(limit: Limit, what: impl fmt::Display, retry_after_ms: u32) -> Failure {
+        let message = format!("{what} [limit: {}]", limit.name());
+        Failure { limit: Some(limit), ..Failure::peer_overloaded(message, retry_after_ms) }
+    }
+
+    /// A peer has refused the request at one of its limits, and `message` quotes its refusal.
+    pub fn peer_overloaded(message: String, retry_after_ms: u32) -> Failure {
+        let retry_after_ms = (retry_after_ms > 0).then_some(retry_after_ms);
+        Failure { retry_after_ms, ..Failure::definite(Reason::Overloaded, message) }
     }
 
     /// The node or the replica is shutting down.

@@ -47,7 +47,7 @@ use bytes::Bytes;
 use dtkv_host::network::Listener;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use forward::{Backlog, ForwardLane};
@@ -275,6 +275,12 @@ impl Transport {
     /// Limits and intervals.
     pub fn options(&self) -> &TransportOptions {
         &self.0.options
+    }
+
+    /// Counts the [`Failure::limit`] of a failure that leaves this node, for a client or a peer. Counting where failures
+    /// are built would include those of health checks, and those that become a referral to the leader.
+    pub fn count_refusal(&self, limit: Option<Limit>) {
+        self.0.metrics.count_refusal(limit);
     }
 
     /// Queues a message that needs no answer.

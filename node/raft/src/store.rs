@@ -32,7 +32,7 @@ use crate::store::keyspaces::{catalog, shards};
 use crate::store::recovery::{backup, origin};
 use crate::store::roll_call::RollCallOptions;
 use dtkv_contract::v1;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_base::storage_v1 as pb;
@@ -401,7 +401,7 @@ impl Store {
             disk.reserve_bytes,
             room::disk_advice(Some(disk))
         );
-        Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS))
+        Err(Failure::overloaded(Limit::DiskFull, message, SPACE_RETRY_AFTER_MS))
     }
 
     /// Id of this node's cluster; empty until the node joins one.

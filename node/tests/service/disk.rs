@@ -33,6 +33,7 @@ fn assert_refused(status: Status) {
     assert_eq!((failure.reason(), failure.outcome_unknown), (Reason::Overloaded, false), "{failure:?}");
     assert!(failure.retry_after_ms > 0, "{failure:?}");
     assert!(failure.message.contains("node.disk_reserve_bytes"), "{failure:?}");
+    assert!(failure.message.contains("[limit: disk_full]"), "{failure:?}");
 }
 
 async fn restart_with_a_full_disk(node: Running) -> Running {
@@ -127,6 +128,8 @@ async fn a_nearly_full_disk_takes_removes_and_reads_and_heals() {
         ..Default::default()
     };
     assert_refused(node.admin().await.bootstrap(group).await.expect_err("it grows"));
+    // The probes of readiness have met the same limit, but are no refusals.
+    assert_eq!(node.refusals("disk_full").await, 5.0);
 
     let get = v1::GetRequest { group_id: GROUP, key: "a".into(), consistency: 0 };
     assert!(kv.get(get).await.expect("reads work").into_inner().node.is_some());

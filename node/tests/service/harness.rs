@@ -150,6 +150,11 @@ impl Running {
         line.unwrap_or_else(|| panic!("no {name} in\n{text}")).parse().expect("a number")
     }
 
+    /// How many requests the node has refused at the limit with this name.
+    pub async fn refusals(&self, limit: &str) -> f64 {
+        self.metric(&format!("dtkv_node_overloaded_total{{limit=\"{limit}\"}}")).await
+    }
+
     /// Waits until a metric has this value.
     pub async fn metric_becomes(&self, name: &str, expected: f64) {
         let check = || async {

@@ -54,6 +54,7 @@ fn assert_limited(status: &tonic::Status, limit: &str) {
     assert_eq!((failure.reason(), failure.outcome_unknown), (Reason::Overloaded, false), "{failure:?}");
     assert!((1..1_000).contains(&failure.retry_after_ms), "{failure:?}");
     assert!(failure.message.contains(NAME) && failure.message.contains(limit), "{failure:?}");
+    assert!(failure.message.contains("[limit: rate]"), "{failure:?}");
 }
 
 async fn is_at_limit(node: &Running) -> bool {
@@ -111,6 +112,7 @@ async fn a_request_above_the_burst_gets_through_and_fails_no_small_call() {
     put_bytes(&kv, 100_000).await.expect("the first large put");
     let refusal = put_bytes(&kv, 100_000).await.expect_err("the second one");
     assert_limited(&refusal, "1000 bytes a second");
+    assert_eq!(node.refusals("rate").await, 1.0);
     put_bytes(&kv, 10).await.expect("a small put");
 }
 

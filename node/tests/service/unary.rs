@@ -153,6 +153,8 @@ async fn a_request_without_room_is_refused_and_told_to_come_back() {
     let failure = failure(&status);
     assert_eq!((status.code(), failure.reason()), (tonic::Code::ResourceExhausted, Reason::Overloaded));
     assert!(failure.retry_after_ms > 0 && !failure.outcome_unknown);
+    assert!(failure.message.ends_with("[limit: inflight_bytes]"), "{failure:?}");
+    assert_eq!(node.refusals("inflight_bytes").await, 1.0);
     kv.put(put("k", "v")).await.expect("a small one has room");
     node.metric_becomes("dtkv_service_inflight_bytes", 0.0).await;
     node.stop().await;

@@ -9,7 +9,7 @@ use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::access_file::{ANYONE, Mode};
 use dtkv_credentials::{owner, token};
 use dtkv_node_base::clock;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_net::accept::{EXPIRY_GRACE_SECONDS, Origin};
 use dtkv_node_net::audit::{Line, shortened};
 use std::sync::Arc;
@@ -337,7 +337,7 @@ impl Pass {
             "{who} has {limit} connections to this node, which is the limit (limits.connections_per_identity_max); \
              share one client in each process"
         );
-        Err(Failure::overloaded(message, CONNECTIONS_RETRY_AFTER_MS))
+        Err(Failure::overloaded(Limit::IdentityConnections, message, CONNECTIONS_RETRY_AFTER_MS))
     }
 }
 

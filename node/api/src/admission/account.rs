@@ -6,7 +6,7 @@
 
 use crate::admission::{Access, RETRY_AFTER_MS};
 use dtkv_node_base::counter::Subtract;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::threshold::DynamicThreshold;
@@ -147,7 +147,7 @@ impl Account {
             others(),
             self.ledger.large_arriving_max()
         );
-        Err(Failure::overloaded(message, RETRY_AFTER_MS))
+        Err(Failure::overloaded(Limit::ArrivingBytes, message, RETRY_AFTER_MS))
     }
 
     /// Counts bytes that are held until the client reads. They exist already, so this never fails.
@@ -243,7 +243,7 @@ impl Account {
 
     fn refusal(&self) -> Failure {
         let message = format!("{}; read them, or ask for less at a time", self.state());
-        Failure::overloaded(message, RETRY_AFTER_MS)
+        Failure::overloaded(Limit::UnreadBytes, message, RETRY_AFTER_MS)
     }
 
     /// Whether more than a few small responses wait for the connection.

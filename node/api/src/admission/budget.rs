@@ -6,7 +6,7 @@
 use super::{Access, RETRY_AFTER_MS};
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_node_base::counter::Subtract;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::threshold::DynamicThreshold;
@@ -30,6 +30,7 @@ const ANSWER_SLACK_BYTES: usize = 4 << 10;
 /// One limit of the node.
 #[derive(Debug)]
 pub struct Budget {
+    name: Limit,
     /// What it counts, for messages.
     unit: &'static str,
     limit: usize,
@@ -40,8 +41,8 @@ pub struct Budget {
 
 impl Budget {
     /// Creates an empty budget.
-    pub fn new(limit: usize, unit: &'static str) -> Arc<Budget> {
-        Arc::new(Budget { unit, limit, used: AtomicUsize::new(0), accounts: RwLock::default() })
+    pub fn new(name: Limit, limit: usize, unit: &'static str) -> Arc<Budget> {
+        Arc::new(Budget { name, unit, limit, used: AtomicUsize::new(0), accounts: RwLock::default() })
     }
 
     /// What is held now.
@@ -84,7 +85,7 @@ impl Budget {
             let Budget { unit, limit, .. } = &**self;
             let message =
                 format!("this node has {used} {unit} and the call needs {amount} more; the limit is {limit}");
-            return Err(Failure::overloaded(message, RETRY_AFTER_MS));
+            return Err(Failure::overloaded(self.name, message, RETRY_AFTER_MS));
         }
         if let Some(account) = &account {
             account.fetch_add(amount, Relaxed);
@@ -122,7 +123,7 @@ impl Budget {
             "the keyspace has {own} {unit} on this node, which is its share of {limit}; use fewer at a time, or ask \
              another node"
         );
-        Err(Failure::overloaded(message, RETRY_AFTER_MS))
+        Err(Failure::overloaded(self.name, message, RETRY_AFTER_MS))
     }
 }
 
@@ -171,7 +172,7 @@ impl Hold {
         let message =
             format!("{used} bytes of requests and answers are in flight on this node, the limit is {limit}");
         Err(match access {
-            Access::Read => Failure::overloaded(message, RETRY_AFTER_MS),
+            Access::Read => Failure::overloaded(self.budget.name, message, RETRY_AFTER_MS),
             Access::Write => Failure::internal(format!(
                 "{message}, so it dropped an answer of {bytes} bytes; read before you write again"
             ))

@@ -4,7 +4,7 @@ use crate::admission::{Hold, RETRY_AFTER_MS};
 use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, BATCH_ITEMS_MAX, CREATED_BYTES_MAX, CREATED_NODE_BYTES};
 use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::memory::MemoryWatch;
 use dtkv_node_raft::group::Group;
 
@@ -48,7 +48,7 @@ pub(crate) fn check_memory(created_bytes: usize, hold: &Hold, memory: &MemoryWat
          has {limit}; create fewer keys and parents at a time, remove keys, or raise the limit of the container or \
          node.memory_bytes"
     );
-    Err(Failure::overloaded(message, RETRY_AFTER_MS))
+    Err(Failure::overloaded(Limit::RequestMemory, message, RETRY_AFTER_MS))
 }
 
 fn judge(Cost { created_bytes, read_bytes, removes }: Cost, format: u32) -> Result<(), String> {

@@ -1,6 +1,7 @@
 use super::*;
 use dtkv_contract::packed::Op;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_node_base::failure::Limit;
 use proptest::prelude::*;
 
 fn pack(ops: &[Op<'_>]) -> Vec<u8> {
@@ -91,7 +92,7 @@ fn refused_operations_are_spliced_between_the_results_of_the_others() {
 
 #[test]
 fn the_budget_refuses_what_has_no_room_and_takes_everything_back() {
-    let budget = Budget::new(100, "bytes");
+    let budget = Budget::new(Limit::InflightBytes, 100, "bytes");
     let mut first = budget.take(NO_GROUP, 60).expect("room");
     let refused = budget.take(NO_GROUP, 41).expect_err("no room");
     assert_eq!((refused.reason, refused.retry_after_ms), (Reason::Overloaded, Some(RETRY_AFTER_MS)));
@@ -108,7 +109,7 @@ fn the_budget_refuses_what_has_no_room_and_takes_everything_back() {
 
 #[test]
 fn an_expected_answer_is_reserved_once_and_never_makes_a_request_impossible() {
-    let budget = Budget::new(1000, "bytes");
+    let budget = Budget::new(Limit::InflightBytes, 1000, "bytes");
     let mut hold = budget.take_expecting(NO_GROUP, 100, 300).expect("room");
     assert!(budget.take_expecting(NO_GROUP, 400, 300).is_err());
     hold.grow(350);
@@ -123,7 +124,7 @@ fn an_expected_answer_is_reserved_once_and_never_makes_a_request_impossible() {
 
 #[test]
 fn large_answers_are_refused_once_others_have_exceeded_the_budget() {
-    let budget = Budget::new(1000, "bytes");
+    let budget = Budget::new(Limit::InflightBytes, 1000, "bytes");
     let (mut first, second) =
         (budget.take(NO_GROUP, 10).expect("room"), budget.take(NO_GROUP, 10).expect("room"));
     assert!(first.check_room(1 << 20, Access::Read).is_ok());
@@ -135,7 +136,7 @@ fn large_answers_are_refused_once_others_have_exceeded_the_budget() {
 
 #[test]
 fn busy_keyspaces_get_equal_shares_and_leave_room_for_the_next() {
-    let budget = Budget::new(700, "bytes");
+    let budget = Budget::new(Limit::InflightBytes, 700, "bytes");
     let take = |number, shard| {
         let keyspace = dtkv_contract::v1::Keyspace { number, ..Default::default() };
         budget.take(dtkv_node_base::ids::GroupId(keyspace.group_id(shard)), 1).ok()

@@ -9,7 +9,7 @@ use dtkv_contract::cluster_id::{METADATA, RESTORED_FROM, mismatch, to_metadata};
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_raft::group::Group;
 use tonic::Status;
 use tonic::body::Body;
@@ -52,7 +52,11 @@ impl Service {
         }
         if self.awaits_restore() || self.0.store.clusters_to_replace().iter().any(|id| id == wanted) {
             // For most other reasons, clients would conclude that their groups do not exist.
-            return Some(self.failure(Failure::overloaded(BEING_RESTORED, RESTORE_RETRY_AFTER_MS)));
+            return Some(self.failure(Failure::overloaded(
+                Limit::Restore,
+                BEING_RESTORED,
+                RESTORE_RETRY_AFTER_MS,
+            )));
         }
         Some(mismatch(&own, wanted))
     }

@@ -13,7 +13,7 @@ use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{Kind, single_ops};
 use dtkv_contract::v1::{Code, Consistency};
 use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1::{Authorship, ShardNote};
 use dtkv_node_raft::group::Group;
@@ -196,7 +196,7 @@ impl Service {
             return Ok(());
         }
         let message = format!("{waiting} bytes wait for the disk of this node, the limit is {limit}");
-        Err(Failure::overloaded(message, admission::RETRY_AFTER_MS))
+        Err(Failure::overloaded(Limit::DiskQueue, message, admission::RETRY_AFTER_MS))
     }
 
     /// Like `submit`, for callers that wait.

@@ -9,7 +9,7 @@ use dtkv_contract::records::Hasher;
 use dtkv_contract::v1;
 use dtkv_contract::v1::backup_chunk::Part;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_net::audit::Line;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
@@ -60,7 +60,7 @@ impl Service {
             let limit = self.0.options.backups_max;
             let message =
                 format!("this node is streaming {limit} groups, which is its limit (limits.backups_max)");
-            Failure::overloaded(message, BUSY_RETRY_AFTER_MS)
+            Failure::overloaded(Limit::Backups, message, BUSY_RETRY_AFTER_MS)
         })?;
         let line = pass.realm(request.group_id).add_to(pass.line("backup"));
         let too_slow = || {

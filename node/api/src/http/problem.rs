@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use dtkv_contract::v1::Code;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_net::audit::shortened;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -27,6 +27,9 @@ pub struct ProblemDetails {
     codes: Option<Box<[&'static str]>>,
     #[serde(skip)]
     header: Option<(&'static str, Box<str>)>,
+    /// See [`Failure::limit`].
+    #[serde(skip)]
+    pub limit: Option<Limit>,
 }
 
 /// Whether the request has changed anything. `partial`: some items of a batch or import, or some nodes of an owner, have.
@@ -52,6 +55,7 @@ impl ProblemDetails {
             outcome,
             codes: None,
             header,
+            limit: None,
         }
     }
 
@@ -172,6 +176,7 @@ impl From<Failure> for ProblemDetails {
         let outcome = if failure.outcome_unknown { Effect::Unknown } else { Effect::DidNotHappen };
         let problem = ProblemDetails {
             outcome,
+            limit: failure.limit,
             ..ProblemDetails::new(status, failure.reason.as_str_name(), failure.message)
         };
         match failure.retry_after_ms {

@@ -62,6 +62,7 @@ fn is_fault_of_cluster(failure: &Failure) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dtkv_node_base::failure::Limit;
     use dtkv_node_base::ids::NodeId;
 
     #[test]
@@ -69,7 +70,8 @@ mod tests {
         let traffic = Traffic::default();
         (1..=100).for_each(|group| traffic.add(group, group, None));
         let referral = Failure { leader: Some(NodeId(2)), ..Failure::new(Reason::NotLeader, "ask n2") };
-        for failure in [referral, Failure::invalid("wrong"), Failure::overloaded("full", 1)] {
+        for failure in [referral, Failure::invalid("wrong"), Failure::overloaded(Limit::DiskQueue, "full", 1)]
+        {
             traffic.add(7, 500, Some(&failure));
         }
         assert!(traffic.take_groups().into_keys().eq(69..=100));

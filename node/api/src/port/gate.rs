@@ -73,6 +73,7 @@ impl Gate {
         if let (Err(failure), "ListNodes" | "ListGroups", DetailsFormat::FailureAlone) =
             (&admitted, name, caller.details)
         {
+            service.0.transport.count_refusal(failure.limit);
             let bare = Status::new(errors::code(failure.reason), &failure.message).into_http();
             return (false, ready(bare).boxed().left_future());
         }

@@ -53,6 +53,7 @@ impl Service {
         let answer = self.0.store.supervisor().contain(self.answer_body(group, message.body)).await.flatten();
         // The peer adds the address of the leader that its client can reach.
         let body = answer.unwrap_or_else(|failure| {
+            self.0.transport.count_refusal(failure.limit);
             Body::ForwardedFailure(errors::to_v1(failure, |_| None).encode_to_vec().into())
         });
         // While answers wait for a slow peer, the budget refuses new calls.

@@ -2,7 +2,7 @@
 
 use crate::admission::{Budget, Hold};
 use dtkv_contract::keyspace::numbers_of;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ impl WatchBudgets {
     pub fn new(watches_max: usize, memory_limit_bytes: u64) -> WatchBudgets {
         let bytes_max = usize::try_from(memory_limit_bytes / MEMORY_PART).ok().filter(|bytes| *bytes > 0);
         WatchBudgets {
-            count: Budget::new(watches_max, "watches"),
-            memory: Budget::new(bytes_max.unwrap_or(usize::MAX), "bytes of watches"),
+            count: Budget::new(Limit::Watches, watches_max, "watches"),
+            memory: Budget::new(Limit::WatchMemory, bytes_max.unwrap_or(usize::MAX), "bytes of watches"),
         }
     }
 

@@ -11,7 +11,7 @@ use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_machine::watch::{Outbox, OutboxOptions, WatchRequest};
@@ -243,7 +243,7 @@ impl Service {
         let holds = self.0.watch_budgets.take_watch(group.id(), &create.key)?;
         if !self.0.store.memory().has_reserve() {
             let message = "this node has too little memory left for another watch; ask another node";
-            return Err(Failure::overloaded(message, admission::RETRY_AFTER_MS));
+            return Err(Failure::overloaded(Limit::MemoryFull, message, admission::RETRY_AFTER_MS));
         }
         group.watch(WatchRequest { hold: Some(Arc::new(holds)), ..request }, outbox)
     }

@@ -21,7 +21,7 @@ use crate::watch::{Hub, Source};
 use catch_up::{CatchUp, Position};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
 use futures::task::AtomicWaker;
@@ -247,7 +247,7 @@ impl Outbox {
         let limit = self.options.watches_max;
         if state.watches.len() >= limit {
             let message = format!("the stream has {limit} watches, which is the limit; open another stream");
-            return Err(Failure::new(Reason::Overloaded, message));
+            return Err(Failure::overloaded(Limit::StreamWatches, message, 0));
         }
         let mode = match request.mode {
             // Marked, but not in the queue of marked watches yet, so nothing is sent before the registration.

@@ -5,7 +5,7 @@ use super::fair_queue::Ticket;
 use super::peer_stream::Link;
 use super::queue::{Outbound, PushError, keep_waker};
 use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
@@ -44,7 +44,9 @@ pub(super) fn unreachable(peer: NodeId, why: impl std::fmt::Display) -> Failure 
 
 pub(super) fn push_failure(peer: NodeId, error: PushError) -> Failure {
     match error {
-        PushError::Full => Failure::overloaded(format!("the queue of messages to {peer} is full"), 100),
+        PushError::Full => {
+            Failure::overloaded(Limit::PeerQueue, format!("the queue of messages to {peer} is full"), 100)
+        }
         PushError::Closed => unreachable(peer, "the connection was lost"),
     }
 }

@@ -1,6 +1,7 @@
 //! Metrics of the transport.
 
 use crate::accept::AcceptMetrics;
+use dtkv_node_base::failure::Limit;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::Lane;
 use prometheus::core::Collector;
@@ -18,6 +19,8 @@ pub struct TransportMetrics {
     pub(super) snapshot_received_bytes: IntCounter,
     pub(super) snapshots_refused: IntCounter,
     refused_hellos: IntCounterVec,
+    /// For the whole node: the transport is the lowest layer from which refusals leave, and the others all have it.
+    pub(super) overloaded: IntCounterVec,
     pub(super) accept: AcceptMetrics,
 }
 
@@ -78,7 +81,17 @@ impl TransportMetrics {
         let refused =
             IntCounter::new("dtkv_transport_snapshots_refused_total", "Incoming snapshots refused.")
                 .expect("valid metric");
+        let overloaded = counters(
+            "dtkv_node_overloaded_total",
+            "Requests of clients and peers that this node refused as OVERLOADED, by the limit that they met.",
+            &["limit"],
+        );
+        // Each series begins at 0, so that a rate includes its first refusal.
+        for limit in Limit::ALL {
+            overloaded.with_label_values(&[limit.name()]).inc_by(0);
+        }
         TransportMetrics {
+            overloaded,
             append: lane("append"),
             control: lane("control"),
             forward: lane("forward"),
@@ -115,6 +128,12 @@ impl TransportMetrics {
             Lane::Append => &self.append,
             Lane::Control => &self.control,
             Lane::Forward => &self.forward,
+        }
+    }
+
+    pub(super) fn count_refusal(&self, limit: Option<Limit>) {
+        if let Some(limit) = limit {
+            self.overloaded.with_label_values(&[limit.name()]).inc();
         }
     }
 

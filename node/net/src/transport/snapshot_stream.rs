@@ -10,7 +10,7 @@ use dtkv_contract::records;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::reclaim_buffers;
 use dtkv_node_base::peer_v1 as pb;
@@ -42,6 +42,7 @@ const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(2);
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 /// After a snapshot that has taken longer, the next one waits for that interval, so that other senders get their share.
 const QUICK_MAX: Duration = Duration::from_secs(2);
+const RETRY_AFTER_MS: u32 = 1_000;
 
 /// The count and CRC of records, as they appear in the end message of a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -350,7 +351,10 @@ pub(super) async fn send(
     let own = peer.first_snapshot.clone().try_acquire_owned();
     let Ok(permit) = own.or_else(|_| shared.extra_snapshots.clone().try_acquire_owned()) else {
         let text = "this node is already sending as many snapshots as its memory allows; try again later";
-        return Err(Failure::overloaded(text, 1000));
+        let mut refusal = Failure::overloaded(Limit::SnapshotsOutgoing, text, RETRY_AFTER_MS);
+        // Counted here, because the sender retries by itself and the failure need not leave this node.
+        shared.metrics.count_refusal(refusal.limit.take());
+        return Err(refusal);
     };
     let dialled = shared.dial_or_tunnel(&peer, &address).await;
     let Dialled { mut client, meter, .. } = dialled.map_err(|why| unreachable(to, why.text))?;
@@ -392,7 +396,7 @@ pub(super) async fn send(
 fn failure(to: NodeId, group: GroupId, status: &Status) -> Failure {
     let text = format!("{to} did not accept the snapshot of {group}: {}", describe(status));
     match status.code() {
-        Code::ResourceExhausted => Failure::overloaded(text, 1000),
+        Code::ResourceExhausted => Failure::peer_overloaded(text, RETRY_AFTER_MS),
         Code::FailedPrecondition => Failure::precondition(text),
         _ => Failure { retry_after_ms: Some(100), ..Failure::new(Reason::GroupNotReady, text).unknown() },
     }
@@ -414,13 +418,13 @@ pub(super) async fn receive(
         let max = shared.options.snapshots_incoming_max;
         let text =
             format!("this node is already receiving {max} snapshots, which is the limit; try again later");
-        return Err(Status::resource_exhausted(text));
+        return Err(status(shared, &Failure::overloaded(Limit::SnapshotsIncoming, text, RETRY_AFTER_MS)));
     };
     let Some(inbound) = shared.inbound() else {
         return Err(Status::unavailable("the node is starting"));
     };
     let group = GroupId(header.group_id);
-    let sink = inbound.snapshot(NodeId(theirs.node_id), header).await.map_err(|f| status(&f))?;
+    let sink = inbound.snapshot(NodeId(theirs.node_id), header).await.map_err(|f| status(shared, &f))?;
     let outdated = sink.outdated();
     let taken = tokio::select! {
         () = shared.stop.cancelled() => Err(Status::unavailable("the node is stopping")),
@@ -466,10 +470,10 @@ async fn fill(
                 seen.records += count_records(&bytes).ok_or_else(|| damaged("records cut off"))?;
                 seen.crc32c = crc32c::crc32c_append(seen.crc32c, &bytes);
                 shared.metrics.snapshot_received_bytes.inc_by(bytes.len() as u64);
-                sink.records(bytes).await.map_err(|f| status(&f))?;
+                sink.records(bytes).await.map_err(|f| status(shared, &f))?;
             }
             Some(Part::End(end)) if end == seen => {
-                return sink.finish(end).await.map_err(|f| status(&f));
+                return sink.finish(end).await.map_err(|f| status(shared, &f));
             }
             Some(Part::End(end)) => {
                 return Err(damaged(&format!("expected {}, received {}", StreamSum(end), StreamSum(seen))));
@@ -484,7 +488,9 @@ fn damaged(what: &str) -> Status {
     Status::data_loss(format!("the snapshot was damaged in transit ({what}); send it again"))
 }
 
-fn status(failure: &Failure) -> Status {
+/// Converts a failure that leaves for the sender, and counts it if a limit of this node has caused it.
+fn status(shared: &Shared, failure: &Failure) -> Status {
+    shared.metrics.count_refusal(failure.limit);
     let code = match failure.reason {
         Reason::Overloaded => Code::ResourceExhausted,
         Reason::Stopping | Reason::GroupNotReady | Reason::NotLeader => Code::Unavailable,

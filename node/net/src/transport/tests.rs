@@ -520,15 +520,21 @@ async fn a_cancelled_snapshot_leaves_nothing() {
 
 #[tokio::test]
 async fn too_many_incoming_snapshots_are_refused_for_now() {
-    second_snapshot_is_refused_for_now(1, 1).await;
+    second_snapshot_is_refused_for_now(1, 1, Limit::SnapshotsIncoming, [0, 1]).await;
 }
 
 #[tokio::test]
 async fn too_many_outgoing_snapshots_are_refused_for_now() {
-    second_snapshot_is_refused_for_now(0, 2).await;
+    second_snapshot_is_refused_for_now(0, 2, Limit::SnapshotsOutgoing, [1, 0]).await;
 }
 
-async fn second_snapshot_is_refused_for_now(extra_max: usize, incoming_max: usize) {
+/// `counts` has the refusals that the sender and the receiver should count.
+async fn second_snapshot_is_refused_for_now(
+    extra_max: usize,
+    incoming_max: usize,
+    limit: Limit,
+    counts: [u64; 2],
+) {
     let (a, b) = (
         Node::start(1, |_, options| options.extra_snapshots_max = extra_max).await,
         Node::start(2, |_, options| options.snapshots_incoming_max = incoming_max).await,
@@ -539,6 +545,9 @@ async fn second_snapshot_is_refused_for_now(extra_max: usize, incoming_max: usiz
     eventually("the first snapshot", || ready(b.transport.is_receiving_snapshots())).await;
     let failure = a.transport.send_snapshot(NodeId(2), header(2), iterate(records(10))).await.unwrap_err();
     assert!(failure.reason == Reason::Overloaded && failure.retry_after_ms.is_some(), "{failure}");
+    assert!(failure.message.contains(limit.name()) && failure.limit.is_none(), "{failure:?}");
+    let count = |node: &Node| node.transport.0.metrics.overloaded.with_label_values(&[limit.name()]).get();
+    assert_eq!([count(&a), count(&b)], counts);
     b.recorder.snapshot_gate.add_permits(2);
     a.transport.snapshot_turn(NodeId(2)).await;
     first.await.unwrap().unwrap();

@@ -3,7 +3,7 @@
 use crate::group::Group;
 use crate::group::consensus::offer;
 use dtkv_contract::keyspace::CATALOG_GROUP;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::memory::EntryRoom;
 use dtkv_node_base::peer_v1::AppendRequest;
@@ -64,11 +64,15 @@ impl Group {
         }
         self.check_log_room(append)?;
         if !self.has_disk_for(append) {
-            return Err(self.lacks_disk_for("entries that grow the data"));
+            return Err(self.lacks_disk_for(Limit::FollowerDisk, "entries that grow the data"));
         }
         let (memory, bytes) = (&self.0.options.memory, offer::bytes(append));
         let is_busy = || {
-            Failure::overloaded("this node is short of memory, and its disk is busy with earlier entries", 0)
+            Failure::overloaded(
+                Limit::FollowerMemory,
+                "this node is short of memory, and its disk is busy with earlier entries",
+                0,
+            )
         };
         if !memory.has_reserve() && self.0.log.engine().queue_bytes() > QUEUED_BYTES_MAX {
             return Err(is_busy());
@@ -91,13 +95,13 @@ impl Group {
     }
 
     /// The refusal of something for which the disk has no room.
-    pub(super) fn lacks_disk_for(&self, what: &str) -> Failure {
+    pub(super) fn lacks_disk_for(&self, limit: Limit, what: &str) -> Failure {
         let (me, free) = (self.node_id(), self.0.log.engine().disk_space().free_bytes);
         let message = format!(
             "the disk of {me} has no room for {what}: {free} bytes are free. Remove keys, move groups to other nodes, or \
              enlarge the disk"
         );
-        Failure::overloaded(message, DISK_RETRY_AFTER_MS)
+        Failure::overloaded(limit, message, DISK_RETRY_AFTER_MS)
     }
 
     /// The voters, as far as this replica knows.

@@ -8,7 +8,7 @@ pub(super) mod memory;
 use crate::group::Group;
 use crate::store::{Inner, SPACE_RETRY_AFTER_MS, Store};
 use dtkv_node_base::clock;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::memory::COPIES;
 use dtkv_node_base::peer_v1::message::Body;
@@ -165,7 +165,7 @@ impl Store {
              without a sequence or idempotency key, or use gets. To make room, remove keys, move groups to other nodes, or \
              enlarge the disk"
         );
-        Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS))
+        Err(Failure::overloaded(Limit::DiskFull, message, SPACE_RETRY_AFTER_MS))
     }
 
     fn exhausted_member(&self, group: &Group) -> Option<NodeId> {
@@ -257,7 +257,7 @@ fn judge_memory(
                 "{group} does not fit into the memory of {node}, whose limit is {} bytes, so it cannot grow. {ADVICE}",
                 report.limit_bytes
             );
-            Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS))
+            Err(Failure::overloaded(Limit::GroupMemory, message, SPACE_RETRY_AFTER_MS))
         }
         _ if report.room_bytes == 0 && (demand == Demand::Growth || !report.has_reserve) => {
             Err(full(node, report))
@@ -267,7 +267,7 @@ fn judge_memory(
                 "{node} has memory for {} more bytes, and the writes in flight may need {needed}; send less at a time",
                 report.room_bytes
             );
-            Err(Failure::overloaded(message, IN_FLIGHT_RETRY_AFTER_MS))
+            Err(Failure::overloaded(Limit::MemoryHeadroom, message, IN_FLIGHT_RETRY_AFTER_MS))
         }
         _ => Ok(()),
     }
@@ -289,7 +289,7 @@ fn judge_disk(
                 "the disk of {node} is nearly full: {free_bytes} bytes are free, node.disk_reserve_bytes is \
                  {reserve_bytes}; {served} until there is more. {advice}"
             );
-            Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS))
+            Err(Failure::overloaded(Limit::DiskFull, message, SPACE_RETRY_AFTER_MS))
         }
         _ if needed > room_bytes.saturating_add(DISK_EXCESS_BYTES_MAX)
             || (room_bytes == 0 && demand == Demand::Growth) =>
@@ -298,7 +298,7 @@ fn judge_disk(
                 "the disk of {node} has room for {room_bytes} more bytes, and the writes in flight may need {needed}; \
                  send less at a time"
             );
-            Err(Failure::overloaded(message, IN_FLIGHT_RETRY_AFTER_MS))
+            Err(Failure::overloaded(Limit::DiskHeadroom, message, IN_FLIGHT_RETRY_AFTER_MS))
         }
         _ => Ok(()),
     }
@@ -329,7 +329,7 @@ fn oversized(node: NodeId, group: GroupId) -> Failure {
          disk, or bring back any missing voters and then remove keys or move the replica. If it has room by now, wait for \
          the next attempt"
     );
-    Failure::overloaded(message, SPACE_RETRY_AFTER_MS)
+    Failure::overloaded(Limit::GroupDisk, message, SPACE_RETRY_AFTER_MS)
 }
 
 fn served(has_reserve: bool) -> &'static str {
@@ -348,7 +348,7 @@ fn full(node: NodeId, report: &MemoryReport) -> Failure {
         "the memory of {node} is nearly full: {} of {} bytes are used; {served} until there is more. {ADVICE}",
         report.used_bytes, report.limit_bytes
     );
-    Failure::overloaded(message, SPACE_RETRY_AFTER_MS)
+    Failure::overloaded(Limit::MemoryFull, message, SPACE_RETRY_AFTER_MS)
 }
 
 fn is_short(report: &MemoryReport) -> bool {

@@ -152,14 +152,16 @@ fn for_caller(failure: Failure) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dtkv_node_base::failure::Limit;
 
     #[test]
     fn a_write_that_may_have_happened_is_never_retried() {
         for reason in (0..100).filter_map(|number| Reason::try_from(number).ok()) {
-            assert!(!may_retry(Needs::Write, &Failure::new(reason, "").unknown()), "{reason:?}");
+            let failure = Failure { reason, ..Failure::internal("").unknown() };
+            assert!(!may_retry(Needs::Write, &failure), "{reason:?}");
         }
         let lost = Failure::new(Reason::GroupNotReady, "the connection was lost");
         assert!(may_retry(Needs::Write, &lost) && may_retry(Needs::FreshRead, &lost.unknown()));
-        assert!(!may_retry(Needs::Write, &Failure::overloaded("full", 50)));
+        assert!(!may_retry(Needs::Write, &Failure::overloaded(Limit::DiskQueue, "full", 50)));
     }
 }

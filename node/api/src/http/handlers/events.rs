@@ -125,7 +125,7 @@ pub async fn watch(exchange: &Exchange) -> HttpResult {
             keys_only,
             generation: last.unwrap_or_default().generation,
         };
-        return send(exchange.watch(StateWatch::new(request)).await?, move |response| {
+        return send(exchange, exchange.watch(StateWatch::new(request)).await?, move |response| {
             states(response, keys_only)
         })
         .await;
@@ -134,7 +134,8 @@ pub async fn watch(exchange: &Exchange) -> HttpResult {
     let request =
         v1::WatchEventsRequest { group_id, keys: vec![key.clone()], cursor, keys_only, kinds: Vec::new() };
     let mut cursor = cursor.unwrap_or_default();
-    send(exchange.watch(request).await?, move |response| changes(&mut cursor, response, keys_only)).await
+    send(exchange, exchange.watch(request).await?, move |response| changes(&mut cursor, response, keys_only))
+        .await
 }
 
 async fn watch_shards(exchange: &Exchange, address: &Address, last: Option<String>) -> HttpResult {
@@ -159,7 +160,7 @@ async fn watch_shards(exchange: &Exchange, address: &Address, last: Option<Strin
     // Each id has a position for every shard, so the text of all events of a response could be very large.
     let parts =
         responses.map_ok(move |response| stream::iter(one_by_one(&mut last, response).map(Ok))).try_flatten();
-    send(parts.boxed(), move |part: v1::WatchKeyspaceResponse| {
+    send(exchange, parts.boxed(), move |part: v1::WatchKeyspaceResponse| {
         check_end(part.end).map_err(|problem| problem.at(format!("shard {}", part.shard)))?;
         let event = part.events.first().map(|change| Event::of(change, keys_only));
         let mut text = block(&write_cursor(&part.cursor), event.as_ref());
@@ -197,12 +198,15 @@ fn one_by_one(
 
 /// A problem in the first response becomes the HTTP status; a later problem becomes the last event.
 async fn send<R: 'static>(
+    exchange: &Exchange,
     responses: Responses<R>,
     mut show: impl FnMut(R) -> Result<String, ProblemDetails> + Send + 'static,
 ) -> HttpResult {
     let mut blocks = responses.map(move |response| show(response?));
     let first = blocks.next().await.transpose()?;
-    let rest = blocks.map(|block| block.unwrap_or_else(|problem| error_block(&problem)));
+    let transport = exchange.service.0.transport.clone();
+    let rest = blocks.inspect_err(move |problem| transport.count_refusal(problem.limit));
+    let rest = rest.map(|block| block.unwrap_or_else(|problem| error_block(&problem)));
     let body = Body::from_stream(stream::iter(first).chain(rest).map(Ok::<_, Infallible>));
     // Otherwise nginx holds events back.
     Ok(Response::new(body).with("content-type", reply::EVENTS).with("x-accel-buffering", "no"))

@@ -27,7 +27,7 @@ use dtkv_contract::Node;
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::limits::check_key_or_root;
 use dtkv_contract::v1::{self, Code};
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use dtkv_text::text::size;
 use dtkv_transfer::Format;
@@ -78,7 +78,7 @@ impl<'a> Transfer<'a> {
         let turn = service.0.transfers.take(numbers_of(group).map(|(keyspace, _)| keyspace), admission);
         let Ok(turn) = tokio::time::timeout_at(deadline.into(), turn).await else {
             let message = "this node is busy with another import, export, rollback, copy or move; try again";
-            return Err(Failure::overloaded(message, RETRY_AFTER_MS).into());
+            return Err(Failure::overloaded(Limit::Transfers, message, RETRY_AFTER_MS).into());
         };
         Ok(Transfer { exchange, turn: Arc::new(turn?), nodes: Vec::new(), bytes: 0 })
     }
@@ -99,7 +99,7 @@ impl<'a> Transfer<'a> {
         }
         let message =
             format!("this node cannot spare {} of memory; use the command line", size(bytes as u64));
-        Err(Failure::overloaded(message, RETRY_AFTER_MS))
+        Err(Failure::overloaded(Limit::RequestMemory, message, RETRY_AFTER_MS))
     }
 
     async fn partition_depth(&self) -> Result<u32, Failure> {

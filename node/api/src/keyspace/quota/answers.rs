@@ -12,7 +12,7 @@ use dtkv_contract::packed::single_ops;
 use dtkv_contract::v1::Keyspace;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::FORMAT_TRIMMED_SESSIONS;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::supervisor::Task;
@@ -106,7 +106,7 @@ impl Service {
             "keyspace {name} remembers over twice its limit of {limit} bytes of answers for retries, so it takes new \
              idempotency keys and clients only slowly; try again, leave out the key, or raise the quota"
         );
-        Err(group.refuse_write(Failure::overloaded(message, RATION_RETRY_AFTER_MS)))
+        Err(group.refuse_write(Failure::overloaded(Limit::NewSessions, message, RATION_RETRY_AFTER_MS)))
     }
 
     /// Drops large answers of the keyspaces that are beyond one and a half times their limit.

@@ -12,7 +12,7 @@ use crate::group::storage::stored_state::{Database, loaded_bytes};
 use bytes::Bytes;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::Tally;
@@ -69,7 +69,7 @@ impl Group {
     }
 
     fn lacks_disk_for_snapshot(&self) -> Failure {
-        self.lacks_disk_for(&format!("a snapshot of {}", self.id()))
+        self.lacks_disk_for(Limit::GroupDisk, &format!("a snapshot of {}", self.id()))
     }
 
     /// Begins to receive a snapshot.
@@ -85,7 +85,7 @@ impl Group {
         let turn = self.0.receiving.clone().try_lock_owned().ok();
         if turn.is_none() && !planted::has(Mistake::SecondSnapshotDeleted) {
             let message = format!("this node is still busy with an earlier snapshot of {}", self.id());
-            return Err(Failure::overloaded(message, BUSY_RETRY_AFTER_MS));
+            return Err(Failure::overloaded(Limit::SnapshotInProgress, message, BUSY_RETRY_AFTER_MS));
         }
         if self.0.replica.is_closed() {
             return Err(Failure::stopping(self.id()));

@@ -12,7 +12,7 @@ use crate::store::admin::{EPOCH_BITS, io_failure};
 use crate::store::{SPACE_RETRY_AFTER_MS, Store, first_index, records};
 use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::v1::{GroupOrigin, Shard};
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::memory::DataAccount;
 use dtkv_node_base::planted::{self, Mistake};
@@ -81,7 +81,7 @@ impl Store {
         if disk.free_bytes > 0 && bytes > room {
             let message =
                 format!("{id} needs {bytes} bytes, but the disk of {me} has room for {room}; enlarge it");
-            return Err(Failure::overloaded(message, SPACE_RETRY_AFTER_MS));
+            return Err(Failure::overloaded(Limit::GroupDisk, message, SPACE_RETRY_AFTER_MS));
         }
         Ok(())
     }
@@ -93,7 +93,7 @@ impl Store {
             self.node_id(),
             self.memory().room_to_load()
         );
-        Failure::overloaded(message, SPACE_RETRY_AFTER_MS)
+        Failure::overloaded(Limit::GroupMemory, message, SPACE_RETRY_AFTER_MS)
     }
 
     /// Deletes the records of an attempt that has failed.

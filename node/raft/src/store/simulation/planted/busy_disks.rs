@@ -3,7 +3,7 @@
 use super::{Play, finds, finds_with};
 use crate::store::simulation::cluster::Setup;
 use dtkv_checker::wait::eventually;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::{self as pb, message::Body};
 use dtkv_node_base::planted::Mistake;
@@ -111,7 +111,7 @@ fn with_a_busy_disk_a_follower_names_its_leader_and_a_parked_leader_wakes() {
         let cluster = &play.cluster;
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         let [leader, follower] = [1, 2].map(|id| cluster.group(id).expect("it runs"));
-        let busy = Failure::overloaded("the disk is busy", 1);
+        let busy = Failure::overloaded(Limit::DiskQueue, "the disk is busy", 1);
         assert_eq!(follower.refuse_write(busy.clone()), Failure::not_leader(follower.id(), Some(NodeId(1))));
         eventually("n1 is parked", || async { leader.is_parked() }).await;
         let woken = cluster.woken();
