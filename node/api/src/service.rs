@@ -16,6 +16,7 @@ use crate::monitoring::{load, overview};
 use crate::rate_limits::Meters;
 use crate::watch::budgets::WatchBudgets;
 use crate::watch::packed::WatchLimits;
+use crate::watch::turns::Turns;
 use dtkv_contract::{limits, v1};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::{Failure, Limit};
@@ -79,6 +80,7 @@ pub(crate) struct Inner {
     pub options: ServiceOptions,
     pub budget: Arc<Budget>,
     pub watch_budgets: WatchBudgets,
+    pub watch_turns: Arc<Turns>,
     pub ledger: Arc<Ledger>,
     pub backups: Semaphore,
     /// Searches of journals take turns.
@@ -136,6 +138,7 @@ impl Service {
             options,
             budget,
             watch_budgets,
+            watch_turns: Arc::default(),
             ledger,
             metrics,
             memory,

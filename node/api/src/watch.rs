@@ -4,3 +4,4 @@
 pub(crate) mod budgets;
 pub mod packed;
 pub(crate) mod plain;
+pub(crate) mod turns;

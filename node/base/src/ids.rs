@@ -1,5 +1,6 @@
 //! Newtypes for ids, so that they are never mixed up.
 
+use dtkv_contract::keyspace::numbers_of;
 use std::fmt;
 use std::str::FromStr;
 
@@ -17,6 +18,17 @@ pub struct NodeId(pub u64);
 )]
 #[serde(transparent)]
 pub struct GroupId(pub u32);
+
+/// What takes turns in a fair queue: a keyspace, the catalog or a numbered group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct FlowId(u32);
+
+impl FlowId {
+    /// The flow of a group. All shards of a keyspace have the same.
+    pub fn of(group_id: u32) -> FlowId {
+        FlowId(numbers_of(group_id).map_or(group_id, |(_, shard)| group_id - shard))
+    }
+}
 
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -3,7 +3,7 @@
 //! In order of arrival, a small call would wait behind all uploads of other keyspaces. So each *flow* has a queue of its
 //! own, and the flows take turns by bytes. The messages of one flow keep their order.
 
-use dtkv_contract::keyspace::numbers_of;
+use dtkv_node_base::ids::FlowId;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use rustc_hash::FxHashMap;
@@ -12,16 +12,6 @@ use std::time::Instant;
 
 /// What a flow may send in each round.
 const QUANTUM_BYTES: usize = 16 << 10;
-
-/// A keyspace, the catalog or a numbered group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct FlowId(u32);
-
-impl FlowId {
-    pub fn of(group_id: u32) -> FlowId {
-        FlowId(numbers_of(group_id).map_or(group_id, |(_, shard)| group_id - shard))
-    }
-}
 
 /// Identifies a message while it waits.
 #[derive(Clone, Copy, Debug)]

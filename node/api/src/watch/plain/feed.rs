@@ -5,6 +5,7 @@ use crate::errors;
 use crate::metrics::Gauged;
 use crate::service::Service;
 use crate::watch::packed::check_ready;
+use crate::watch::turns::Turns;
 use bytes::Bytes;
 use dtkv_contract::packed::delivery::{Delivery, deliveries};
 use dtkv_contract::v1::{self, Code};
@@ -35,6 +36,7 @@ pub struct Changes<'a> {
 pub(super) struct Feed {
     group: Group,
     outbox: Arc<Outbox>,
+    turns: Arc<Turns>,
     start: v1::WatchCursor,
     /// For a watch from before a split: the index of the switch, after which it continues on the halves.
     until: Option<u64>,
@@ -48,7 +50,8 @@ impl Feed {
         let start = request.resumes_at().unwrap_or_default();
         let _open = Gauged::new(&service.0.options.watch_metrics.streams);
         let until = group.switch_index(shard_stamp).filter(|_| request.resumes_at().is_some());
-        let mut feed = Feed { group, outbox: service.new_outbox(), start, until, _open };
+        let turns = service.0.watch_turns.clone();
+        let mut feed = Feed { group, outbox: service.new_outbox(), turns, start, until, _open };
         feed.check_level(request)?;
         feed.outbox.keep_order();
         feed.outbox.skip(start);
@@ -75,6 +78,7 @@ impl Feed {
     /// The next changes, or a progress mark if there are none within `wait`.
     pub async fn next<W: Plain>(&mut self, request: &W, wait: Duration) -> Result<W::Response, Failure> {
         self.check_level(request)?;
+        self.turns.take(self.group.id()).await;
         let due = Instant::now() + if self.until.is_some() { Duration::ZERO } else { wait };
         loop {
             let is_due = Instant::now() >= due;

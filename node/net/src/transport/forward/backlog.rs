@@ -8,9 +8,8 @@
 //! of its group follow it on its connection.
 
 use super::LARGE_BYTES_MIN;
-use crate::transport::fair_queue::FlowId;
 use dtkv_node_base::clock;
-use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::ids::{FlowId, GroupId};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::hash::Hash;
