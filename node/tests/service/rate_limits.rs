@@ -1,21 +1,25 @@
 //! The rate limits of a keyspace, as its clients see them.
 
-use crate::harness::{Running, failure, frame, put};
-use dtkv_checker::wait::PATIENCE;
+use crate::harness::{Running, exchange, failure, frame, pack, put};
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_client::admin::{NewKeyspace, RateLimitChange};
+use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::kv_client::KvClient;
 use dtkv_contract::v1::{self, Code, Frame, Keyspace};
+use dtkv_credentials::owner;
 use dtkv_node_base::clock;
 use futures::future::join_all;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tonic::Request;
 use tonic::transport::Channel;
+use tonic::{Request, Streaming};
 
 const NAME: &str = "limited";
 const HOUR_MS: u64 = 3_600_000;
+/// Operations a second, for tests that call [`saturate`].
+const LOW_LIMIT: u64 = 5;
 
 /// A node with a keyspace that has these limits; 0 for none.
 async fn start(shards: u32, operations: u64, bytes: u64) -> (Running, Keyspace) {
@@ -55,6 +59,22 @@ fn assert_limited(status: &tonic::Status, limit: &str) {
     assert!((1..1_000).contains(&failure.retry_after_ms), "{failure:?}");
     assert!(failure.message.contains(NAME) && failure.message.contains(limit), "{failure:?}");
     assert!(failure.message.contains("[limit: rate]"), "{failure:?}");
+}
+
+/// Runs up the largest debt that [`LOW_LIMIT`] allows, which is more than any call waits for.
+async fn saturate(kv: &KvClient<Channel>) {
+    let keep_alive = async |_: u64| {
+        let keep_alive = v1::KeepAliveRequest { group_id: 0, session: session(9) };
+        kv.clone().keep_alive(request(keep_alive, PATIENCE)).await.expect("an answer");
+    };
+    join_all((0..30 * LOW_LIMIT).map(keep_alive)).await;
+}
+
+async fn next_event(watch: &mut Streaming<v1::WatchKeyspaceResponse>) {
+    let receive = async {
+        while watch.message().await.expect("no failure").expect("the watch continues").events.is_empty() {}
+    };
+    tokio::time::timeout(PATIENCE, receive).await.expect("an event");
 }
 
 async fn is_at_limit(node: &Running) -> bool {
@@ -206,4 +226,116 @@ async fn a_keep_alive_that_renews_nothing_writes_no_entry() {
     }
     // The group may write an entry of its own meanwhile.
     assert!(node.metric(&last_index).await < before + 10.0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn callers_without_rights_use_no_tokens_and_do_not_wait() {
+    let (node, keyspace) = start(1, LOW_LIMIT, 0).await;
+    let mut config = node.config.clone();
+    let directory = node.stop().await;
+    let rules = tempfile::NamedTempFile::new().expect("a file");
+    let rule = "who = ['anyone']\nkeyspaces = ['limited']\nprefix = 'k'\nverbs = ['read', 'write']";
+    std::fs::write(rules.path(), format!("mode = 'enforce'\n[[allow]]\n{rule}\n")).expect("rules");
+    (config.access.file, config.access.loopback_operates) = (Some(rules.path().to_owned()), false);
+    let node = Running::again(directory, config).await;
+    let list = || async { node.admin().await.list_keyspaces(v1::ListKeyspacesRequest { fresh: true }).await };
+    eventually("the catalog", list).await;
+
+    let kv = node.kv().await;
+    let (group_id, shard_stamp) = (keyspace.group_id(0), keyspace.stamp(0));
+    let puts = |id: u64, key: &[u8]| Frame {
+        group_id,
+        shard_stamp,
+        ..frame(id, &[put(key, b"v"); LOW_LIMIT as usize])
+    };
+    let (client_id, operations) = (owner::bind("token:other", [1; 16]), LOW_LIMIT as u16);
+    let mut as_other = Vec::new();
+    Scope { client_id, sequence: 1, acknowledged_below: 0, operations, is_retry: false }.pack(&mut as_other);
+    as_other.extend(pack(&[put(b"k", b"v"); LOW_LIMIT as usize]));
+    let forbidden = [puts(100, b"secret"), Frame { ops: as_other.into(), ..puts(101, b"k") }];
+    // The last of the allowed frames has to wait for seconds, so it is answered after the forbidden ones.
+    let assert_forbidden = async |allowed: u64| {
+        let frames = Vec::from_iter((1..=allowed).map(|id| puts(id, b"k")).chain(forbidden.clone()));
+        let mut replies = kv.clone().pipe(futures::stream::iter(frames)).await.expect("a pipe").into_inner();
+        let mut refused = 0;
+        while refused < forbidden.len() {
+            let reply = replies.message().await.expect("no error").expect("a reply");
+            assert_ne!(reply.id, allowed, "a forbidden frame has waited");
+            let reason = reply.failure.as_ref().map(v1::Failure::reason);
+            assert_eq!(reason, (reply.id > allowed).then_some(Reason::Forbidden), "{reply:?}");
+            refused += usize::from(reason.is_some());
+        }
+        let secret = v1::PutRequest { key: "secret".into(), value: "v".into(), ..Default::default() };
+        let watch = v1::WatchKeyspaceRequest { keys: vec!["secret".into()], ..Default::default() };
+        let refusals = [
+            kv.clone().put(request(secret, PATIENCE)).await.expect_err("a put"),
+            kv.clone().watch_keyspace(request(watch, PATIENCE)).await.map(drop).expect_err("a watch"),
+        ];
+        assert_eq!(refusals.map(|refusal| failure(&refusal).reason()), [Reason::Forbidden; 2]);
+    };
+
+    assert_forbidden(0).await;
+    assert_eq!(node.metric("dtkv_keyspace_operations_per_second{keyspace=\"limited\"}").await, 0.0);
+    put_bytes(&kv, 1).await.expect("a put");
+    assert_forbidden(8).await;
+    saturate(&kv).await;
+    assert_limited(&put_bytes(&kv, 1).await.expect_err("a put"), "operations a second");
+    assert_forbidden(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_are_charged_but_arrive_in_debt() {
+    let (node, _) = start(1, 0, 10_000).await;
+    let mut kv = node.kv().await;
+    let mut watches = Vec::new();
+    for _ in 0..50 {
+        let watch = v1::WatchKeyspaceRequest { keys: vec!["k".into()], ..Default::default() };
+        watches.push(kv.watch_keyspace(request(watch, PATIENCE)).await.expect("a watch").into_inner());
+    }
+    // The put fits the burst. Its events are worth 25 s of the limit.
+    let (key, value, ttl_ms) = ("k".into(), vec![1; 5_000].into(), Some(HOUR_MS));
+    let register = v1::PutRequest { key, value, ttl_ms, session: session(1), ..Default::default() };
+    kv.put(request(register, PATIENCE)).await.expect("a registration");
+    join_all(watches.iter_mut().map(next_event)).await;
+    assert_limited(&put_bytes(&kv, 1).await.expect_err("a put"), "10000 bytes a second");
+
+    let release = v1::DropOwnerRequest { group_id: 0, session: session(1) };
+    kv.drop_owner(request(release, PATIENCE)).await.expect("a release");
+    join_all(watches.iter_mut().map(next_event)).await;
+    // The events have not waited until the debt was paid.
+    assert_limited(&put_bytes(&kv, 1).await.expect_err("a put"), "10000 bytes a second");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn in_debt_a_transaction_and_a_waiter_renew() {
+    let (node, _) = start(1, LOW_LIMIT, 0).await;
+    let mut kv = node.kv().await;
+    let lock = |client| {
+        let (key, session) = ("lock".into(), session(client));
+        let lock = v1::TryLockRequest { group_id: 0, key, hold_ms: HOUR_MS, wait_ms: HOUR_MS, session };
+        request(lock, PATIENCE)
+    };
+    assert_eq!(kv.try_lock(lock(1)).await.expect("a lock").into_inner().code(), Code::Success);
+    assert_eq!(kv.try_lock(lock(2)).await.expect("a waiter").into_inner().code(), Code::LockByOther);
+    let (key, value, ttl_ms) = ("mine".into(), "up".into(), Some(HOUR_MS));
+    let register = v1::PutRequest { key, value, ttl_ms, session: session(1), ..Default::default() };
+    kv.put(request(register, PATIENCE)).await.expect("a registration");
+    saturate(&kv).await;
+
+    assert_eq!(kv.try_lock(lock(2)).await.expect("a renewal").into_inner().code(), Code::LockByOther);
+    let renewal = v1::UpdateTtlRequest { key: "mine".into(), ttl_ms: HOUR_MS, ..Default::default() };
+    let then_ops = vec![v1::TxnOp { op: Some(v1::txn_op::Op::UpdateTtl(renewal)) }];
+    let txn = v1::TxnRequest { then_ops, session: session(1), ..Default::default() };
+    assert_eq!(kv.txn(request(txn, PATIENCE)).await.expect("a renewal").into_inner().code(), Code::Success);
+    assert_limited(&kv.try_lock(lock(3)).await.expect_err("a new waiter"), "operations a second");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusal_over_http_has_a_time_to_retry() {
+    let (node, _) = start(1, LOW_LIMIT, 0).await;
+    saturate(&node.kv().await).await;
+    let answer = exchange(node.config.listen.client, "GET", "/v1/keyspaces/limited/keys/k", "").await;
+    assert!(answer.starts_with("HTTP/1.1 429 "), "{answer}");
+    assert!(answer.to_lowercase().contains("\r\nretry-after: 1\r\n"), "{answer}");
+    assert!(answer.contains("OVERLOADED") && answer.contains("operations a second"), "{answer}");
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::{Txn, TxnResult};
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
-use dtkv_contract::v1::Code;
+use dtkv_contract::v1::{Code, Frame};
 use dtkv_credentials::access_file::{Mode, Verb};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_raft::group::reply::FrameResult;
@@ -59,12 +59,20 @@ impl Pass {
     }
 
     /// Whether the rules allow any operation of a frame, which need not be well formed. Nothing is audited.
-    pub(crate) fn allows_any(&self, group: u32, ops: &[u8]) -> bool {
+    pub(crate) fn allows_any(&self, frame: &Frame) -> bool {
         if self.mode != Mode::Enforce {
             return true;
         }
-        let mut check = Check::new(self, self.realm(group));
-        packed::ops(ops).flatten().filter(|op| op.kind != Kind::Scope).any(|op| {
+        let mut check = Check::new(self, self.realm(frame.group_id));
+        let mut ops = packed::ops(&frame.ops).flatten().peekable();
+        let session = ops.next_if(|op| op.kind == Kind::Scope).and_then(|scope| scope.session);
+        if let Some((client, _)) = session.filter(|_| !frame.read) {
+            check.need(Need::Owner(&client));
+            if check.end_operation() {
+                return false;
+            }
+        }
+        ops.any(|op| {
             needs(&op, &mut |need| check.need(need));
             !check.end_operation()
         })

@@ -52,6 +52,14 @@ pub(super) fn is_renewal(kind: Kind) -> bool {
     matches!(kind, Kind::KeepAlive | Kind::UpdateTtl | Kind::UpdateLease)
 }
 
+/// Checks the form of a frame and the rights of its caller, without a replica. Returns the positions of forbidden operations.
+pub(crate) fn check_at_entry(pass: &Pass, frame: &Frame) -> Result<Vec<usize>, Failure> {
+    admission::check_count(frame.count)?;
+    admission::check(&frame.ops, frame.count, Access::of(frame.read))?;
+    let (scope, ops) = scope::take(&frame.ops, frame.count)?;
+    pass.check_frame(frame.group_id, scope, ops, frame.count, frame.read)
+}
+
 /// What the reply to a frame needs besides its results.
 #[derive(Clone, Copy)]
 pub(crate) struct FrameHead {
@@ -115,10 +123,7 @@ impl Service {
         frame: Frame,
         deadline: Instant,
     ) -> Result<FrameReply, Failure> {
-        admission::check_count(frame.count)?;
-        admission::check(&frame.ops, frame.count, Access::of(frame.read))?;
-        let (scope, ops) = scope::take(&frame.ops, frame.count)?;
-        let forbidden = pass.check_frame(frame.group_id, scope, ops, frame.count, frame.read)?;
+        let forbidden = check_at_entry(pass, &frame)?;
         let pass = &pass.clone().because(&frame.reason);
         let request = ForwardedFrame { frame, forbidden: forbidden.iter().map(|at| *at as u32).collect() };
         let Frame { group_id, read, ref ops, .. } = request.frame;

@@ -79,7 +79,7 @@ impl Service {
     /// None for a numbered group, and for a frame that the rules forbid.
     pub(crate) fn frame_ticket(&self, pass: &Pass, account: &Account, frame: &Frame) -> Option<Ticket> {
         let cost = || cost_of_frame(frame).with_connection(account.take_first_call());
-        self.ticket(GroupId(frame.group_id), || pass.allows_any(frame.group_id, &frame.ops).then(cost))
+        self.ticket(GroupId(frame.group_id), || pass.allows_any(frame).then(cost))
     }
 
     /// Takes the tokens of a frame. None if it may begin at once.

@@ -17,6 +17,7 @@ pub(crate) struct Cost {
     pub(super) cpu_us: f64,
     /// Whether it is part of work that counts as one request above the burst.
     pub(super) is_bulk: bool,
+    is_first_call: bool,
     access: Access,
 }
 
@@ -25,7 +26,7 @@ impl Cost {
     pub fn of_request(access: Access, operations: usize, bytes: usize) -> Cost {
         let [request_us, key_us, byte_us] = if access == Access::Write { WRITE_US } else { READ_US };
         let cpu_us = request_us + key_us * operations as f64 + byte_us * bytes as f64;
-        Cost { operations: operations.max(1), bytes, cpu_us, is_bulk: false, access }
+        Cost { operations: operations.max(1), bytes, cpu_us, is_bulk: false, is_first_call: false, access }
     }
 
     /// For sending a call to one more shard. The call as a whole has taken the tokens.
@@ -52,13 +53,13 @@ impl Cost {
     pub(super) fn of_answer(self, bytes: usize) -> Cost {
         // Every replica makes the answer to a write, and may store it.
         let byte_us = if self.access == Access::Write { WRITTEN_BYTE_US } else { ANSWER_BYTE_US };
-        Cost { operations: 0, bytes, cpu_us: byte_us * bytes as f64, ..self }
+        Cost { operations: usize::from(self.is_first_call), bytes, cpu_us: byte_us * bytes as f64, ..self }
     }
 
-    /// The first call of a connection pays one more operation for accepting it.
+    /// The first call of a connection pays one more operation for accepting it, as debt with its answer.
     pub fn with_connection(self, is_first: bool) -> Cost {
         match is_first {
-            true => Cost { operations: self.operations + 1, cpu_us: self.cpu_us + CONNECTION_US, ..self },
+            true => Cost { is_first_call: true, cpu_us: self.cpu_us + CONNECTION_US, ..self },
             false => self,
         }
     }

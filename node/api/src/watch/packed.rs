@@ -196,18 +196,40 @@ impl Service {
                 outbox.acknowledge(request.acknowledged_bytes);
             }
             request.cancel.iter().for_each(|id| outbox.cancel(*id));
-            self.fetch_held_commits(&request.create).await;
-            for create in request.create {
-                let (id, pass) = (create.watch_id, pass.lock());
-                let allowed = pass.require(create.group_id, Need::Read(&create.key));
-                let group = allowed.and_then(|()| self.0.store.group(GroupId(create.group_id)));
-                if group.is_ok() {
-                    // Waiting would hold up the acknowledgements of the stream, and so its events.
-                    self.add_debt(GroupId(create.group_id), Cost::of_watch(1, create.key.len()));
-                }
-                if let Err(failure) = group.and_then(|group| self.create_watch(&group, &create, outbox)) {
-                    outbox.refuse(id, self.failure(failure));
-                }
+            self.create_watches(pass, request.create, outbox).await;
+        }
+    }
+
+    /// Refuses forbidden watches before it waits for anything.
+    async fn create_watches(
+        &self,
+        pass: &Mutex<Pass>,
+        mut creates: Vec<v1::WatchCreate>,
+        outbox: &Arc<Outbox>,
+    ) {
+        let refuse = |create: &v1::WatchCreate, failure: Failure| {
+            outbox.refuse(create.watch_id, self.failure(failure))
+        };
+        let is_allowed = |pass: &Pass, create: &v1::WatchCreate| {
+            let allowed = pass.require(create.group_id, Need::Read(&create.key));
+            allowed.map_err(|failure| refuse(create, failure)).is_ok()
+        };
+        let before = pass.lock().clone();
+        creates.retain(|create| is_allowed(&before, create));
+        self.fetch_held_commits(&creates).await;
+        for create in &creates {
+            let pass = pass.lock();
+            // Only after a change of the rules, or the audit would have each line twice.
+            if before.is_outdated() && !is_allowed(&pass, create) {
+                continue;
+            }
+            let group = self.0.store.group(GroupId(create.group_id));
+            if group.is_ok() {
+                // Waiting would hold up the acknowledgements of the stream, and so its events.
+                self.add_debt(GroupId(create.group_id), Cost::of_watch(1, create.key.len()));
+            }
+            if let Err(failure) = group.and_then(|group| self.create_watch(&group, create, outbox)) {
+                refuse(create, failure);
             }
         }
     }

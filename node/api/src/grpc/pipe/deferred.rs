@@ -8,6 +8,7 @@ use super::Taken;
 use crate::access::Pass;
 use crate::admission::Access;
 use crate::caller::Caller;
+use crate::calls::frame::check_at_entry;
 use crate::rate_limits::Reservation;
 use crate::service::Service;
 use dtkv_contract::v1::Frame;
@@ -56,11 +57,15 @@ impl Service {
         LastWrites(last_writes): &mut LastWrites,
     ) {
         let (service, group, is_read) = (self.clone(), taken.frame.group_id, taken.frame.read);
+        // A forbidden frame must not wait, take memory, or hurry earlier writes. It changes nothing, so it may overtake them.
+        if !pass.allows_any(&taken.frame)
+            && let Err(failure) = check_at_entry(&pass, &taken.frame)
+        {
+            return self.submit_frame(taken, Err(failure));
+        }
         let has_room = taken.replies.account.check_call();
-        // A caller without rights must not use up the share of a keyspace.
-        let payer = GroupId(if pass.may_use(group) { group } else { 0 });
         // A reservation holds the memory itself.
-        let take_hold = || self.hold_waiting(payer, taken.frame.ops.len());
+        let take_hold = || self.hold_waiting(GroupId(group), taken.frame.ops.len());
         let hold = match has_room.and_then(|()| reservation.is_none().then(take_hold).transpose()) {
             Ok(hold) => hold,
             Err(failure) => return self.submit_frame(taken, Err(failure)),
