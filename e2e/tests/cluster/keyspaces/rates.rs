@@ -1,15 +1,16 @@
 //! Rate limits. A slow machine may stay below a limit, so no rate is checked from below.
 
-use crate::cluster::backups::command::Shell;
+use crate::cluster::backups::command::{Shell, finish};
 use crate::cluster::plain_client::with;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::metadata::KEYSPACE;
 use dtkv_client::v1::{Code, PutRequest, Session, TryLockRequest};
 use dtkv_e2e::checker::wait::{PATIENCE, poll_slowly};
-use dtkv_e2e::cluster::Cluster;
+use dtkv_e2e::cluster::{Cluster, host};
 use futures::future::join_all;
 use serde_json::Value;
+use std::path::Path;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ use std::time::{Duration, Instant};
 const LIMIT: u64 = 100;
 /// Their backlog takes longer than [`HOLD`], so a renewal must not queue behind it.
 const CALLERS: u64 = 3 * LIMIT;
-pub const HOLD: Duration = Duration::from_secs(2);
+const HOLD: Duration = Duration::from_secs(2);
 const OWNER: [u8; 16] = 0x4444_4444_4444_4444_8444_4444_4444_4444_u128.to_be_bytes();
 
 fn session() -> Session {
@@ -48,7 +49,7 @@ async fn status_at_limit(shell: &Shell, name: &str) -> Result<Value> {
 }
 
 /// Keeps the keyspace at its limit on one node for two holds, and checks that the limit is shown and kept.
-pub async fn saturate(cluster: &Cluster, name: &str, node: u64) -> Result<()> {
+async fn saturate(cluster: &Cluster, name: &str, node: u64) -> Result<()> {
     let (kv, written) = (&cluster.kv(node).await?, &AtomicU64::new(0));
     let caller = |number: u64| async move {
         let key = format!("key{number}").into();
@@ -75,6 +76,39 @@ pub async fn saturate(cluster: &Cluster, name: &str, node: u64) -> Result<()> {
         _ = join_all((0..CALLERS).map(caller)) => unreachable!("the callers never end"),
         checked = check => checked,
     }
+}
+
+/// Runs a build of `dtkv-saturate` at the limit for two holds, and checks that it keeps both its lock and the limit.
+pub async fn saturate_with_library(cluster: &Cluster, name: &str, program: &Path) -> Result<()> {
+    let mut shell = Shell::new(cluster)?;
+    shell.set("PROGRAM", program);
+    std::fs::write(shell.path("running"), "")?;
+    let hold_ms = HOLD.as_millis();
+    let script = format!(r#"exec "$PROGRAM" "$DTKV_ENDPOINTS" {name} {CALLERS} {hold_ms} running"#);
+    let mut client = shell.start(&script)?;
+    let stay_at_limit = async {
+        status_at_limit(&shell, name).await?;
+        tokio::time::sleep(2 * HOLD).await;
+        status_at_limit(&shell, name).await?;
+        anyhow::Ok(())
+    };
+    tokio::select! {
+        stayed = stay_at_limit => stayed?,
+        // The program ends early only with an error, which `success` reports below.
+        _ = client.wait() => {}
+    }
+    std::fs::remove_file(shell.path("running"))?;
+
+    let outcome: Value = serde_json::from_str(&finish(client).await?.success()?)?;
+    eprintln!("{outcome}");
+    let is_kept = outcome["was_lock_lost"] == false && outcome["last_token"] == outcome["first_token"];
+    ensure!(is_kept, "the lock was lost: {outcome}");
+    let puts = outcome["puts"].as_f64().context("no puts")?;
+    let seconds = outcome["seconds"].as_f64().context("no seconds")?;
+    // The bucket starts with the tokens of one second, and a frame with the puts of all callers can overdraw it.
+    let puts_max = 1.2 * LIMIT as f64 * (seconds + 1.0) + CALLERS as f64;
+    ensure!(puts > 0.0 && puts <= puts_max, "expected 1 to {puts_max:.0} puts: {outcome}");
+    Ok(())
 }
 
 /// Takes or renews a lock by try-lock, and returns its fencing token.
@@ -112,6 +146,15 @@ async fn a_rate_limit_is_kept_and_shown_and_costs_neither_a_lock_nor_an_import()
     let import = format!("dtkv -K {name} --timeout 2s import keys.env --under imported --if-absent");
     shell.run(&import).await?;
     ensure!(cluster.client().keyspace(&name).get("imported.KEY400").await?.is_some());
+    cluster.client().admin().keyspace_destroy(&name).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rust_client_that_saturates_its_limit_keeps_its_lock() -> Result<()> {
+    let cluster = Cluster::share("saturated", 1).await?;
+    let (name, _) = limited_keyspace(&cluster).await?;
+    saturate_with_library(&cluster, &name, &host::program("dtkv-saturate")?).await?;
     cluster.client().admin().keyspace_destroy(&name).await?;
     cluster.finish()
 }
