@@ -34,7 +34,7 @@ pub use cluster_time::ClusterTime;
 pub use disks::{Disks, begin_run};
 pub use dtkv_contract::records::unpack as unpack_records;
 pub use early_port::EarlyPort;
-pub use forward::{ForwardHandler, ForwardedWrite, Forwarder, PROBE};
+pub use forward::{ForwardHandler, ForwardedWrite, Forwarder, PROBE, WriteKind};
 pub use hello::Identity;
 pub use metrics::TransportMetrics;
 pub use options::TransportOptions;

@@ -12,7 +12,7 @@
 mod backlog;
 
 pub(super) use backlog::Backlog;
-pub use backlog::ForwardedWrite;
+pub use backlog::{ForwardedWrite, WriteKind};
 
 use super::call::{call, expired, unreachable};
 use super::metrics::lane_name;

@@ -1,20 +1,27 @@
 //! Recognizes the forwarded writes that may renew a TTL or a lock. Only the leader knows whether they do. Also
 //! recognizes those that read.
 
-use crate::calls::{Call, Put, TryLock, Txn, decode, frame};
+use crate::calls::{Call, DropOwner, DropPartition, Put, TryLock, Txn, Unlock, decode, frame};
 use dtkv_contract::packed::{self, Kind};
 use dtkv_contract::v1;
 use dtkv_contract::v1::txn_op::Op;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1::ForwardedCall;
-use dtkv_node_net::transport::ForwardedWrite;
+use dtkv_node_net::transport::{ForwardedWrite, WriteKind};
 use prost::Message;
 
 /// Larger requests wait with the uploads anyway, and are not worth decoding.
 const BYTES_MAX: usize = 16 << 10;
 
 pub(super) fn describe(group: GroupId, call: &ForwardedCall) -> ForwardedWrite {
-    let mut write = ForwardedWrite { group, bytes: call.encoded_len(), may_renew: false, may_read: false };
+    let kind = match call.method.as_str() {
+        frame::METHOD => WriteKind::Frame,
+        TryLock::METHOD => WriteKind::TryLock,
+        Unlock::METHOD | DropOwner::METHOD | DropPartition::METHOD => WriteKind::Release,
+        _ => WriteKind::Other,
+    };
+    let mut write =
+        ForwardedWrite { group, bytes: call.encoded_len(), may_renew: false, may_read: false, kind };
     let request = call.request.clone();
     match call.method.as_str() {
         _ if request.len() > BYTES_MAX => {}
@@ -64,6 +71,14 @@ mod tests {
 
     fn renews(method: &str, request: &impl Message) -> bool {
         described(method, request).may_renew
+    }
+
+    #[test]
+    fn frames_try_locks_and_releases_have_kinds_of_their_own() {
+        let kind = |method| described(method, &()).kind;
+        assert_eq!([frame::METHOD, "TryLock"].map(kind), [WriteKind::Frame, WriteKind::TryLock]);
+        assert_eq!(["Unlock", "DropOwner", "DropPartition"].map(kind), [WriteKind::Release; 3]);
+        assert_eq!(kind("Put"), WriteKind::Other);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! the buffers of the bypass short.
 //!
 //! A write is *abandoned* if it was sent and nobody waits for its answer any more. It may still arrive, so the later writes
-//! of its group follow it on its connection.
+//! of its group follow it on its connection. Small renewals do not, or the uploads of a neighbour would cost locks.
 
 use super::LARGE_BYTES_MIN;
 use dtkv_node_base::clock;
@@ -33,6 +33,21 @@ pub struct ForwardedWrite {
     pub may_renew: bool,
     /// Whether it may read values. Its answer can be large then, so it never takes the bypass.
     pub may_read: bool,
+    /// Decides which abandoned writes it follows.
+    pub kind: WriteKind,
+}
+
+/// What matters about a write for its order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteKind {
+    /// A frame of a stream, whose writes keep their order.
+    Frame,
+    /// A try-lock.
+    TryLock,
+    /// An unlock, or the drop of an owner.
+    Release,
+    /// Any other call.
+    Other,
 }
 
 impl ForwardedWrite {
@@ -74,6 +89,8 @@ struct Unanswered {
     in_backlog: FxHashMap<GroupId, usize>,
     on_bypass: FxHashMap<(FlowId, bool), usize>,
     abandoned_on_lane: Abandoned,
+    /// The releases among them.
+    releases_on_lane: Abandoned,
     abandoned_on_bypass: Abandoned,
 }
 
@@ -100,6 +117,7 @@ impl Backlog {
     pub(super) fn settle(&self, lane: Option<Instant>, bypass: Option<Instant>) {
         let mut unanswered = self.0.lock();
         unanswered.abandoned_on_lane.retain(|_, at| Some(*at) > lane);
+        unanswered.releases_on_lane.retain(|_, at| Some(*at) > lane);
         unanswered.abandoned_on_bypass.retain(|_, at| Some(*at) > bypass);
     }
 }
@@ -117,9 +135,21 @@ impl Unanswered {
             Bypass::Usable => has_backlog || self.abandoned_on_bypass.contains_key(&write.group),
             Bypass::Preferred => true,
         };
-        let must_follow = self.abandoned_on_lane.contains_key(&write.group)
-            || (!write.may_renew && self.in_backlog.contains_key(&write.group));
+        let must_follow =
+            self.follows_abandoned(write) || (!write.may_renew && self.in_backlog.contains_key(&write.group));
         if is_wanted && !must_follow && !write.may_read { Path::Bypass } else { Path::Lane }
+    }
+
+    /// Whether it has to stay behind a write that was abandoned on the lane.
+    fn follows_abandoned(&self, write: ForwardedWrite) -> bool {
+        match write.kind {
+            // A late release would end the lock while its owner believes that it holds it.
+            WriteKind::TryLock if write.is_small_renewal() => {
+                self.releases_on_lane.contains_key(&write.group)
+            }
+            WriteKind::Other if write.is_small_renewal() => false,
+            _ => self.abandoned_on_lane.contains_key(&write.group),
+        }
     }
 
     /// Applies a change to each count that includes this write on this path.
@@ -164,7 +194,11 @@ impl Drop for Reservation {
                 Path::Lane | Path::Backlog => &mut unanswered.abandoned_on_lane,
                 Path::Bypass => &mut unanswered.abandoned_on_bypass,
             };
-            abandoned.insert(write.group, clock::now());
+            let now = clock::now();
+            abandoned.insert(write.group, now);
+            if write.kind == WriteKind::Release && self.path != Path::Bypass {
+                unanswered.releases_on_lane.insert(write.group, now);
+            }
         }
     }
 }
@@ -174,7 +208,13 @@ mod tests {
     use super::*;
 
     fn write(group: u32, bytes: usize) -> ForwardedWrite {
-        ForwardedWrite { group: GroupId(group), bytes, may_renew: false, may_read: false }
+        ForwardedWrite {
+            group: GroupId(group),
+            bytes,
+            may_renew: false,
+            may_read: false,
+            kind: WriteKind::Other,
+        }
     }
 
     fn renewal(group: u32) -> ForwardedWrite {
@@ -186,10 +226,33 @@ mod tests {
         let backlog = Arc::new(Backlog::default());
         backlog.reserve(write(1, 100), Bypass::Usable).set_on_its_way(true);
         backlog.settle(None, Some(clock::now()));
-        assert!(!backlog.reserve(renewal(1), Bypass::Preferred).takes_bypass());
+        assert!(!backlog.reserve(write(1, 100), Bypass::Preferred).takes_bypass());
         assert!(backlog.reserve(write(2, 100), Bypass::Usable).takes_bypass());
         backlog.settle(Some(clock::now()), None);
-        assert!(backlog.reserve(renewal(1), Bypass::Preferred).takes_bypass());
+        assert!(backlog.reserve(write(1, 100), Bypass::Preferred).takes_bypass());
+    }
+
+    #[test]
+    fn small_renewals_overtake_an_abandoned_put_unless_they_are_in_a_frame() {
+        let backlog = Arc::new(Backlog::default());
+        let takes_bypass = |write| backlog.reserve(write, Bypass::Usable).takes_bypass();
+        backlog.reserve(write(1, 20_000), Bypass::Usable).set_on_its_way(true);
+        assert!(takes_bypass(renewal(1)));
+        assert!(takes_bypass(ForwardedWrite { kind: WriteKind::TryLock, ..renewal(1) }));
+        assert!(!takes_bypass(ForwardedWrite { kind: WriteKind::Frame, ..renewal(1) }));
+        assert!(!takes_bypass(ForwardedWrite { bytes: LARGE_BYTES_MIN, ..renewal(1) }));
+    }
+
+    #[test]
+    fn a_try_lock_follows_an_abandoned_release() {
+        let backlog = Arc::new(Backlog::default());
+        let takes_bypass = |write| backlog.reserve(write, Bypass::Preferred).takes_bypass();
+        let release = ForwardedWrite { kind: WriteKind::Release, ..write(1, 100) };
+        let try_lock = ForwardedWrite { kind: WriteKind::TryLock, ..renewal(1) };
+        backlog.reserve(release, Bypass::Usable).set_on_its_way(true);
+        assert!(!takes_bypass(try_lock) && takes_bypass(renewal(1)));
+        backlog.settle(Some(clock::now()), None);
+        assert!(takes_bypass(try_lock));
     }
 
     #[test]

@@ -107,7 +107,9 @@ async fn a_small_write_overtakes_the_uploads_of_another_group_and_a_late_upload_
     }));
     a.transport.check_lane(b.id(), 0, clock::now() + PATIENCE).await.unwrap();
     let write = |group_id: u32, bytes: usize, timeout: Duration| {
-        let forwarded = ForwardedWrite { group: GroupId(group_id), bytes, may_renew: false, may_read: false };
+        let kind = crate::transport::WriteKind::Other;
+        let forwarded =
+            ForwardedWrite { group: GroupId(group_id), bytes, may_renew: false, may_read: false, kind };
         let forwarder = a.transport.write_forwarder(b.id(), forwarded);
         let body = Some(Body::ForwardedResponse(vec![7; bytes].into()));
         let message = pb::Message { group_id, body, ..pb::Message::default() };
