@@ -16,6 +16,7 @@ pub mod lock;
 pub mod overview;
 pub mod owners;
 pub mod process;
+pub mod rate_limits;
 pub mod render;
 pub mod run;
 pub mod shell;

@@ -4,7 +4,7 @@ use crate::args::{BenchArgs, BenchCommand, Cli, Command};
 use crate::commands::credentials::{cert, token, whoami};
 use crate::commands::{
     self, admin, backup, batch, bench, console, copy, export, history, import, keys, lock, overview, owners,
-    render, shell, txn, watch,
+    rate_limits, render, shell, txn, watch,
 };
 use crate::context::Context;
 use crate::settings::{File, Settings, home};
@@ -122,8 +122,33 @@ fn completions(shell: clap_complete::Shell) -> Result<Exit, CommandError> {
 
 type CommandFuture<'a> = Pin<Box<dyn Future<Output = Result<Exit, CommandError>> + 'a>>;
 
-/// Runs a command that needs a connection. Boxed, because a single future for all commands would be large.
+/// Runs a command that needs a connection.
 pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
+    if !reads_pages(&command) {
+        return start(context, command);
+    }
+    Box::pin(async move {
+        let context = rate_limits::for_pages(context).await;
+        start(&context, command).await
+    })
+}
+
+/// Whether the command reads page after page. An import fits its timeout by itself.
+fn reads_pages(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Ls(_)
+            | Command::Export(_)
+            | Command::Cp(_)
+            | Command::Mv(_)
+            | Command::History(_)
+            | Command::Diff(_)
+            | Command::Rollback(_)
+    )
+}
+
+/// Boxed, because a single future for all commands would be large.
+fn start(context: &Context, command: Command) -> CommandFuture<'_> {
     match command {
         Command::Put(args) => Box::pin(keys::put(context, args)),
         Command::Get(args) => Box::pin(keys::get(context, args)),

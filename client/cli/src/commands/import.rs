@@ -47,7 +47,7 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
     };
     let format = document.format().name();
     let keyspace = group.keyspace().await?.unwrap_or_default();
-    let batching = Batching::for_keyspace(context, &keyspace).await;
+    let batching = Batching::for_keyspace(context).await;
     let group = group.with_timeout(batching.timeout);
     let depth = keyspace.partition_depth;
     let comparison = compare(&group, document, depth, &args).await?;

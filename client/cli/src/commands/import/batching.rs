@@ -1,11 +1,10 @@
 //! Cuts the changes of an import into batches that fit the rate limits of its keyspace.
 
+use crate::commands::rate_limits;
 use crate::context::Context;
-use dtkv_client::limits::{BATCH_ITEMS_MAX, CREATED_NODE_BYTES, VALUE_BYTES_MAX};
-use dtkv_client::v1::{Keyspace, RateLimits};
+use dtkv_client::limits::{BATCH_ITEMS_MAX, CREATED_NODE_BYTES};
+use dtkv_client::v1::RateLimits;
 use dtkv_transfer::Change;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use std::io;
 use std::time::Duration;
 
@@ -17,8 +16,6 @@ const WEIGHT_MAX: usize = 2 << 20;
 /// node's burst of one second, and other clients of the keyspace do not queue long behind them.
 const BACKLOG_MAX: Duration = Duration::from_millis(500);
 const TIMEOUT_DIVISOR: u32 = 10;
-/// Nodes forgive debt beyond this.
-const DEBT_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Batching {
@@ -30,8 +27,8 @@ pub struct Batching {
 }
 
 impl Batching {
-    pub async fn for_keyspace(context: &Context, keyspace: &Keyspace) -> Batching {
-        let limits = rate_limits(context, keyspace).await.unwrap_or_default();
+    pub async fn for_keyspace(context: &Context) -> Batching {
+        let limits = rate_limits::fetch(context).await.unwrap_or_default();
         Batching::new(&limits, context.settings.timeout)
     }
 
@@ -43,16 +40,11 @@ impl Batching {
         };
         let items = in_backlog(limits.operations_per_second);
         let weight = in_backlog(limits.bytes_per_second);
-        // A value cannot be divided, so the next call may have to wait until the debt of the largest one is paid.
-        let debt = match limits.bytes_per_second {
-            0 => Duration::ZERO,
-            per_second => Duration::from_secs(VALUE_BYTES_MAX as u64 / per_second).min(DEBT_MAX),
-        };
         Batching {
             items_max: items.clamp(1, BATCH_ITEMS_MAX),
             weight_max: weight.min(WEIGHT_MAX),
             in_flight: (items / BATCH_ITEMS_MAX).min(weight / WEIGHT_MAX).clamp(1, IN_FLIGHT_MAX),
-            timeout: timeout.saturating_add(debt),
+            timeout: rate_limits::extended(timeout, limits),
         }
     }
 
@@ -78,23 +70,6 @@ impl Batching {
 fn weight(Change { key, value, .. }: &Change) -> usize {
     key.split(|byte| *byte == b'.').count() * (CREATED_NODE_BYTES + key.len())
         + value.as_ref().map_or(0, Vec::len)
-}
-
-/// Takes the first answer that lists the keyspace, so that a node that is down delays no import. A failure is no error,
-/// because the nodes enforce the limits anyway.
-async fn rate_limits(context: &Context, keyspace: &Keyspace) -> Option<RateLimits> {
-    context.settings.keyspace.as_ref()?;
-    let admin = &context.admin();
-    let endpoints = context.settings.endpoints.iter().cloned();
-    let ask = |endpoint: String| async move { admin.node(endpoint).list_keyspaces(false).await };
-    let mut answers = FuturesUnordered::from_iter(endpoints.map(ask));
-    while let Some(answer) = answers.next().await {
-        let listed = answer.unwrap_or_default();
-        if listed.keyspaces.iter().any(|entry| entry.number == keyspace.number) {
-            return Some(listed.rate_limits_of(keyspace.number));
-        }
-    }
-    None
 }
 
 #[cfg(test)]
@@ -131,7 +106,7 @@ mod tests {
     #[test]
     fn the_timeout_covers_the_debt_of_the_largest_value() {
         assert_eq!(fitted(100, 0, TIMEOUT).timeout, TIMEOUT);
-        assert_eq!(fitted(0, 64 << 10, TIMEOUT).timeout, TIMEOUT + Duration::from_secs(16));
-        assert_eq!(fitted(0, 1, TIMEOUT).timeout, TIMEOUT + DEBT_MAX);
+        assert_eq!(fitted(0, 128 << 10, TIMEOUT).timeout, TIMEOUT + Duration::from_secs(12));
+        assert_eq!(fitted(0, 1, TIMEOUT).timeout, TIMEOUT + Duration::from_secs(28));
     }
 }
