@@ -61,7 +61,7 @@ pub(crate) struct Caller {
     pub cutoff: Option<Instant>,
     /// When it stops waiting for a group to get a leader, if that is before the deadline.
     pub waits_until: Option<Instant>,
-    /// Whether this is a step of a transfer or of a watch that has passed the rate limits as a whole.
+    /// Whether this is a step of a transfer, a watch or a renewal that has passed the rate limits as a whole.
     pub is_admitted: bool,
     pub once: Once,
     /// What it takes the shard for; 0 if it does not say.

@@ -23,10 +23,19 @@ const LOW_LIMIT: u64 = 5;
 
 /// A node with a keyspace that has these limits; 0 for none.
 async fn start(shards: u32, operations: u64, bytes: u64) -> (Running, Keyspace) {
-    let node = Running::start().await;
+    add_keyspace(Running::start().await, shards, operations, bytes).await
+}
+
+async fn add_keyspace(node: Running, shards: u32, operations: u64, bytes: u64) -> (Running, Keyspace) {
     let admin = node.client().await.admin();
     let new = NewKeyspace::new(NAME).partition_depth(1).shards(shards).replicas(1);
     let (keyspace, _) = admin.keyspace_create(&new).await.expect("a keyspace");
+    set_limits(&node, &keyspace, operations, bytes).await;
+    (node, keyspace)
+}
+
+async fn set_limits(node: &Running, keyspace: &Keyspace, operations: u64, bytes: u64) {
+    let admin = node.client().await.admin();
     let change = RateLimitChange { operations_per_second: Some(operations), bytes_per_second: Some(bytes) };
     admin.set_rate_limits(NAME, change).await.expect("limits");
     // A fresh listing also updates the node's copy of the catalog.
@@ -34,7 +43,6 @@ async fn start(shards: u32, operations: u64, bytes: u64) -> (Running, Keyspace) 
     let listed = node.admin().await.list_keyspaces(fresh).await.expect("a list").into_inner();
     let limits = listed.rate_limits_of(keyspace.number);
     assert_eq!((limits.operations_per_second, limits.bytes_per_second), (operations, bytes));
-    (node, keyspace)
 }
 
 fn request<T>(message: T, timeout: Duration) -> Request<T> {
@@ -338,4 +346,20 @@ async fn a_refusal_over_http_has_a_time_to_retry() {
     assert!(answer.starts_with("HTTP/1.1 429 "), "{answer}");
     assert!(answer.to_lowercase().contains("\r\nretry-after: 1\r\n"), "{answer}");
     assert!(answer.contains("OVERLOADED") && answer.contains("operations a second"), "{answer}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn in_debt_only_a_holder_makes_the_parents_of_a_lock() {
+    let (node, keyspace) = start(1, LOW_LIMIT, 0).await;
+    let assert_status = async |method: &str, path: &str, status: u16| {
+        let path = format!("/v1/keyspaces/limited/{path}");
+        let answer = exchange(node.config.listen.client, method, &path, "").await;
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{path}: {answer}");
+    };
+    assert_status("POST", "locks/a.b?parents&owner=me&hold=1h", 200).await;
+    saturate(&node.kv().await).await;
+    assert_status("POST", "locks/a.b?parents&owner=me&hold=1h", 200).await;
+    assert_status("POST", "locks/c.d?parents&owner=me&hold=1h", 429).await;
+    set_limits(&node, &keyspace, 0, 0).await;
+    assert_status("GET", "keys/c", 404).await;
 }

@@ -11,6 +11,7 @@ use crate::caller::Caller;
 use crate::rate_limits::cost::Cost;
 use crate::rate_limits::{HEADROOM_DIVISOR, Reservation, Ticket, retry_within, wait_max};
 use crate::service::Service;
+use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::limits::FRAME_OPS_MAX;
 use dtkv_contract::packed::{Kind, Op, single_ops};
 use dtkv_contract::v1::{Code, Frame, Keyspace};
@@ -61,10 +62,7 @@ impl Service {
         ticket: &Ticket,
     ) -> Result<(), Failure> {
         let deadline = self.deadline_of(caller);
-        let renewals = Renewals::of_call::<C>(request);
-        let shard_of_key = || Some(GroupId(keyspace?.group_id(keyspace?.shard_of(renewals.first_key()?)?)));
-        let group = shard_of_key().unwrap_or(C::destination(request).0);
-        let slack = self.slack(group, &renewals).await;
+        let slack = self.slack_of_call::<C>(keyspace, request).await;
         if slack.is_zero() {
             ticket.begin_in_debt();
             return Ok(());
@@ -74,6 +72,26 @@ impl Service {
         let may_wait = Arc::strong_count(&waiting) <= streams - streams / HEADROOM_DIVISOR;
         let time = if may_wait { wait_max(deadline).min(slack) } else { Duration::ZERO };
         self.await_tokens(ticket, time).await.map_err(|failure| retry_within(failure, slack))
+    }
+
+    /// Whether the keyspace has a rate limit, and this call would pass it as a renewal.
+    pub(crate) async fn is_exempt<C: Call>(
+        &self,
+        pass: &Pass,
+        keyspace: Option<&Keyspace>,
+        request: &C::Request,
+    ) -> bool {
+        let group = keyspace.map_or(C::destination(request).0.0, |keyspace| keyspace.group_id(0));
+        let has_limit = numbers_of(group)
+            .is_some_and(|(number, _)| !self.0.store.catalog().rate_limits(number).is_unlimited());
+        has_limit && pass.may_use(group) && self.slack_of_call::<C>(keyspace, request).await.is_zero()
+    }
+
+    async fn slack_of_call<C: Call>(&self, keyspace: Option<&Keyspace>, request: &C::Request) -> Duration {
+        let renewals = Renewals::of_call::<C>(request);
+        let shard_of_key = || Some(GroupId(keyspace?.group_id(keyspace?.shard_of(renewals.first_key()?)?)));
+        let group = shard_of_key().unwrap_or(C::destination(request).0);
+        self.slack(group, &renewals).await
     }
 
     /// None for a numbered group, and for a frame that the rules forbid.

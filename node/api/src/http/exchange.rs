@@ -153,6 +153,16 @@ impl Exchange {
         self.service.answer_at::<C>(self.keyspace.as_ref(), caller, &pass, &self.account, request).await
     }
 
+    /// The caller for a call that prepares this request. A rate limit must not delay a renewal through such a call.
+    pub async fn caller_before<C: Routed>(&self, request: &C::Request) -> Caller {
+        let store = &self.service.0.store;
+        let known =
+            |address: &Address| store.catalog().named(&address.name).map(|entry| store.current_map(entry));
+        let keyspace = self.keyspace.as_ref().and_then(known);
+        let is_admitted = self.service.is_exempt::<C>(&self.pass, keyspace.as_deref(), request).await;
+        Caller { is_admitted, ..self.caller() }
+    }
+
     pub async fn watch<W: Plain>(&self, request: W) -> Result<Responses<W::Response>, Failure> {
         self.service
             .watch_at(self.keyspace.as_ref(), self.caller(), self.pass.for_call(W::METHOD), request)

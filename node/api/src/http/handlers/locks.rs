@@ -67,7 +67,7 @@ pub async fn acquire(exchange: Exchange) -> HttpResult {
     };
     // Before the first attempt, whose refusal an idempotency key would remember.
     if exchange.query.flag(PARENTS) {
-        make_parents(&exchange).await?;
+        make_parents(&exchange, &take).await?;
     }
     let mut answer = exchange.write::<calls::TryLock>(&take).await?;
     if answer.code() == Code::LockByOther && !wait.is_zero() {
@@ -83,11 +83,12 @@ pub async fn acquire(exchange: Exchange) -> HttpResult {
 }
 
 /// If a node is in the way, the request for the lock says so.
-async fn make_parents(exchange: &Exchange) -> Result<(), Failure> {
+async fn make_parents(exchange: &Exchange, take: &v1::TryLockRequest) -> Result<(), Failure> {
     let Some(dot) = exchange.key.iter().rposition(|byte| *byte == b'.') else { return Ok(()) };
     let (group_id, key) = (exchange.group_id, exchange.key.slice(..dot));
     let request = v1::MkdirRequest { group_id, key, create_parents: true, ..Default::default() };
-    exchange.call::<calls::Mkdir>(&request).await.map(drop)
+    let caller = exchange.caller_before::<calls::TryLock>(take).await;
+    exchange.call_as::<calls::Mkdir>(caller, &request).await.map(drop)
 }
 
 /// Returns when the owner holds the lock, or the time is over.
