@@ -178,7 +178,7 @@ async fn in_debt_renewals_pass_and_everything_new_is_refused_as_a_whole() {
     ];
     refusals.iter().for_each(|refusal| assert_limited(refusal, "1 operations a second"));
     assert_eq!(kv.try_lock(lock(1)).await.expect("a renewal").into_inner().code(), Code::LockBySelf);
-    // An early put is refused, until half of the TTL has passed.
+    // An early put is refused, until a third of the TTL has passed.
     let began = clock::now();
     while let Err(refusal) = kv.put(register("mine")).await {
         assert_limited(&refusal, "1 operations a second");
