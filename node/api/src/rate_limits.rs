@@ -59,6 +59,27 @@ pub(crate) struct Reservation {
     _holds: [Hold; 2],
 }
 
+/// Refunds the tokens of a call that is dropped while it waits. Otherwise, callers that give up could take all of them.
+struct Waiting<'a> {
+    ticket: &'a Ticket,
+    since: Instant,
+    has_ended: bool,
+}
+
+impl Waiting<'_> {
+    fn end(&mut self) {
+        self.has_ended = true;
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            self.ticket.usage.lock().cancel(self.ticket.cost, self.since, clock::now());
+        }
+    }
+}
+
 impl Meters {
     pub fn new(inflight_bytes_max: usize) -> Meters {
         let unit = "bytes of requests that wait for a rate limit";
@@ -78,6 +99,13 @@ pub(crate) fn wait_max(deadline: Instant) -> Duration {
 pub(crate) fn retry_within(failure: Failure, time: Duration) -> Failure {
     let ms_max = time.clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX).as_millis() as u32;
     Failure { retry_after_ms: failure.retry_after_ms.map(|ms| ms.min(ms_max)), ..failure }
+}
+
+/// The refusal for a caller of HTTP/1 that closes its side of the connection while it waits.
+pub(crate) fn hung_up() -> Failure {
+    let message =
+        "the call was waiting for a rate limit when you closed your side of the connection; keep it open";
+    Failure::overloaded(Limit::Rate, message, RETRY_AFTER_MAX.as_millis() as u32)
 }
 
 impl Service {
@@ -123,14 +151,16 @@ impl Service {
         }
     }
 
-    /// Returns when the call may begin.
+    /// Returns when the call may begin. If the future is dropped before that, the tokens are refunded.
     ///
     /// # Errors
     /// See [`Service::reserve_tokens`].
     pub(crate) async fn await_tokens(&self, ticket: &Ticket, wait_max: Duration) -> Result<(), Failure> {
         if !ticket.try_begin() {
             let reservation = self.reserve_tokens(ticket, wait_max)?;
+            let mut waiting = Waiting { ticket, since: clock::now(), has_ended: false };
             self.await_reservation(&reservation, pending()).await;
+            waiting.end();
         }
         Ok(())
     }

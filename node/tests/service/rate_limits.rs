@@ -13,6 +13,8 @@ use futures::future::join_all;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Request, Streaming};
 
@@ -362,4 +364,24 @@ async fn in_debt_only_a_holder_makes_the_parents_of_a_lock() {
     assert_status("POST", "locks/c.d?parents&owner=me&hold=1h", 429).await;
     set_limits(&node, &keyspace, 0, 0).await;
     assert_status("GET", "keys/c", 404).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn callers_that_hang_up_leave_no_backlog() {
+    let (node, _) = start(1, LOW_LIMIT, 0).await;
+    let address = node.config.listen.client;
+    let hang_up = async |_: u64| {
+        let mut stream = TcpStream::connect(address).await.expect("a connection");
+        let get = format!("GET /v1/keyspaces/limited/keys/k HTTP/1.1\r\nHost: {address}\r\n\r\n");
+        stream.write_all(get.as_bytes()).await.expect("sent");
+        stream.shutdown().await.expect("closed");
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.expect("an answer");
+        answer
+    };
+    let answers = join_all((0..10 * LOW_LIMIT).map(hang_up)).await;
+    assert!(answers.iter().any(|answer| answer.contains("waiting for a rate limit")), "{answers:?}");
+    // Their backlog would be 9 s.
+    let put = v1::PutRequest { key: "k".into(), value: "v".into(), ..Default::default() };
+    node.kv().await.put(request(put, Duration::from_secs(8))).await.expect("a put");
 }

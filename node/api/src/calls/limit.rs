@@ -9,7 +9,7 @@ use crate::admission::account::Account;
 use crate::admission::{Access, scope};
 use crate::caller::Caller;
 use crate::rate_limits::cost::Cost;
-use crate::rate_limits::{HEADROOM_DIVISOR, Reservation, Ticket, retry_within, wait_max};
+use crate::rate_limits::{HEADROOM_DIVISOR, Reservation, Ticket, hung_up, retry_within, wait_max};
 use crate::service::Service;
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::limits::FRAME_OPS_MAX;
@@ -71,7 +71,13 @@ impl Service {
         let streams = self.0.options.streams_per_connection_max as usize;
         let may_wait = Arc::strong_count(&waiting) <= streams - streams / HEADROOM_DIVISOR;
         let time = if may_wait { wait_max(deadline).min(slack) } else { Duration::ZERO };
-        self.await_tokens(ticket, time).await.map_err(|failure| retry_within(failure, slack))
+        let waited = tokio::select! {
+            biased;
+            waited = self.await_tokens(ticket, time) => waited,
+            // HTTP/1 drops such a call only after a grace period, in which it would spend tokens on an unread answer.
+            () = account.origin.presence.input_ended() => Err(hung_up()),
+        };
+        waited.map_err(|failure| retry_within(failure, slack))
     }
 
     /// Whether the keyspace has a rate limit, and this call would pass it as a renewal.

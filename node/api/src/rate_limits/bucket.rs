@@ -65,6 +65,15 @@ impl Bucket {
         self.balance = (self.balance + amount).min(self.rate);
     }
 
+    /// Undoes [`Bucket::take`]. The overdraft is capped, so a large amount gets back only as much as was sure to fit.
+    pub fn cancel(&mut self, amount: f64, is_bulk: bool) {
+        if !self.is_large(amount, is_bulk) {
+            return self.refund(amount);
+        }
+        let sure_to_fit = self.debt_max() - self.rate * super::WAIT_MAX.as_secs_f64();
+        self.overdraft = (self.overdraft - amount.min(sure_to_fit)).max(0.0);
+    }
+
     fn debt_max(&self) -> f64 {
         self.rate * DEBT_SECONDS_MAX
     }

@@ -97,6 +97,20 @@ impl Usage {
         }
     }
 
+    /// Undoes [`Usage::reserve`] for a call that never began, apart from its prepayment.
+    pub fn cancel(&mut self, cost: Cost, reserved: Instant, now: Instant) {
+        self.advance(now);
+        let seconds = now.saturating_duration_since(reserved).as_secs_f64();
+        let weight = (-seconds / AVERAGED_SECONDS).exp() / AVERAGED_SECONDS;
+        self.cpu_rate = (self.cpu_rate - cost.cpu_us * weight).max(0.0);
+        for (resource, amount) in [(&mut self.operations, cost.operations), (&mut self.bytes, cost.bytes)] {
+            resource.rate = (resource.rate - amount as f64 * weight).max(0.0);
+            if let Some(bucket) = &mut resource.bucket {
+                bucket.cancel(amount as f64, cost.is_bulk);
+            }
+        }
+    }
+
     /// Counts a cost for which nothing has waited.
     pub fn owe(&mut self, cost: Cost, now: Instant) {
         self.advance(now);
@@ -190,6 +204,19 @@ mod tests {
         assert_eq!(admitted, 6);
         (0..admitted).for_each(|_| usage.settle(read, prepaid, 0, now));
         assert_eq!(usage.reserve(write(1, 1_000), Duration::ZERO, now), Ok(Duration::ZERO));
+    }
+
+    #[test]
+    fn a_cancelled_call_delays_no_other_and_leaves_the_rates() {
+        for operations in [10, 20] {
+            let (now, cost) = (clock::now(), write(operations, 0));
+            let mut usage = Usage::new(RateLimits { operations_per_second: 10, ..Default::default() }, now);
+            assert_eq!(usage.reserve(cost, Duration::ZERO, now), Ok(Duration::ZERO));
+            let delay = usage.reserve(cost, 2 * SECOND, now).expect("a reservation");
+            usage.cancel(cost, now, now);
+            assert_eq!(usage.activity(now).operations_per_second, operations as u64);
+            assert_eq!(usage.reserve(cost, 2 * SECOND, now), Ok(delay));
+        }
     }
 
     #[test]
