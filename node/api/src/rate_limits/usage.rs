@@ -11,14 +11,18 @@ const AVERAGED_SECONDS: f64 = 1.0;
 const AT_LIMIT_FOR: Duration = Duration::from_secs(2);
 /// The weight of the latest answer in their average size.
 const ANSWER_WEIGHT: f64 = 0.125;
+/// With each answer, the peak of their sizes falls to this fraction.
+const PEAK_DECAY: f64 = 0.97;
 
 pub(super) struct Usage {
     operations: Resource,
     bytes: Resource,
     /// In µs a second.
     cpu_rate: f64,
-    /// The average size of recent answers to reads. Each counts as at most the burst, so that one is soon forgotten.
+    /// The average size of recent answers to reads. Each counts as at most the earlier peak, so one outlier has no effect.
     answer_bytes: f64,
+    /// The decaying maximum of those sizes, up to the burst. It outlasts the small answers within a flood of large ones.
+    peak_answer_bytes: f64,
     updated: Instant,
     at_limit_until: Instant,
 }
@@ -43,8 +47,15 @@ pub(super) struct Delay {
 impl Usage {
     pub fn new(limits: RateLimits, now: Instant) -> Usage {
         let (operations, bytes) = Default::default();
-        let mut usage =
-            Usage { operations, bytes, cpu_rate: 0.0, answer_bytes: 0.0, updated: now, at_limit_until: now };
+        let mut usage = Usage {
+            operations,
+            bytes,
+            cpu_rate: 0.0,
+            answer_bytes: 0.0,
+            peak_answer_bytes: 0.0,
+            updated: now,
+            at_limit_until: now,
+        };
         usage.set_limits(limits);
         usage
     }
@@ -86,7 +97,9 @@ impl Usage {
         self.refund(prepaid);
         self.add(cost.of_answer(answer_bytes), Bucket::owe);
         if cost.prepays_answer() {
-            let counted = self.bytes.limit.min(answer_bytes as u64) as f64;
+            let bytes = self.bytes.limit.min(answer_bytes as u64) as f64;
+            let counted = bytes.min(self.peak_answer_bytes);
+            self.peak_answer_bytes = bytes.max(self.peak_answer_bytes * PEAK_DECAY);
             self.answer_bytes += ANSWER_WEIGHT * (counted - self.answer_bytes);
         }
     }
@@ -204,6 +217,20 @@ mod tests {
         assert_eq!(admitted, 6);
         (0..admitted).for_each(|_| usage.settle(read, prepaid, 0, now));
         assert_eq!(usage.reserve(write(1, 1_000), Duration::ZERO, now), Ok(Duration::ZERO));
+    }
+
+    #[test]
+    fn one_large_answer_does_not_raise_the_prepayment_but_a_mixed_flood_does() {
+        let prepayment_after = |answers: &[usize]| {
+            let (now, read) = (clock::now(), Cost::of_request(Access::Read, 1, 0));
+            let mut usage = Usage::new(RateLimits { bytes_per_second: 1_000_000, ..Default::default() }, now);
+            answers.iter().for_each(|bytes| usage.settle(read, 0, *bytes, now));
+            usage.prepayment(read)
+        };
+        assert!(prepayment_after(&[10, 10, 990_000]) <= 10);
+        assert!(prepayment_after(&[990_000, 10, 10]) <= 10);
+        assert!(prepayment_after(&[10, 100_000].repeat(50)) >= 50_000);
+        assert!(prepayment_after(&[10, 10, 10, 100_000].repeat(50)) >= 25_000);
     }
 
     #[test]
