@@ -32,6 +32,7 @@ const WORK_TIME_MIN: Duration = Duration::from_millis(100);
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(10);
 const RETRY_AFTER_MAX: Duration = Duration::from_millis(500);
 /// Waiting calls leave this fraction of a connection's streams, and of a pipe's frames, to renewals and other keyspaces.
+/// The streams of watches count as taken.
 pub(crate) const HEADROOM_DIVISOR: usize = 4;
 /// Waiting calls take at most this fraction of the memory for calls, for the same reason.
 const WAITING_MEMORY_DIVISOR: usize = 4;

@@ -385,3 +385,19 @@ async fn callers_that_hang_up_leave_no_backlog() {
     let put = v1::PutRequest { key: "k".into(), value: "v".into(), ..Default::default() };
     node.kv().await.put(request(put, Duration::from_secs(8))).await.expect("a put");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_call_waits_in_the_streams_that_watches_leave_for_renewals() {
+    let node = Running::start_with(|config| config.limits.streams_per_connection_max = 8).await;
+    let (node, _) = add_keyspace(node, 1, 0, 1_000).await;
+    let mut kv = node.kv().await;
+    let mut watches = Vec::new();
+    for _ in 0..6 {
+        let watch = v1::WatchKeyspaceRequest { keys: vec!["other".into()], ..Default::default() };
+        watches.push(kv.watch_keyspace(request(watch, PATIENCE)).await.expect("a watch"));
+    }
+    put_bytes(&kv, 9_000).await.expect("the first large put");
+    // A wait of 9 s would fit its timeout.
+    assert_limited(&put_bytes(&kv, 9_000).await.expect_err("the second one"), "1000 bytes a second");
+    drop(watches);
+}

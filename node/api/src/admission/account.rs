@@ -69,7 +69,7 @@ impl Ledger {
             held,
             is_watched,
             has_called,
-            waiting_calls: Arc::default(),
+            lasting_streams: Arc::default(),
             runtime: Handle::current(),
         })
     }
@@ -124,8 +124,8 @@ pub(crate) struct Account {
     /// Whether a task checks that the connection reads.
     is_watched: AtomicBool,
     has_called: AtomicBool,
-    /// Each call that waits for a rate limit has a reference.
-    pub waiting_calls: Arc<()>,
+    /// Each open watch, and each call that waits for a rate limit, has a reference.
+    pub lasting_streams: Arc<()>,
     /// Groups answer on other threads too.
     runtime: Handle,
 }

@@ -20,12 +20,15 @@ pub(crate) struct Unsent<B> {
     account: Arc<Account>,
     is_watch: bool,
     pause: Option<Pin<Box<Sleep>>>,
+    /// See [`Account::lasting_streams`].
+    _stream: Option<Arc<()>>,
 }
 
 impl<B> Unsent<B> {
     /// The body of a watch waits while its connection has no room.
     pub fn new(body: B, account: Arc<Account>, is_watch: bool) -> Unsent<B> {
-        Unsent { body, account, is_watch, pause: None }
+        let _stream = is_watch.then(|| account.lasting_streams.clone());
+        Unsent { body, account, is_watch, pause: None, _stream }
     }
 
     fn count(&self, data: Bytes) -> Bytes {

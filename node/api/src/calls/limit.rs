@@ -67,7 +67,7 @@ impl Service {
             ticket.begin_in_debt();
             return Ok(());
         }
-        let waiting = account.waiting_calls.clone();
+        let waiting = account.lasting_streams.clone();
         let streams = self.0.options.streams_per_connection_max as usize;
         let may_wait = Arc::strong_count(&waiting) <= streams - streams / HEADROOM_DIVISOR;
         let time = if may_wait { wait_max(deadline).min(slack) } else { Duration::ZERO };
