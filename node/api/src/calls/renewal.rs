@@ -27,9 +27,6 @@ pub(crate) const METHOD: &str = "Renews";
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(100);
 /// A client counts a hold or a TTL from its request, so only this fraction of it may be spent on waiting.
 const TTL_DIVISOR: u64 = 3;
-/// A put counts as a renewal this fraction of its TTL before half of the TTL has passed. Owners often repeat it at that half.
-/// If one that came a little early were refused, the next would come after the expiry.
-const EARLY_DIVISOR: u64 = 6;
 /// A read of more keys has to wait even if one is a lock entry.
 const SMALL_READ_KEYS_MAX: usize = 16;
 
@@ -128,12 +125,6 @@ impl Renewals {
         self.candidates.is_empty().then_some(Duration::MAX)
     }
 
-    /// The slack of the request, given that of its operations in the tree.
-    fn slack(&self, in_tree: Duration) -> Duration {
-        let early = Duration::from_millis(self.shortest_ttl_ms.unwrap_or(0) / EARLY_DIVISOR);
-        self.within_ttl(in_tree.saturating_sub(early))
-    }
-
     /// Shortens a slack to a part of the shortest hold or TTL. That never turns the request into a renewal.
     fn within_ttl(&self, slack: Duration) -> Duration {
         let of_ttl = |ttl_ms: u64| Duration::from_millis((ttl_ms / TTL_DIVISOR).max(1));
@@ -157,7 +148,7 @@ impl Service {
         }
         let question = Question { candidates: renewals.candidates.clone() };
         match tokio::time::timeout(ANSWER_TIME_MAX, self.ask_replica_about(group, &question)).await {
-            Ok(Ok(slack_ms)) => renewals.slack(Duration::from_millis(slack_ms)),
+            Ok(Ok(slack_ms)) => renewals.within_ttl(Duration::from_millis(slack_ms)),
             _ => Duration::ZERO,
         }
     }
@@ -165,7 +156,7 @@ impl Service {
     /// Like [`Service::slack`]; None if this node has no replica that can tell.
     pub(super) fn slack_here(&self, group: GroupId, renewals: &Renewals) -> Option<Duration> {
         let slack = renewals.without_tree().or_else(|| self.slack_in_tree(group, &renewals.candidates))?;
-        Some(renewals.slack(slack))
+        Some(renewals.within_ttl(slack))
     }
 
     fn slack_in_tree(&self, group: GroupId, candidates: &[u8]) -> Option<Duration> {
@@ -242,13 +233,6 @@ mod tests {
             Renewals::of_call::<TryLock>(&lock),
         ];
         assert_eq!(requests.map(|renewals| renewals.within_ttl(Duration::MAX).as_millis()), [1_000, 1, 300]);
-    }
-
-    #[test]
-    fn a_put_shortly_before_half_of_the_ttl_is_a_renewal_but_one_for_a_fresh_or_new_node_is_not() {
-        let put = of_ops(&[Op { ttl_ms: Some(6_000), ..Op::new(Kind::Put, b"k", b"v") }]);
-        let slack_ms = |in_tree_ms: u64| put.slack(Duration::from_millis(in_tree_ms)).as_millis();
-        assert_eq!([50, 1_000, 1_050, 3_000, u64::MAX].map(slack_ms), [0, 0, 50, 2_000, 2_000]);
     }
 
     #[test]

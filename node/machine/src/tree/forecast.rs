@@ -66,7 +66,7 @@ impl Tree {
     }
 
     /// Whether these operations may end a TTL, or keep one from ending. A small write may renew the node that it names,
-    /// which matters once half of its TTL has passed: until then, its owner has the time for another attempt.
+    /// which matters once a third of its TTL has passed. Owners often repeat it at the half, so the next may come too late.
     pub fn decides_ttl(&self, ops: &[u8], clock_ms: u64) -> bool {
         single_ops(ops).any(|op| self.ms_until_decisive(&op, clock_ms) == 0)
     }
@@ -93,7 +93,7 @@ impl Tree {
             _ if op.value.len() > REGISTRATION_BYTES_MAX => u64::MAX,
             _ => {
                 let ttl = self.find(op.key).and_then(|slot| self.slab[slot].ttl.as_deref());
-                ttl.map_or(u64::MAX, |ttl| ttl.remaining_ms(clock_ms).saturating_sub(ttl.ttl_ms / 2))
+                ttl.map_or(u64::MAX, |ttl| ttl.remaining_ms(clock_ms).saturating_sub(ttl.ttl_ms * 2 / 3))
             }
         }
     }
@@ -193,12 +193,12 @@ mod tests {
         ];
         for (op, expected) in cases {
             assert_eq!(
-                [499, 500].map(|clock_ms| tree.decides_ttl(&pack(&[op]), clock_ms)),
+                [333, 334].map(|clock_ms| tree.decides_ttl(&pack(&[op]), clock_ms)),
                 expected,
                 "{op:?}"
             );
         }
-        assert_eq!([put(b"mine"), put(b"new")].map(|op| tree.slack_ms(&pack(&[op]), 100)), [400, u64::MAX]);
+        assert_eq!([put(b"mine"), put(b"new")].map(|op| tree.slack_ms(&pack(&[op]), 100)), [234, u64::MAX]);
         let keys = [entry_key(b"lock", &[1; 16]), entry_key(b"lock", &[2; 16]), b"mine".to_vec()];
         let of_gets = keys.map(|key| tree.slack_ms(&pack(&[Op::new(Kind::Get, &key, b"")]), 900));
         assert_eq!(of_gets, [0, u64::MAX, u64::MAX]);
