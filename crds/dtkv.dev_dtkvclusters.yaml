@@ -383,11 +383,47 @@ spec:
               keyspaces:
                 description: >-
                   The namespaces that may have DtKvKeyspace objects in this cluster, with their
-                  limits. Lowering a limit changes no existing keyspace; removing a namespace
-                  withdraws its rights and keeps its data. Requires version 0.22.0.
+                  limits. Lowering quota or shards changes no existing keyspace; removing a
+                  namespace withdraws its rights and keeps its data. Requires version 0.22.0.
                 items:
-                  description: What all keyspaces of one namespace may use together.
+                  description: What the keyspaces of one namespace may use.
                   properties:
+                    defaultRateLimits:
+                      description: >-
+                        The rate limits of each keyspace whose object leaves them out. Requires nodes
+                        later than 0.25.0.
+                      properties:
+                        bytesPerSecond:
+                          description: >-
+                            Bytes a second on each node, of requests, responses and events together, like
+                            10Mi. At least 1Ki.
+                          maxLength: 32
+                          pattern: ^[0-9]+([.][0-9]+)?([KMGTP]i|[kMGTP])?$
+                          x-kubernetes-int-or-string: true
+                        operationsPerSecond:
+                          description: Operations a second on each node.
+                          format: int64
+                          minimum: 1
+                          type: integer
+                      type: object
+                    maxRateLimits:
+                      description: >-
+                        The highest rate limits of each keyspace. They apply at once, also to keyspaces
+                        without a limit or without an object. Requires nodes later than 0.25.0.
+                      properties:
+                        bytesPerSecond:
+                          description: >-
+                            Bytes a second on each node, of requests, responses and events together, like
+                            10Mi. At least 1Ki.
+                          maxLength: 32
+                          pattern: ^[0-9]+([.][0-9]+)?([KMGTP]i|[kMGTP])?$
+                          x-kubernetes-int-or-string: true
+                        operationsPerSecond:
+                          description: Operations a second on each node.
+                          format: int64
+                          minimum: 1
+                          type: integer
+                      type: object
                     namespace:
                       description: The namespace. It controls all keyspaces whose names begin with this and a dot.
                       maxLength: 63

@@ -177,6 +177,25 @@ spec:
                   the namespace's allowance has a quota.
                 maxLength: 32
                 x-kubernetes-int-or-string: true
+              rateLimits:
+                description: >-
+                  How fast clients may call each node. A limit that is left out is the default of
+                  the namespace's allowance, or else its maximum, or else there is none. Requires
+                  nodes later than 0.25.0.
+                properties:
+                  bytesPerSecond:
+                    description: >-
+                      Bytes a second on each node, of requests, responses and events together, like
+                      10Mi. At least 1Ki.
+                    maxLength: 32
+                    pattern: ^[0-9]+([.][0-9]+)?([KMGTP]i|[kMGTP])?$
+                    x-kubernetes-int-or-string: true
+                  operationsPerSecond:
+                    description: Operations a second on each node.
+                    format: int64
+                    minimum: 1
+                    type: integer
+                type: object
               shards:
                 default: 1
                 description: >-
@@ -201,6 +220,9 @@ spec:
             - fieldPath: .quota
               message: spec.quota must be a quantity of at least 1Ki, like 8Gi
               rule: "!has(self.quota) || (isQuantity(string(self.quota)) && quantity(string(self.quota)).compareTo(quantity('1Ki')) >= 0)"
+            - fieldPath: .rateLimits.bytesPerSecond
+              message: spec.rateLimits.bytesPerSecond must be a quantity of at least 1Ki, like 10Mi
+              rule: "!has(self.rateLimits) || !has(self.rateLimits.bytesPerSecond) || (isQuantity(string(self.rateLimits.bytesPerSecond)) && quantity(string(self.rateLimits.bytesPerSecond)).compareTo(quantity('1Ki')) >= 0)"
           status:
             default:
               observedGeneration: -1
@@ -315,6 +337,24 @@ spec:
                 description: The quota that is in force.
                 format: int64
                 type: integer
+              rateLimits:
+                description: >-
+                  The rate limits that are in force, after the default and the maximum of the
+                  allowance.
+                properties:
+                  bytesPerSecond:
+                    description: >-
+                      Bytes a second on each node, of requests, responses and events together, like
+                      10Mi. At least 1Ki.
+                    maxLength: 32
+                    pattern: ^[0-9]+([.][0-9]+)?([KMGTP]i|[kMGTP])?$
+                    x-kubernetes-int-or-string: true
+                  operationsPerSecond:
+                    description: Operations a second on each node.
+                    format: int64
+                    minimum: 1
+                    type: integer
+                type: object
               servingShards:
                 description: Shards with a leader.
                 format: int32
