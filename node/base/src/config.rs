@@ -249,7 +249,7 @@ settings! {
         /// Memory for log that has not been flushed to a table file. The buffer for the state and the cache
         /// for reads have a quarter of it each.
         write_buffer_bytes: ByteSize = ByteSize::mib(128),
-        /// Maximum size of one synced write.
+        /// Size of a batch for the disk. Behind a backlog, the writes of other keyspaces may add as much again.
         batch_bytes_max: ByteSize = ByteSize::mib(2),
         /// Maximum bytes that wait for the disk. Beyond that, writes are refused as OVERLOADED.
         queue_bytes_max: ByteSize = ByteSize::mib(64),

@@ -21,12 +21,15 @@ pub struct GroupId(pub u32);
 
 /// What takes turns in a fair queue: a keyspace, the catalog or a numbered group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct FlowId(u32);
+pub struct FlowId(Option<u32>);
 
 impl FlowId {
+    /// What a node writes for itself.
+    pub const NODE: FlowId = FlowId(None);
+
     /// The flow of a group. All shards of a keyspace have the same.
     pub fn of(group_id: u32) -> FlowId {
-        FlowId(numbers_of(group_id).map_or(group_id, |(_, shard)| group_id - shard))
+        FlowId(Some(numbers_of(group_id).map_or(group_id, |(_, shard)| group_id - shard)))
     }
 }
 

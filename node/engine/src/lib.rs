@@ -1,16 +1,17 @@
 //! The disk, for all groups of the node: one RocksDB behind one queue of writes, and another one for the state of the
-//! groups. Everything that waits in the queue is written in one batch and made durable by one sync. Then the callers are
+//! groups. What waits in the queue is written in one batch and made durable by one sync. Then the callers are
 //! notified, in order. State becomes durable later; see [`Engine::settled`].
 
 use bytes::Bytes;
 use dtkv_host::thread::{self, Thread};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{Family, group_state_range};
-use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::ids::{FlowId, GroupId};
 use dtkv_node_base::planted::{self, Mistake};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use write::queue::Queued;
 
 pub mod crash;
 pub mod databases;
@@ -43,8 +44,8 @@ use write::commit::{self, Commit};
 use write::flush::Flusher;
 use write::settle::{self, Settler};
 
-/// Called when a write is done, on a thread of the engine, in the order of the writes. Must be
-/// cheap.
+/// Called when a write is done, on a thread of the engine, in the order in which the writes reach the disk.
+/// Must be cheap.
 pub type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Saves the states from memory; see [`Engine::set_rescue`].
@@ -202,11 +203,21 @@ impl Engine {
         Engine(Arc::new(Inner::start(options, format, metrics, databases, commit)))
     }
 
-    /// Queues a write from any thread, without waiting. Writes are done in the order of these calls.
+    /// Queues a write from any thread, without waiting. It is done after all earlier writes and, unless it is empty, before all
+    /// later ones.
     pub fn submit(&self, write: Write) {
+        self.enqueue(None, write);
+    }
+
+    /// Like [`Engine::submit`], for a write on which no other flow depends. Writes of different flows may overtake each other.
+    pub fn submit_in(&self, flow: FlowId, write: Write) {
+        self.enqueue(Some(flow), write);
+    }
+
+    fn enqueue(&self, flow: Option<FlowId>, write: Write) {
         let bytes = write.ops.iter().map(WriteOp::bytes).sum();
         self.0.space.take(DISK_COPIES * bytes as u64);
-        self.0.commit.submit(write, bytes);
+        self.0.commit.submit(Queued { write, bytes, flow });
     }
 
     /// Queues a write and waits until it is done.
@@ -214,11 +225,23 @@ impl Engine {
     /// # Errors
     /// When the disk failed or the engine was shut down.
     pub async fn write(&self, ops: Vec<WriteOp>) -> io::Result<()> {
+        self.enqueue_and_wait(None, ops).await
+    }
+
+    /// Like [`Engine::write`], in the order of [`Engine::submit_in`].
+    ///
+    /// # Errors
+    /// As [`Engine::write`].
+    pub async fn write_in(&self, flow: FlowId, ops: Vec<WriteOp>) -> io::Result<()> {
+        self.enqueue_and_wait(Some(flow), ops).await
+    }
+
+    async fn enqueue_and_wait(&self, flow: Option<FlowId>, ops: Vec<WriteOp>) -> io::Result<()> {
         let (send, receive) = tokio::sync::oneshot::channel();
         let done: Completion = Box::new(move |result| {
             let _ = send.send(result);
         });
-        self.submit(Write { ops, done: Some(done) });
+        self.enqueue(flow, Write { ops, done: Some(done) });
         receive.await.unwrap_or_else(|_| Err(commit::stopped()))
     }
 

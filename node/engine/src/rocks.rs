@@ -275,6 +275,11 @@ impl Databases for Rocks {
         self.database(family).latest_sequence_number()
     }
 
+    fn are_log_flushes_behind(&self) -> bool {
+        // The first of them is being flushed.
+        self.property(Family::Log, NUM_IMMUTABLE_MEM_TABLE).is_ok_and(|full| full > 1)
+    }
+
     fn logged_bytes(&self) -> u64 {
         self.logged_bytes.load(Ordering::Relaxed)
     }

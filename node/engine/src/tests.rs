@@ -513,6 +513,27 @@ fn a_sync_holds_up_only_the_writes_that_wait_for_it() {
 }
 
 #[test]
+fn a_small_write_is_done_before_the_backlog_of_another_flow_but_a_barrier_is_not() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = EngineOptions { batch_bytes_max: 10_000, ..options(dir.path()) };
+    let (engine, (sender, receiver)) = (Engine::open(options, metrics()).unwrap(), channel());
+    let write = |name: &'static str, ops: Vec<WriteOp>| {
+        let sender = sender.clone();
+        super::Write { ops, done: Some(Box::new(move |_| sender.send(name).unwrap())) }
+    };
+    engine.hold_syncs(true);
+    for index in 0..100 {
+        engine.submit_in(FlowId::of(1), write("import", vec![put(index, &[1; 5_000])]));
+    }
+    engine.submit(write("barrier", Vec::new()));
+    engine.submit_in(FlowId::of(2), write("small", vec![put(100, b"v")]));
+    engine.hold_syncs(false);
+    let done = Vec::from_iter(receiver.iter().take(102));
+    assert!(done[..50].contains(&"small"), "{done:?}");
+    assert_eq!(done.last(), Some(&"barrier"));
+}
+
+#[test]
 fn small_writes_wait_for_the_end_of_a_sync() {
     let (dir, metrics) = (tempfile::tempdir().unwrap(), metrics());
     let engine = Engine::open(options(dir.path()), metrics.clone()).unwrap();

@@ -6,7 +6,7 @@ mod volume;
 pub(crate) use volume::{NO_SPACE, Volume};
 
 use crate::machine::traps::{self, Work};
-use crate::time::{Ms, ms};
+use crate::time::{self, Ms, ms};
 use crate::trace::{self, reach};
 use database::Database;
 use dtkv_host::thread::sleep;
@@ -226,6 +226,11 @@ impl Disk {
 impl Databases for Disk {
     fn latest_sequence(&self, family: Family) -> u64 {
         self.database(Part::of(family), |database| database.sequence)
+    }
+
+    /// This disk has no memtables. The answer only lets crashes meet large writes that wait.
+    fn are_log_flushes_behind(&self) -> bool {
+        time::now() % 100 < 10
     }
 
     fn logged_bytes(&self) -> u64 {

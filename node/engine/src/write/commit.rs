@@ -1,13 +1,14 @@
 //! The path of every write: queue, batch, sync, completion. Two threads share two roles. The thread with the
-//! *write* role puts everything that waits into one batch, and the thread with the *sync* role makes durable
+//! *write* role puts what waits into one batch (see `queue`), and the thread with the *sync* role makes durable
 //! what has been written so far. So a large batch is built while the disk syncs. With a single write in
 //! flight, the same thread writes it, syncs it and notifies the caller.
 
 use crate::databases::Databases;
 use crate::health::sync_time::SyncTimes;
 use crate::write::flush::Flusher;
+use crate::write::queue::{Queued, take_batch};
 use crate::{Completion, Durability, EngineMetrics, EngineOptions, FailStop, Rescue, Write, WriteOp};
-use dtkv_host::thread::{Condvar, Thread};
+use dtkv_host::thread::{self, Condvar, Thread};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::Family;
 use dtkv_node_base::planted::{self, Mistake, Plot};
@@ -24,6 +25,13 @@ const THREADS: usize = 2;
 const BATCHES_AHEAD: usize = 4;
 /// Fewer bytes wait for the end of a running sync. Waking a thread for each small write costs more than writing them all then.
 const AHEAD_BYTES_MIN: usize = 64 << 10;
+/// The size of a batch while flushes are behind. Large writes would soon make RocksDB stop all writes until a flush has
+/// ended, so they wait for that here, where small ones can pass them.
+const SMALL_BATCH_BYTES: usize = 128 << 10;
+/// After that, large writes go on. So a flush that hangs shows as a write that hangs.
+const FLUSH_WAIT_MAX: Duration = Duration::from_secs(2);
+/// RocksDB does not announce the end of a flush.
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 pub(crate) struct Commit {
     databases: Arc<dyn Databases>,
@@ -58,17 +66,14 @@ struct State {
     /// Since when a thread has had each role.
     writing: Option<Instant>,
     syncing: Option<Instant>,
+    /// Since when flushes have been behind, as of the last batch.
+    flushes_behind: Option<Instant>,
     /// Waiting threads that have not been woken.
     idle: usize,
     stopping: bool,
-    /// RocksDB refuses all writes. `queue` has the refused ones, and all earlier ones are durable.
+    /// RocksDB refuses all writes. `queue` has the refused ones, and all others are durable.
     is_rescuing: bool,
     failed: bool,
-}
-
-struct Queued {
-    write: Write,
-    bytes: usize,
 }
 
 #[derive(Default)]
@@ -80,7 +85,10 @@ struct Written {
 }
 
 enum Role {
-    Write(Vec<Write>, usize),
+    /// Whether enough waits for the size of the batch to matter.
+    Write {
+        has_backlog: bool,
+    },
     Sync(Written),
 }
 
@@ -123,17 +131,16 @@ impl Commit {
         }
     }
 
-    /// `bytes` is the size of its operations.
-    pub(crate) fn submit(&self, write: Write, bytes: usize) {
+    pub(crate) fn submit(&self, queued: Queued) {
         let mut state = self.state.lock();
         if state.stopping || state.failed {
             drop(state);
-            complete(write.done, || Err(stopped()));
+            complete(queued.write.done, || Err(stopped()));
             return;
         }
-        self.queue_bytes.fetch_add(bytes, Ordering::Relaxed);
-        state.unwritten_bytes += bytes;
-        state.queue.push_back(Queued { write, bytes });
+        self.queue_bytes.fetch_add(queued.bytes, Ordering::Relaxed);
+        state.unwritten_bytes += queued.bytes;
+        state.queue.push_back(queued);
         self.wake_one(&mut state);
     }
 
@@ -160,7 +167,7 @@ impl Commit {
         }
     }
 
-    /// During a rescue: whether a submitted entry of a log is durable, and with it all earlier writes.
+    /// During a rescue: whether a submitted entry of a log is durable, and with it all earlier writes of its group.
     pub(crate) fn has_written(&self, entry: &[u8]) -> bool {
         let state = self.state.lock();
         let is_entry =
@@ -245,41 +252,48 @@ impl Commit {
         }
         if self.can_write(state) {
             state.writing = Some(clock::now());
-            let (batch, bytes) = self.take_batch(&mut state.queue);
-            state.unwritten_bytes -= bytes;
-            debug_assert!(
-                !state.queue.is_empty() || state.unwritten_bytes == 0,
-                "an empty queue must have no bytes, but has {}",
-                state.unwritten_bytes
-            );
-            return Some(Role::Write(batch, bytes));
+            return Some(Role::Write { has_backlog: state.unwritten_bytes > SMALL_BATCH_BYTES });
         }
         None
-    }
-
-    fn take_batch(&self, queue: &mut VecDeque<Queued>) -> (Vec<Write>, usize) {
-        let mut bytes = 0;
-        let fits = |queued: &&Queued| {
-            let first = bytes == 0;
-            bytes += queued.bytes;
-            first || bytes <= self.batch_bytes_max
-        };
-        let count = queue.iter().take_while(fits).count();
-        let mut taken = 0;
-        let batch = queue.drain(..count).map(|queued| {
-            taken += queued.bytes;
-            queued.write
-        });
-        (batch.collect(), taken)
     }
 
     fn run(&self) {
         while let Some(role) = self.next_role() {
             match role {
-                Role::Write(batch, bytes) => self.write(batch, bytes),
+                Role::Write { has_backlog } => self.write_next(has_backlog),
                 Role::Sync(written) => self.sync(written),
             }
         }
+    }
+
+    fn write_next(&self, has_backlog: bool) {
+        // Asked outside the lock, because RocksDB takes one of its own.
+        let is_behind = has_backlog && self.databases.are_log_flushes_behind();
+        let mut state = self.state.lock();
+        let bytes_max = self.batch_limit(&mut state, is_behind);
+        let batch = take_batch(&mut state.queue, bytes_max);
+        let bytes = batch.iter().map(|queued| queued.bytes).sum();
+        state.unwritten_bytes -= bytes;
+        debug_assert!(
+            !state.queue.is_empty() || state.unwritten_bytes == 0 || state.failed,
+            "an empty queue must have no bytes, but has {}",
+            state.unwritten_bytes
+        );
+        drop(state);
+        if batch.is_empty() {
+            thread::sleep(FLUSH_POLL_INTERVAL);
+            self.state.lock().writing = None;
+        } else {
+            self.write(batch.into_iter().map(|queued| queued.write).collect(), bytes);
+        }
+    }
+
+    fn batch_limit(&self, state: &mut State, is_behind: bool) -> usize {
+        state.flushes_behind = is_behind.then(|| state.flushes_behind.unwrap_or_else(clock::now));
+        if state.flushes_behind.is_some_and(|since| clock::now() < since + FLUSH_WAIT_MAX) {
+            return SMALL_BATCH_BYTES.min(self.batch_bytes_max);
+        }
+        state.queue.front().map_or(0, |oldest| oldest.bytes).max(self.batch_bytes_max)
     }
 
     fn write(&self, batch: Vec<Write>, bytes: usize) {
@@ -317,9 +331,10 @@ impl Commit {
     fn fail_write(&self, batch: Vec<Write>, bytes: usize, cause: &io::Error) {
         let mut state = self.state.lock();
         state.unwritten_bytes += bytes;
+        // No batch follows, so their flows no longer matter.
         for write in batch.into_iter().rev() {
             let bytes = write.ops.iter().map(WriteOp::bytes).sum();
-            state.queue.push_front(Queued { write, bytes });
+            state.queue.push_front(Queued { write, bytes, flow: None });
         }
         drop(state);
         if cause.kind() == io::ErrorKind::InvalidData && self.databases.damage(Family::Log).is_some() {

@@ -21,7 +21,7 @@ use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::ids::{FlowId, GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::storage_v1::Verdict;
@@ -109,7 +109,7 @@ impl Integrity {
         if is_new && (verdict.epoch, &*verdict.release) != (epoch, RELEASE) {
             // An empty state needs no comparison.
             verdict = Verdict { epoch, release: RELEASE.to_owned(), ..Verdict::default() };
-            engine.submit(Write { ops: vec![verdict_op(id, &verdict)], done: None });
+            engine.submit_in(FlowId::of(id.0), Write { ops: vec![verdict_op(id, &verdict)], done: None });
         }
         if verdict.finding() == Finding::Damaged {
             let remedy = match verdict.chosen_node_id {
@@ -277,10 +277,8 @@ impl Group {
             }
             // Queued under the lock, so that the disk gets the verdicts in the same order.
             let done = Box::new(move |result| drop(done.send(result)));
-            self.0
-                .integrity
-                .engine
-                .submit(Write { ops: vec![verdict_op(self.id(), &verdict)], done: Some(done) });
+            let write = Write { ops: vec![verdict_op(self.id(), &verdict)], done: Some(done) };
+            self.0.integrity.engine.submit_in(FlowId::of(self.id().0), write);
             self.0.replica.note_verdict(verdict.epoch, verdict.finding() == Finding::Disputed);
             known.verdict = verdict;
         }

@@ -9,13 +9,13 @@ use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::FORMAT_SPLITS;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::ids::{FlowId, GroupId, NodeId};
 use dtkv_node_base::peer_v1 as peer;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1 as pb;
 use dtkv_node_base::supervisor::Task;
-use dtkv_node_engine::{Durability, Write, WriteOp};
+use dtkv_node_engine::{Durability, Write};
 use dtkv_node_net::transport::ReplySender;
 use futures::future::join_all;
 use std::io;
@@ -42,8 +42,9 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
         let Some(store) = store.upgrade().map(Store) else { return };
         store.stop_if_removed().await;
         if is_new_era {
-            if !planted::has(Mistake::GoingBackForgotten) {
-                store.save_unacknowledged(disks.history().as_ref().map(records::disk_history_op));
+            if let Some(history) = disks.history().filter(|_| !planted::has(Mistake::GoingBackForgotten)) {
+                // Without a flow, so that no vote or entry overtakes it.
+                store.0.engine.submit(Write { ops: vec![records::disk_history_op(&history)], done: None });
             }
             store.groups().iter().for_each(Group::touch);
         }
@@ -86,8 +87,12 @@ impl Store {
         }
     }
 
+    /// Nobody waits for this write, so it does not change this node's own stamp, and idle nodes do not keep each other writing.
     pub(super) fn save_peer_disks(&self) {
-        self.save_unacknowledged(self.0.transport.disks().take_news().as_ref().map(records::peer_disks_op));
+        if let Some(news) = self.0.transport.disks().take_news() {
+            let ops = vec![records::peer_disks_op(&news)];
+            self.0.engine.submit_in(FlowId::NODE, Write { ops, done: None });
+        }
     }
 
     /// Only with `fsync`. Otherwise a power cut could lose this write, and an idle node would count as gone back. A fenced
@@ -96,14 +101,7 @@ impl Store {
         let is_due = self.0.engine.durability() == Durability::Fsync && !self.is_disk_late();
         if is_due && !self.0.transport.is_fenced() && !planted::has(Mistake::IdleDiskStandsStill) {
             let ops = self.0.transport.disks().history().iter().map(records::disk_history_op).collect();
-            self.0.engine.submit(Write { ops, done: Some(Box::new(drop)) });
-        }
-    }
-
-    /// Such a write does not change this node's own stamp, so idle nodes do not keep each other writing.
-    fn save_unacknowledged(&self, op: Option<WriteOp>) {
-        if let Some(op) = op {
-            self.0.engine.submit(Write { ops: vec![op], done: None });
+            self.0.engine.submit_in(FlowId::NODE, Write { ops, done: Some(Box::new(drop)) });
         }
     }
 

@@ -1,8 +1,8 @@
 //! Limits the writes that a group has in flight, so that its backlog waits outside the queues that all groups share.
 //!
-//! Those are the queue of the disk and the streams between nodes, and they serve in order of arrival. So the commit time of
-//! any group shows how full they are, even of groups that are led elsewhere. Each leader has a window that follows this
-//! time: it halves when a proposal was delayed, and grows otherwise. With idle disks and links, it stays open.
+//! Those are the queue of the disk and the streams between nodes, and they serve large writes in order of arrival. So the
+//! commit time of a group shows how full they are, even of groups that are led elsewhere. Each leader has a window that
+//! follows this time: it halves when a proposal was delayed, and grows otherwise. With idle disks and links, it stays open.
 
 use dtkv_node_base::ids::GroupId;
 use parking_lot::Mutex;

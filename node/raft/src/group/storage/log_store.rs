@@ -11,7 +11,7 @@ use bytes::Bytes;
 use dtkv_node_base::clock;
 use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
-use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::ids::{FlowId, GroupId};
 use dtkv_node_base::memory::reclaim_buffers;
 use dtkv_node_base::peer_v1;
 use dtkv_node_base::planted::{self, Mistake};
@@ -314,6 +314,10 @@ impl LogStore {
 }
 
 impl Shared {
+    fn flow(&self) -> FlowId {
+        FlowId::of(self.group.0)
+    }
+
     fn meta_op(&self, kind: GroupKind, record: &impl prost::Message) -> WriteOp {
         let key = MetaKey::Group(self.group, kind).encode();
         WriteOp::put(Family::Meta, key, disk_format::encode_record(record))
@@ -527,12 +531,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // openraft saves a vote again when its candidate has won. Raft needs only the term and the candidate, which are
         // durable already, and the leader's entries follow this write in the queue.
         if previous.is_some_and(|previous| previous.leader_id == vote.leader_id) {
-            self.0.engine.submit(Write { ops, done: None });
+            self.0.engine.submit_in(self.0.flow(), Write { ops, done: None });
             return Ok(());
         }
         self.0.log.write().unsynced_vote = Some(*vote);
         let began = clock::now();
-        let written = self.0.engine.write(ops).await;
+        let written = self.0.engine.write_in(self.0.flow(), ops).await;
         let mut log = self.0.log.write();
         log.unsynced_vote = None;
         log.vote_sync = Some(began..clock::now());
@@ -583,7 +587,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             callback.io_completed(result);
         });
-        shared.engine.submit(Write { ops, done: Some(done) });
+        shared.engine.submit_in(shared.flow(), Write { ops, done: Some(done) });
         Ok(())
     }
 
@@ -605,7 +609,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // There is no need to wait: later appends are behind this write in the engine's queue, a stored state waits for the
         // queue, and entries that reappear after a crash are not committed.
         let ops = vec![WriteOp::delete_range(Family::Log, disk_format::log_range(self.0.group, from, next))];
-        self.0.engine.submit(Write { ops, done: None });
+        self.0.engine.submit_in(self.0.flow(), Write { ops, done: None });
         Ok(())
     }
 
@@ -624,7 +628,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let range = disk_format::log_range(self.0.group, from, log_id.index() + 1);
         let ops =
             vec![self.0.meta_op(GroupKind::LogMeta, &record), WriteOp::delete_range(Family::Log, range)];
-        self.0.engine.submit(Write { ops, done: None });
+        self.0.engine.submit_in(self.0.flow(), Write { ops, done: None });
         Ok(())
     }
 }
