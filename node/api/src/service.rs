@@ -138,7 +138,7 @@ impl Service {
             options,
             budget,
             watch_budgets,
-            watch_turns: Arc::default(),
+            watch_turns: Turns::new(tokio::runtime::Handle::current()),
             ledger,
             metrics,
             memory,

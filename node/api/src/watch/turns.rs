@@ -1,75 +1,129 @@
 //! Cooperative scheduling for plain watches.
 //!
 //! Each has a task, and one write can wake thousands. The runtime serves tasks in order of arrival, so every step of another
-//! keyspace's call would wait behind them all. Instead, a watch takes a *turn* before it looks for its next response, and
-//! each keyspace gets a few turns in each pass of the runtime. A watch that waits is woken by no event, and its next
-//! response has all of them.
+//! keyspace's call would wait behind them all. Instead, such a task is woken only in its *turn*, and each keyspace gets a few
+//! turns in each pass of the runtime. The next response of a watch has all events that came while it waited.
 //!
 //! A turn is no permit, and is not given back: a stream whose client does not read is not polled, and would keep it.
 
 use dtkv_node_base::ids::{FlowId, GroupId};
+use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::sync::Arc;
-use tokio::sync::oneshot;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Poll, Wake, Waker};
+use tokio::runtime::Handle;
 
-/// Enough for their responses to share the writes to a socket.
-const TURNS_PER_PASS: usize = 32;
+/// For each thread of the runtime. Enough for their responses to share the writes to a socket.
+const TURNS_PER_THREAD: usize = 8;
 
-#[derive(Default)]
-pub(crate) struct Turns(Mutex<State>);
+pub(crate) struct Turns {
+    /// Events are also delivered on other threads.
+    runtime: Handle,
+    per_pass: usize,
+    state: Mutex<State>,
+}
 
 #[derive(Default)]
 struct State {
     /// The turns that were taken without waiting since the last pass.
     taken: usize,
     /// Only flows with waiters. [`Turns::hand_out`] runs while there are any.
-    waiting: BTreeMap<FlowId, VecDeque<oneshot::Sender<()>>>,
+    waiting: BTreeMap<FlowId, VecDeque<Arc<Waiter>>>,
+}
+
+/// One watch. As a waker, it wakes the task of that watch in its turn.
+pub(crate) struct Waiter {
+    turns: Arc<Turns>,
+    flow: FlowId,
+    task: AtomicWaker,
+    /// Changes only under the lock of the queue, in which it has at most one entry.
+    is_queued: AtomicBool,
+}
+
+impl Waiter {
+    /// Waits only for tasks that are ready to run, never for time.
+    pub async fn take_turn(self: &Arc<Self>) {
+        self.turns.take_or_enqueue(self);
+        poll_fn(|context| {
+            self.task.register(context.waker());
+            if self.is_queued.load(Ordering::Acquire) { Poll::Pending } else { Poll::Ready(()) }
+        })
+        .await;
+    }
+
+    /// A waker that wakes this task in its turn.
+    pub fn waker(self: &Arc<Self>, task: &Waker) -> Waker {
+        self.task.register(task);
+        self.clone().into()
+    }
+}
+
+impl Wake for Waiter {
+    fn wake(self: Arc<Self>) {
+        if self.turns.take_or_enqueue(&self) {
+            self.task.wake();
+        }
+    }
 }
 
 impl Turns {
-    /// Waits only for tasks that are ready to run, never for time.
-    pub async fn take(self: &Arc<Self>, group: GroupId) {
-        if let Some(turn) = self.enqueue(FlowId::of(group.0)) {
-            // It fails only when the runtime stops.
-            let _ = turn.await;
-        }
+    pub fn new(runtime: Handle) -> Arc<Turns> {
+        let per_pass = TURNS_PER_THREAD * runtime.metrics().num_workers();
+        Arc::new(Turns { runtime, per_pass, state: Mutex::default() })
     }
 
-    /// None if the caller need not wait.
-    fn enqueue(self: &Arc<Self>, flow: FlowId) -> Option<oneshot::Receiver<()>> {
-        let mut state = self.0.lock();
-        if state.taken < TURNS_PER_PASS {
+    pub fn waiter(self: &Arc<Self>, group: GroupId) -> Arc<Waiter> {
+        let (turns, flow) = (self.clone(), FlowId::of(group.0));
+        Arc::new(Waiter { turns, flow, task: AtomicWaker::new(), is_queued: AtomicBool::new(false) })
+    }
+
+    /// Whether the waiter has its turn now. Otherwise its task is woken later.
+    fn take_or_enqueue(self: &Arc<Self>, waiter: &Arc<Waiter>) -> bool {
+        let mut state = self.state.lock();
+        if state.taken < self.per_pass {
             state.taken += 1;
-            return None;
+            return true;
+        }
+        if waiter.is_queued.swap(true, Ordering::AcqRel) {
+            return false;
         }
         let is_first = state.waiting.is_empty();
-        let (sender, turn) = oneshot::channel();
-        state.waiting.entry(flow).or_default().push_back(sender);
+        state.waiting.entry(waiter.flow).or_default().push_back(waiter.clone());
         drop(state);
         if is_first {
-            tokio::spawn(self.clone().hand_out());
+            self.runtime.spawn(self.clone().hand_out());
         }
-        Some(turn)
+        false
     }
 
     async fn hand_out(self: Arc<Self>) {
         loop {
             tokio::task::yield_now().await;
-            let mut state = self.0.lock();
-            for waiters in state.waiting.values_mut() {
-                let count = waiters.len().min(TURNS_PER_PASS);
-                for waiter in waiters.drain(..count) {
-                    // The watch may have ended.
-                    let _ = waiter.send(());
-                }
-            }
-            state.waiting.retain(|_, waiters| !waiters.is_empty());
-            if state.waiting.is_empty() {
-                state.taken = 0;
+            let (waiters, is_last) = self.next_pass();
+            waiters.iter().for_each(|waiter| waiter.task.wake());
+            if is_last {
                 return;
             }
         }
+    }
+
+    /// The waiters whose turn it is, and whether no others wait.
+    fn next_pass(&self) -> (Vec<Arc<Waiter>>, bool) {
+        let (mut state, mut chosen) = (self.state.lock(), Vec::new());
+        for waiters in state.waiting.values_mut() {
+            let count = waiters.len().min(self.per_pass);
+            chosen.extend(waiters.drain(..count));
+        }
+        chosen.iter().for_each(|waiter| waiter.is_queued.store(false, Ordering::Release));
+        state.waiting.retain(|_, waiters| !waiters.is_empty());
+        let is_last = state.waiting.is_empty();
+        if is_last {
+            state.taken = 0;
+        }
+        (chosen, is_last)
     }
 }
 
@@ -77,35 +131,43 @@ impl Turns {
 mod tests {
     use super::*;
     use futures::FutureExt;
-    use tokio::task::JoinSet;
 
-    const FLOOD: usize = 100 * TURNS_PER_PASS;
+    const FLOOD: usize = 100 * TURNS_PER_THREAD;
+
+    /// Records the group of each task that is woken.
+    struct Task(u32, Arc<Mutex<Vec<u32>>>);
+
+    impl Wake for Task {
+        fn wake(self: Arc<Self>) {
+            self.1.lock().push(self.0);
+        }
+    }
 
     #[tokio::test]
     async fn a_watch_does_not_wait_behind_those_of_another_keyspace() {
-        let (turns, order) = (Arc::new(Turns::default()), Arc::new(Mutex::new(Vec::new())));
-        let mut watches = JoinSet::new();
-        for group in std::iter::repeat_n(GroupId(1), FLOOD).chain([GroupId(2)]) {
-            let turn = turns.enqueue(FlowId::of(group.0));
-            let order = order.clone();
-            watches.spawn(async move {
-                if let Some(turn) = turn {
-                    turn.await.unwrap();
-                }
-                order.lock().push(group);
-            });
+        let (turns, woken) = (Turns::new(Handle::current()), Arc::new(Mutex::new(Vec::new())));
+        for group in std::iter::repeat_n(1, FLOOD).chain([2]) {
+            let task = Waker::from(Arc::new(Task(group, woken.clone())));
+            let waker = turns.waiter(GroupId(group)).waker(&task);
+            waker.wake_by_ref();
+            waker.wake();
         }
-        watches.join_all().await;
-        let position = order.lock().iter().position(|group| *group == GroupId(2)).unwrap();
-        assert!(position < FLOOD / 2, "{position} came first");
-        assert!(turns.take(GroupId(1)).now_or_never().is_some(), "nobody waits any more");
+        // Each of these has taken two turns.
+        let at_once = TURNS_PER_THREAD / 2;
+        assert_eq!(woken.lock().len(), at_once);
+        turns.waiter(GroupId(1)).take_turn().await;
+        let position = woken.lock().iter().position(|group| *group == 2);
+        assert_eq!((position, woken.lock().len()), (Some(at_once + TURNS_PER_THREAD), FLOOD + 1));
+        assert!(turns.waiter(GroupId(1)).take_turn().now_or_never().is_some(), "nobody waits any more");
     }
 
     #[tokio::test(start_paused = true)]
     async fn watches_that_are_not_polled_delay_no_other() {
-        let (turns, began) = (Arc::new(Turns::default()), tokio::time::Instant::now());
-        let _unpolled = Vec::from_iter((0..FLOOD).map(|_| turns.enqueue(FlowId::of(1))));
-        turns.take(GroupId(1)).await;
+        let (turns, began) = (Turns::new(Handle::current()), tokio::time::Instant::now());
+        for _ in 0..FLOOD {
+            turns.waiter(GroupId(1)).waker(Waker::noop()).wake();
+        }
+        turns.waiter(GroupId(1)).take_turn().await;
         assert_eq!(tokio::time::Instant::now(), began);
     }
 }

@@ -5,7 +5,7 @@ use crate::errors;
 use crate::metrics::Gauged;
 use crate::service::Service;
 use crate::watch::packed::check_ready;
-use crate::watch::turns::Turns;
+use crate::watch::turns::Waiter;
 use bytes::Bytes;
 use dtkv_contract::packed::delivery::{Delivery, deliveries};
 use dtkv_contract::v1::{self, Code};
@@ -13,6 +13,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_machine::watch::Outbox;
 use dtkv_node_raft::group::Group;
 use std::sync::Arc;
+use std::task::Context;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -36,7 +37,7 @@ pub struct Changes<'a> {
 pub(super) struct Feed {
     group: Group,
     outbox: Arc<Outbox>,
-    turns: Arc<Turns>,
+    waiter: Arc<Waiter>,
     start: v1::WatchCursor,
     /// For a watch from before a split: the index of the switch, after which it continues on the halves.
     until: Option<u64>,
@@ -47,11 +48,12 @@ impl Feed {
     pub async fn open(service: &Service, request: &impl Plain, shard_stamp: u64) -> Result<Feed, Failure> {
         let group = service.0.store.group(request.group())?;
         group.fetch_held_commit().await;
+        let waiter = service.0.watch_turns.waiter(group.id());
+        waiter.take_turn().await;
         let start = request.resumes_at().unwrap_or_default();
         let _open = Gauged::new(&service.0.options.watch_metrics.streams);
         let until = group.switch_index(shard_stamp).filter(|_| request.resumes_at().is_some());
-        let turns = service.0.watch_turns.clone();
-        let mut feed = Feed { group, outbox: service.new_outbox(), turns, start, until, _open };
+        let mut feed = Feed { group, outbox: service.new_outbox(), waiter, start, until, _open };
         feed.check_level(request)?;
         feed.outbox.keep_order();
         feed.outbox.skip(start);
@@ -78,7 +80,7 @@ impl Feed {
     /// The next changes, or a progress mark if there are none within `wait`.
     pub async fn next<W: Plain>(&mut self, request: &W, wait: Duration) -> Result<W::Response, Failure> {
         self.check_level(request)?;
-        self.turns.take(self.group.id()).await;
+        self.waiter.take_turn().await;
         let due = Instant::now() + if self.until.is_some() { Duration::ZERO } else { wait };
         loop {
             let is_due = Instant::now() >= due;
@@ -87,7 +89,10 @@ impl Feed {
                 check_ready(&self.group)?;
                 self.outbox.progress_due();
             }
-            let packed = std::future::poll_fn(|context| self.outbox.poll(context));
+            let packed = std::future::poll_fn(|context| {
+                let waker = self.waiter.waker(context.waker());
+                self.outbox.poll(&Context::from_waker(&waker))
+            });
             let Ok(packed) = tokio::time::timeout_at(due, packed).await else { continue };
             let packed = packed.ok_or_else(|| Failure::stopping("the watch"))?;
             self.outbox.acknowledge(u64::MAX);
