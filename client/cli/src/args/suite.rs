@@ -60,7 +60,7 @@ pub struct SuiteArgs {
     /// Duration of the measurement of each load, 100ms to 1h
     #[arg(short, long, default_value = "5s", value_parser = parse_measured, value_name = "TIME")]
     pub duration: Duration,
-    /// Duration of the warm-up before each measurement, at most 1h
+    /// Duration of the warm-up before each measurement, at most 1h; 12 times as long for a limited flood with large responses
     #[arg(short, long, default_value = "2s", value_parser = parse_warm_up, value_name = "TIME")]
     pub warm_up: Duration,
     /// First of the ports that the nodes use, up to 22 higher; if omitted, free ones are found

@@ -16,6 +16,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 pub const QUIET_LOAD: &str = "put --rate 200 -k 100";
 pub const CALLERS: u32 = 200;
@@ -29,6 +30,10 @@ const LOCK_HOLD: Duration = Duration::from_secs(2);
 const FLOODED: &str = "bench-flooded";
 const SHARDS: u32 = 16;
 const QUOTA_BYTES: u64 = 64 << 20;
+/// The first large answers of all callers leave a debt of up to 20 s, so such a flood needs a longer warm-up under a limit.
+const DEBT_WARM_UP_FACTOR: u32 = 12;
+/// Nodes report moving averages, whose mean over the measurement counts the tokens.
+const SAMPLES: u32 = 20;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Trial {
@@ -69,23 +74,35 @@ impl Trial {
     ) -> Result<Outcome, CommandError> {
         if let Trial::FloodAlone(flood) = self {
             let nothing = std::future::ready(Ok(()));
-            let ((), flood) = beside(flood, None, context, args, nothing).await?;
+            let ((), flood) = beside(flood, None, context, args, args.warm_up, nothing).await?;
             return Ok(Outcome { flood, ..Outcome::default() });
         }
         let (keyspace, _) = context.admin().keyspace_create(&NewKeyspace::new(QUIET)).await?;
         let store = Store::Keyspace(Box::new(keyspace));
         let (_lock, losses) = hold_lock(context)?;
         let load = BenchArgs::read(QUIET_LOAD).map_err(|error| CommandError::failed(error.to_string()))?;
-        let load = BenchArgs { duration: args.duration, warm_up: args.warm_up, quiet: true, ..load };
+        let warm_up = self.warm_up(args);
+        let load = BenchArgs { duration: args.duration, warm_up, quiet: true, ..load };
         let measure = measure_load(context, &store, &load, nodes);
         let (run, flood) = match self {
-            Trial::Unlimited(flood) => beside(flood, None, context, args, measure).await?,
-            Trial::Limited(flood, retry) => beside(flood, Some(retry), context, args, measure).await?,
+            Trial::Unlimited(flood) => beside(flood, None, context, args, warm_up, measure).await?,
+            Trial::Limited(flood, retry) => {
+                beside(flood, Some(retry), context, args, warm_up, measure).await?
+            }
             Trial::QuietAlone | Trial::FloodAlone(_) => (measure.await?, FloodSide::default()),
         };
         let p99_us = run.latency.as_ref().map_or(f64::INFINITY, |latency| latency.p99_us);
         let quiet = QuietSide { failed: run.failed, lost_locks: losses.load(Relaxed), p99_us };
         Ok(Outcome { quiet, flood })
+    }
+
+    fn warm_up(self, args: &SuiteArgs) -> Duration {
+        match self {
+            Trial::Limited(Flood::LargeGets | Flood::Answers | Flood::Listings | Flood::Watches, _) => {
+                args.warm_up * DEBT_WARM_UP_FACTOR
+            }
+            _ => args.warm_up,
+        }
     }
 }
 
@@ -108,6 +125,7 @@ async fn beside<T>(
     at_limit: Option<Retry>,
     context: &Context,
     args: &SuiteArgs,
+    warm_up: Duration,
     measure: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<(T, FloodSide), CommandError> {
     let flooded = NewKeyspace::new(FLOODED).partition_depth(2).shards(SHARDS).quota_bytes(QUOTA_BYTES);
@@ -138,20 +156,34 @@ async fn beside<T>(
     // If the flood has not begun, its error follows below.
     let counts = begun.await.unwrap_or_default();
     let observe = async {
-        tokio::time::sleep(args.warm_up).await;
+        tokio::time::sleep(warm_up).await;
         counts.answered.store(0, Relaxed);
-        tokio::time::sleep(args.duration).await;
-        let per_second = counts.answered.load(Relaxed) as f64 / args.duration.as_secs_f64();
-        let percent_of_limit = match at_limit {
-            Some(_) => percent_of_limit(context, keyspace.number).await?,
-            None => Vec::new(),
-        };
+        let (began, mut percent_of_limit) = (Instant::now(), Vec::new());
+        match at_limit {
+            Some(_) => percent_of_limit = mean_percents(context, keyspace.number, args.duration).await?,
+            None => tokio::time::sleep(args.duration).await,
+        }
+        let per_second = counts.answered.load(Relaxed) as f64 / began.elapsed().as_secs_f64();
         Ok::<_, CommandError>(FloodSide { per_second, percent_of_limit })
     };
     let (measured, observed) = tokio::join!(measure, observe);
     drop(stop);
     flooding.await.map_err(|error| CommandError::failed(error.to_string()))??;
     Ok((measured?, observed?))
+}
+
+/// The mean of [`percent_of_limit`] over this time.
+async fn mean_percents(context: &Context, keyspace: u32, time: Duration) -> Result<Vec<f64>, CommandError> {
+    let (began, mut means) = (Instant::now(), Vec::new());
+    for sample in 1..=SAMPLES {
+        tokio::time::sleep_until(began + time * sample / SAMPLES).await;
+        let percents = percent_of_limit(context, keyspace).await?;
+        means.resize(percents.len(), 0.0);
+        for (mean, percent) in means.iter_mut().zip(percents) {
+            *mean += percent / f64::from(SAMPLES);
+        }
+    }
+    Ok(means)
 }
 
 /// The recent rate of a keyspace on each node, against the limit that it is closer to.
