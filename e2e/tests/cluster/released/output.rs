@@ -40,6 +40,7 @@ const COMMANDS: &[(&str, &[&[&str]], &str)] = &[
     ("rm", &[&["d.c"]], ""),
     ("keyspace set", &[&["listed", "--quota", "1KiB"]], ""),
     ("keyspace set", &[&["listed", "--history", "1d"]], ""),
+    ("keyspace set", &[&["listed", "--operations-per-second", "100000", "--bytes-per-second", "1GiB"]], ""),
     ("keyspace ls", &[], ""),
     ("keyspace show", &[&["listed"]], ""),
     ("keyspace create", &[&["brief"]], ""),

@@ -10,9 +10,7 @@ use super::{Hop, pass_on, renewal};
 use crate::caller::margin;
 use crate::calls::decode;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};
-use crate::watch::plain::{Plain, StateWatch};
 use bytes::Bytes;
-use dtkv_contract::v1::WatchEventsRequest;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -123,7 +121,7 @@ impl Service {
 }
 
 fn is_watch(call: &pb::ForwardedCall) -> bool {
-    [StateWatch::METHOD, WatchEventsRequest::METHOD].contains(&call.method.as_str())
+    call.method.starts_with("Watch")
 }
 
 /// Returns how long a relay waits for a call, and leaves the next node less, so that its answer is in time.
@@ -180,7 +178,7 @@ mod tests {
     fn only_a_watch_gets_more_time_than_its_timeout() {
         let second = Duration::from_secs(1);
         let mut put = pb::ForwardedCall { timeout_us: 1_000_000, ..call(&[]) };
-        let mut watch = pb::ForwardedCall { method: StateWatch::METHOD.into(), ..put.clone() };
+        let mut watch = pb::ForwardedCall { method: "WatchState".into(), ..put.clone() };
         assert_eq!(share_time(&mut put, second), second);
         assert_eq!(share_time(&mut watch, second), 2 * second);
         assert!(put.timeout_us < 1_000_000 && watch.timeout_us == 1_000_000);
