@@ -17,7 +17,7 @@ use std::task::{Poll, Wake, Waker};
 use tokio::runtime::Handle;
 
 /// For each thread of the runtime. Enough for their responses to share the writes to a socket.
-const TURNS_PER_THREAD: usize = 8;
+const TURNS_PER_THREAD: usize = 4;
 
 pub(crate) struct Turns {
     /// Events are also delivered on other threads.

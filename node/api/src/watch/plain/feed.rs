@@ -49,7 +49,6 @@ impl Feed {
         let group = service.0.store.group(request.group())?;
         group.fetch_held_commit().await;
         let waiter = service.0.watch_turns.waiter(group.id());
-        waiter.take_turn().await;
         let start = request.resumes_at().unwrap_or_default();
         let _open = Gauged::new(&service.0.options.watch_metrics.streams);
         let until = group.switch_index(shard_stamp).filter(|_| request.resumes_at().is_some());
