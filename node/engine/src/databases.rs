@@ -39,8 +39,8 @@ pub trait Databases: Send + Sync {
     /// Sequence number of the last operation that was written to the database of a family.
     fn latest_sequence(&self, family: Family) -> u64;
 
-    /// Whether full memtables of the log pile up. If more fill, all writes stop until one is flushed.
-    fn are_log_flushes_behind(&self) -> bool;
+    /// Whether the last free memtable of the log is nearly full. Once it is, all writes stop until another one is flushed.
+    fn is_near_write_stop(&self) -> bool;
 
     /// Bytes that were written to the write-ahead log.
     fn logged_bytes(&self) -> u64;

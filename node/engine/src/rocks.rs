@@ -275,9 +275,10 @@ impl Databases for Rocks {
         self.database(family).latest_sequence_number()
     }
 
-    fn are_log_flushes_behind(&self) -> bool {
-        // The first of them is being flushed.
-        self.property(Family::Log, NUM_IMMUTABLE_MEM_TABLE).is_ok_and(|full| full > 1)
+    fn is_near_write_stop(&self) -> bool {
+        let reaches = |name, least: u64| self.property(Family::Log, name).is_ok_and(|value| value >= least);
+        reaches(NUM_IMMUTABLE_MEM_TABLE, u64::from(self.log_buffers_max.max(2) - 1))
+            && reaches(CUR_SIZE_ACTIVE_MEM_TABLE, (self.log_buffer_bytes / 4 * 3) as u64)
     }
 
     fn logged_bytes(&self) -> u64 {

@@ -534,6 +534,26 @@ fn a_small_write_is_done_before_the_backlog_of_another_flow_but_a_barrier_is_not
 }
 
 #[test]
+fn before_a_write_stop_large_writes_let_small_ones_pass_but_wait_only_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, (sender, receiver)) = (open(dir.path()), channel());
+    let submit = |flow: u32, bytes: usize| {
+        let sender = sender.clone();
+        let done: Completion = Box::new(move |_| sender.send(flow).unwrap());
+        let ops = vec![put(flow.into(), &vec![1; bytes])];
+        engine.submit_in(FlowId::of(flow), super::Write { ops, done: Some(done) });
+    };
+    engine.0.commit.faults.near_write_stop.store(true, Ordering::SeqCst);
+    for expected in [[2, 1], [1, 2]] {
+        submit(1, 200_000);
+        submit(2, 1);
+        assert_eq!(Vec::from_iter(receiver.iter().take(2)), expected);
+        // A batch without a backlog must not begin the wait again.
+        engine.write_blocking(Vec::new()).unwrap();
+    }
+}
+
+#[test]
 fn small_writes_wait_for_the_end_of_a_sync() {
     let (dir, metrics) = (tempfile::tempdir().unwrap(), metrics());
     let engine = Engine::open(options(dir.path()), metrics.clone()).unwrap();

@@ -229,7 +229,7 @@ impl Databases for Disk {
     }
 
     /// This disk has no memtables. The answer only lets crashes meet large writes that wait.
-    fn are_log_flushes_behind(&self) -> bool {
+    fn is_near_write_stop(&self) -> bool {
         time::now() % 100 < 10
     }
 

@@ -43,7 +43,7 @@ pub(crate) const WIDE_WATCHED: &str = "event of a watch across shards";
 pub(crate) const WIDE_RESYNCED: &str = "watch across shards lost its history";
 
 /// Paths that the log of a node shows, each with a part of its line.
-pub(super) const LOGGED: [(&str, &str); 18] = [
+pub(super) const LOGGED: [(&str, &str); 19] = [
     (BACKUP_BEGUN, "streaming a backup"),
     (SEED_BEGUN, "writing the records of a new generation"),
     (SEED_CHECKED, "switching to a new generation"),
@@ -61,6 +61,7 @@ pub(super) const LOGGED: [(&str, &str); 18] = [
     ("older copy caught up", "has caught up and votes again"),
     ("damaged replica repaired", "the state of the replica has been replaced"),
     ("replica unloaded", "the replica is not loaded"),
+    ("write overtook others", "writes overtake the backlog"),
     ("disk nearly full", "the disk is nearly full: refusing"),
 ];
 

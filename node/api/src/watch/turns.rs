@@ -11,8 +11,8 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Poll, Wake, Waker};
 use tokio::runtime::Handle;
 
@@ -36,7 +36,8 @@ struct State {
 
 /// One watch. As a waker, it wakes the task of that watch in its turn.
 pub(crate) struct Waiter {
-    turns: Arc<Turns>,
+    /// Weak, because its queue may hold this waiter.
+    turns: Weak<Turns>,
     flow: FlowId,
     task: AtomicWaker,
     /// Changes only under the lock of the queue, in which it has at most one entry.
@@ -46,7 +47,7 @@ pub(crate) struct Waiter {
 impl Waiter {
     /// Waits only for tasks that are ready to run, never for time.
     pub async fn take_turn(self: &Arc<Self>) {
-        self.turns.take_or_enqueue(self);
+        self.take_or_enqueue();
         poll_fn(|context| {
             self.task.register(context.waker());
             if self.is_queued.load(Ordering::Acquire) { Poll::Pending } else { Poll::Ready(()) }
@@ -59,11 +60,15 @@ impl Waiter {
         self.task.register(task);
         self.clone().into()
     }
+
+    fn take_or_enqueue(self: &Arc<Self>) -> bool {
+        self.turns.upgrade().is_none_or(|turns| turns.take_or_enqueue(self))
+    }
 }
 
 impl Wake for Waiter {
     fn wake(self: Arc<Self>) {
-        if self.turns.take_or_enqueue(&self) {
+        if self.take_or_enqueue() {
             self.task.wake();
         }
     }
@@ -76,7 +81,7 @@ impl Turns {
     }
 
     pub fn waiter(self: &Arc<Self>, group: GroupId) -> Arc<Waiter> {
-        let (turns, flow) = (self.clone(), FlowId::of(group.0));
+        let (turns, flow) = (Arc::downgrade(self), FlowId::of(group.0));
         Arc::new(Waiter { turns, flow, task: AtomicWaker::new(), is_queued: AtomicBool::new(false) })
     }
 

@@ -25,8 +25,8 @@ const THREADS: usize = 2;
 const BATCHES_AHEAD: usize = 4;
 /// Fewer bytes wait for the end of a running sync. Waking a thread for each small write costs more than writing them all then.
 const AHEAD_BYTES_MIN: usize = 64 << 10;
-/// The size of a batch while flushes are behind. Large writes would soon make RocksDB stop all writes until a flush has
-/// ended, so they wait for that here, where small ones can pass them.
+/// The size of a batch just before a *write stop*, in which RocksDB blocks all writes until a flush has ended. Large writes
+/// wait for that flush here instead, where small ones can pass them.
 const SMALL_BATCH_BYTES: usize = 128 << 10;
 /// After that, large writes go on. So a flush that hangs shows as a write that hangs.
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -66,14 +66,23 @@ struct State {
     /// Since when a thread has had each role.
     writing: Option<Instant>,
     syncing: Option<Instant>,
-    /// Since when flushes have been behind, as of the last batch.
-    flushes_behind: Option<Instant>,
+    /// Since when a write stop has been near, as of the last backlog.
+    near_write_stop: Option<Instant>,
     /// Waiting threads that have not been woken.
     idle: usize,
     stopping: bool,
     /// RocksDB refuses all writes. `queue` has the refused ones, and all others are durable.
     is_rescuing: bool,
     failed: bool,
+}
+
+impl State {
+    /// Whether large writes have to wait. They do so only once for each write stop.
+    fn waits_for_flush(&mut self, is_near_stop: bool) -> bool {
+        let now = clock::now();
+        self.near_write_stop = is_near_stop.then(|| self.near_write_stop.unwrap_or(now));
+        self.near_write_stop.is_some_and(|since| now < since + FLUSH_WAIT_MAX)
+    }
 }
 
 #[derive(Default)]
@@ -268,9 +277,13 @@ impl Commit {
 
     fn write_next(&self, has_backlog: bool) {
         // Asked outside the lock, because RocksDB takes one of its own.
-        let is_behind = has_backlog && self.databases.are_log_flushes_behind();
+        let is_near_stop = has_backlog.then(|| self.is_near_write_stop());
         let mut state = self.state.lock();
-        let bytes_max = self.batch_limit(&mut state, is_behind);
+        let bytes_max = if is_near_stop.is_some_and(|is_near| state.waits_for_flush(is_near)) {
+            SMALL_BATCH_BYTES.min(self.batch_bytes_max)
+        } else {
+            state.queue.front().map_or(0, |oldest| oldest.bytes).max(self.batch_bytes_max)
+        };
         let batch = take_batch(&mut state.queue, bytes_max);
         let bytes = batch.iter().map(|queued| queued.bytes).sum();
         state.unwritten_bytes -= bytes;
@@ -288,12 +301,8 @@ impl Commit {
         }
     }
 
-    fn batch_limit(&self, state: &mut State, is_behind: bool) -> usize {
-        state.flushes_behind = is_behind.then(|| state.flushes_behind.unwrap_or_else(clock::now));
-        if state.flushes_behind.is_some_and(|since| clock::now() < since + FLUSH_WAIT_MAX) {
-            return SMALL_BATCH_BYTES.min(self.batch_bytes_max);
-        }
-        state.queue.front().map_or(0, |oldest| oldest.bytes).max(self.batch_bytes_max)
+    fn is_near_write_stop(&self) -> bool {
+        self.faults.feigns_write_stop() || self.databases.is_near_write_stop()
     }
 
     fn write(&self, batch: Vec<Write>, bytes: usize) {
@@ -486,11 +495,16 @@ pub(crate) mod faults {
         pub(crate) fail_write: AtomicBool,
         pub(crate) fail_sync: AtomicBool,
         pub(crate) hold_sync: AtomicBool,
+        pub(crate) near_write_stop: AtomicBool,
     }
 
     impl Faults {
         pub(crate) fn write(&self) -> io::Result<()> {
             check(&self.fail_write)
+        }
+
+        pub(crate) fn feigns_write_stop(&self) -> bool {
+            ENABLED && self.near_write_stop.load(Ordering::SeqCst)
         }
 
         pub(crate) fn sync(&self) -> io::Result<()> {
