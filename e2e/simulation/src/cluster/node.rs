@@ -50,6 +50,7 @@ impl Node {
             .fit_to_disk();
             let recovered = disk.recover(options.write_buffer_bytes);
             recovered.map_err(|cause| EngineError::Io { path: options.path.clone(), cause })?;
+            *disk.batch_bytes_max.lock() = options.batch_bytes_max;
             Ok(Engine::on(disk.clone(), disk.format(), options, &metrics))
         };
         let served = async {

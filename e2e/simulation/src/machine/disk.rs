@@ -64,6 +64,8 @@ pub struct Disk {
     content: Mutex<Content>,
     /// Each with the number of its fault.
     pub(crate) faults: Mutex<Vec<(usize, DiskFault)>>,
+    /// That of the engine. A larger batch has writes that overtook others, unless it is a single one.
+    pub(crate) batch_bytes_max: Mutex<usize>,
     sync_max: Ms,
     volume: Option<Volume>,
 }
@@ -89,7 +91,8 @@ impl Disk {
     /// Without a volume, the disk never fills, and bytes take no time.
     pub(crate) fn on(volume: Option<Volume>, sync_max: Ms) -> Disk {
         let content = Content { databases: Default::default(), format: 1, files: volume.map(Files::new) };
-        Disk { content: Mutex::new(content), faults: Mutex::default(), sync_max, volume }
+        let batch_bytes_max = Mutex::new(usize::MAX);
+        Disk { content: Mutex::new(content), faults: Mutex::default(), batch_bytes_max, sync_max, volume }
     }
 
     /// Opens the databases with this buffer for the log. The recovery writes the write-ahead file to a table.
@@ -242,6 +245,10 @@ impl Databases for Disk {
         let ops = || writes.iter().flat_map(|write| &write.ops);
         self.take_room(Part::Log, ops())?;
         self.database(Part::Log, |database| database.write(ops()));
+        let oldest_bytes = writes.iter().take(1).flat_map(|write| &write.ops).map(WriteOp::bytes).sum();
+        if bytes > usize::max(oldest_bytes, *self.batch_bytes_max.lock()) {
+            trace::reach(reach::OVERTOOK);
+        }
         Ok(bytes)
     }
 

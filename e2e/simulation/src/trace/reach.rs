@@ -11,6 +11,7 @@ pub(crate) const MEMBERS_CHANGING: &str = "joint configuration sent";
 pub(crate) const JOINT_CRASH: &str = "crash in a joint configuration";
 pub(crate) const LOG_LOST: &str = "crash that lost unsynced log";
 pub(crate) const STATE_LOST: &str = "crash that lost unflushed state";
+pub(crate) const OVERTOOK: &str = "write overtook others";
 pub(crate) const DISK_FAILED: &str = "node aborted by its disk";
 pub(crate) const RECORD_REMOVED: &str = "stored record removed";
 pub(crate) const PARKED: &str = "replica parked";
@@ -43,7 +44,7 @@ pub(crate) const WIDE_WATCHED: &str = "event of a watch across shards";
 pub(crate) const WIDE_RESYNCED: &str = "watch across shards lost its history";
 
 /// Paths that the log of a node shows, each with a part of its line.
-pub(super) const LOGGED: [(&str, &str); 19] = [
+pub(super) const LOGGED: [(&str, &str); 18] = [
     (BACKUP_BEGUN, "streaming a backup"),
     (SEED_BEGUN, "writing the records of a new generation"),
     (SEED_CHECKED, "switching to a new generation"),
@@ -61,11 +62,10 @@ pub(super) const LOGGED: [(&str, &str); 19] = [
     ("older copy caught up", "has caught up and votes again"),
     ("damaged replica repaired", "the state of the replica has been replaced"),
     ("replica unloaded", "the replica is not loaded"),
-    ("write overtook others", "writes overtake the backlog"),
     ("disk nearly full", "the disk is nearly full: refusing"),
 ];
 
-const OBSERVED: [&str; 34] = [
+const OBSERVED: [&str; 35] = [
     RESTORED,
     RESTORE_RESUMED,
     REVIVED,
@@ -77,6 +77,7 @@ const OBSERVED: [&str; 34] = [
     JOINT_CRASH,
     LOG_LOST,
     STATE_LOST,
+    OVERTOOK,
     DISK_FAILED,
     RECORD_REMOVED,
     PARKED,

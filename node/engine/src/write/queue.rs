@@ -36,9 +36,6 @@ pub(super) fn take_batch(queue: &mut VecDeque<Queued>, bytes_max: usize) -> Vec<
     if !queue.is_empty() {
         fill_up_shares(&mut batch, queue, bytes_max);
     }
-    if batch.len() > count {
-        tracing::trace!(writes = batch.len() - count, "writes overtake the backlog of the disk");
-    }
     batch
 }
 
