@@ -230,7 +230,7 @@ impl Ticket {
     /// To be called after a success.
     pub fn end(self, answer_bytes: usize) {
         let prepaid = self.prepaid.swap(0, Ordering::Relaxed);
-        self.usage.lock().settle(self.cost, prepaid, answer_bytes, clock::now());
+        self.usage.lock().charge_answer(self.cost, prepaid, answer_bytes, clock::now());
     }
 }
 

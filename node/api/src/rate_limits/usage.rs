@@ -92,7 +92,7 @@ impl Usage {
     }
 
     /// Counts the answer to a request of this cost, in place of what was prepaid.
-    pub fn settle(&mut self, cost: Cost, prepaid: usize, answer_bytes: usize, now: Instant) {
+    pub fn charge_answer(&mut self, cost: Cost, prepaid: usize, answer_bytes: usize, now: Instant) {
         self.advance(now);
         self.refund(prepaid);
         self.add(cost.of_answer(answer_bytes), Bucket::owe);
@@ -211,11 +211,11 @@ mod tests {
     fn concurrent_reads_pay_for_their_answers_in_advance() {
         let (began, read) = (clock::now(), Cost::of_request(Access::Read, 1, 0));
         let mut usage = Usage::new(RateLimits { bytes_per_second: 1_000, ..Default::default() }, began);
-        (0..100).for_each(|_| usage.settle(read, 0, 500, began));
+        (0..100).for_each(|_| usage.charge_answer(read, 0, 500, began));
         let (now, prepaid) = (began + 60 * SECOND, usage.prepayment(read));
         let admitted = (0..100).filter(|_| usage.reserve(read, 2 * SECOND, now).is_ok()).count();
         assert_eq!(admitted, 6);
-        (0..admitted).for_each(|_| usage.settle(read, prepaid, 0, now));
+        (0..admitted).for_each(|_| usage.charge_answer(read, prepaid, 0, now));
         assert_eq!(usage.reserve(write(1, 1_000), Duration::ZERO, now), Ok(Duration::ZERO));
     }
 
@@ -224,7 +224,7 @@ mod tests {
         let prepayment_after = |answers: &[usize]| {
             let (now, read) = (clock::now(), Cost::of_request(Access::Read, 1, 0));
             let mut usage = Usage::new(RateLimits { bytes_per_second: 1_000_000, ..Default::default() }, now);
-            answers.iter().for_each(|bytes| usage.settle(read, 0, *bytes, now));
+            answers.iter().for_each(|bytes| usage.charge_answer(read, 0, *bytes, now));
             usage.prepayment(read)
         };
         assert!(prepayment_after(&[10, 10, 990_000]) <= 10);

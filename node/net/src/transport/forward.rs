@@ -208,7 +208,7 @@ impl Transport {
     pub fn write_forwarder(&self, to: NodeId, write: ForwardedWrite) -> Forwarder<'_> {
         let usual = self.forwarder(to);
         let Peer { forward: lane, bypass, backlog, .. } = &*usual.peer;
-        backlog.settle(lane.settled(), bypass.settled());
+        backlog.forget_abandoned(lane.settled(), bypass.settled());
         let is_usable = if write.may_renew { bypass.failed_link().is_none() } else { bypass.is_usable() };
         // Its large probe would block the renewals there.
         let may_block = write.bytes >= LARGE_BYTES_MIN && lane.may_drop_large();

@@ -36,13 +36,13 @@ pub(super) fn describe(group: GroupId, call: &ForwardedCall) -> ForwardedWrite {
                 write.may_read |= matches!(op.op, Some(Op::Get(_)));
             }
         }
-        frame::METHOD => note_frame(&mut write, &frame::write_ops(request).unwrap_or_default()),
+        frame::METHOD => describe_frame(&mut write, &frame::write_ops(request).unwrap_or_default()),
         _ => {}
     }
     write
 }
 
-fn note_frame(write: &mut ForwardedWrite, ops: &[u8]) {
+fn describe_frame(write: &mut ForwardedWrite, ops: &[u8]) {
     for op in packed::single_ops(ops) {
         write.may_renew |= op.ttl_ms.is_some() || op.kind == Kind::TryLock || frame::is_renewal(op.kind);
         write.may_read |= op.kind == Kind::Get;
@@ -96,7 +96,7 @@ mod tests {
             packed::txn::Txn { compares: Vec::new(), then_ops: &[], else_ops: &inner }.pack(&mut txn);
             packed::Op::new(Kind::Txn, b"", &txn).pack(&mut ops);
             let mut write = described("Frame", &());
-            note_frame(&mut write, &ops);
+            describe_frame(&mut write, &ops);
             (write.may_renew, write.may_read)
         };
         let put = || packed::Op::new(Kind::Put, b"k", b"v");

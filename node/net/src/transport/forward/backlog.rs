@@ -114,7 +114,7 @@ impl Backlog {
     }
 
     /// Forgets the writes that were abandoned on each connection up to these times.
-    pub(super) fn settle(&self, lane: Option<Instant>, bypass: Option<Instant>) {
+    pub(super) fn forget_abandoned(&self, lane: Option<Instant>, bypass: Option<Instant>) {
         let mut unanswered = self.0.lock();
         unanswered.abandoned_on_lane.retain(|_, at| Some(*at) > lane);
         unanswered.releases_on_lane.retain(|_, at| Some(*at) > lane);
@@ -225,10 +225,10 @@ mod tests {
     fn only_its_own_group_follows_a_write_that_was_abandoned_on_the_lane() {
         let backlog = Arc::new(Backlog::default());
         backlog.reserve(write(1, 100), Bypass::Usable).set_on_its_way(true);
-        backlog.settle(None, Some(clock::now()));
+        backlog.forget_abandoned(None, Some(clock::now()));
         assert!(!backlog.reserve(write(1, 100), Bypass::Preferred).takes_bypass());
         assert!(backlog.reserve(write(2, 100), Bypass::Usable).takes_bypass());
-        backlog.settle(Some(clock::now()), None);
+        backlog.forget_abandoned(Some(clock::now()), None);
         assert!(backlog.reserve(write(1, 100), Bypass::Preferred).takes_bypass());
     }
 
@@ -251,7 +251,7 @@ mod tests {
         let try_lock = ForwardedWrite { kind: WriteKind::TryLock, ..renewal(1) };
         backlog.reserve(release, Bypass::Usable).set_on_its_way(true);
         assert!(!takes_bypass(try_lock) && takes_bypass(renewal(1)));
-        backlog.settle(Some(clock::now()), None);
+        backlog.forget_abandoned(Some(clock::now()), None);
         assert!(takes_bypass(try_lock));
     }
 
@@ -262,7 +262,7 @@ mod tests {
         backlog.reserve(renewal(1), Bypass::Preferred).set_on_its_way(true);
         assert!(takes_bypass(write(1, 100)));
         assert!(!takes_bypass(write(1, 500_000)) && !takes_bypass(write(2, 100)));
-        backlog.settle(None, Some(clock::now()));
+        backlog.forget_abandoned(None, Some(clock::now()));
         assert!(!takes_bypass(write(1, 100)));
     }
 

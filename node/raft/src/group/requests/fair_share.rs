@@ -44,7 +44,7 @@ pub struct FairShare(Mutex<[Option<(GroupId, Instant)>; 2]>);
 
 impl FairShare {
     /// Records that a group is written to, and returns its share.
-    pub fn note(&self, group: GroupId, now: Instant) -> Share {
+    pub fn record(&self, group: GroupId, now: Instant) -> Share {
         let mut last_two = self.0.lock();
         let [latest, other] = &mut *last_two;
         if let Some(before) = latest.replace((group, now)).filter(|(id, _)| *id != group) {
@@ -121,7 +121,7 @@ impl Window {
     }
 
     /// Records a proposal that was committed now.
-    pub fn note(&mut self, commit: Commit, now: Instant) {
+    pub fn record(&mut self, commit: Commit, now: Instant) {
         let Commit { bytes, took, is_late, in_flight_bytes } = commit;
         let time_max = if is_late { LATE_COMMIT_TIME_MAX } else { COMMIT_TIME_MAX };
         self.waiting_since = None;
@@ -171,7 +171,7 @@ mod tests {
         let (fair_share, start) = (FairShare::default(), clock::now());
         let steps = [(1, 0, false), (1, 1, false), (2, 2, true), (1, 3, true), (1, 11, true), (1, 12, false)];
         for (group, second, expected) in steps {
-            let share = fair_share.note(GroupId(group), start + Duration::from_secs(second));
+            let share = fair_share.record(GroupId(group), start + Duration::from_secs(second));
             assert_eq!(share == Share::AmongOthers, expected, "at {second} s");
         }
     }
@@ -180,7 +180,7 @@ mod tests {
     fn jitter_does_not_narrow_the_window_of_a_group_among_others() {
         let (mut window, now) = (window(Share::AmongOthers), clock::now());
         for (second, ms) in (0..).zip([1, 10, 1, 500, 2_000]) {
-            window.note(commit(FRAME, ms * MS), now + Duration::from_secs(second));
+            window.record(commit(FRAME, ms * MS), now + Duration::from_secs(second));
             assert_eq!(window.bytes(), 8 * FRAME, "after {ms} ms");
         }
     }
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn proposals_that_were_delayed_together_narrow_the_window_once() {
         let (mut window, now) = (window(Share::AmongOthers), clock::now());
-        (0..5).for_each(|_| window.note(commit(FRAME, COMMIT_TIME_MAX + MS), now));
+        (0..5).for_each(|_| window.record(commit(FRAME, COMMIT_TIME_MAX + MS), now));
         assert_eq!(window.bytes(), 4 * FRAME);
     }
 
@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(window.bytes(), 32 * FRAME);
         window.tick(8 * FRAME, now + 2 * COMMIT_TIME_MAX);
         assert_eq!(window.bytes(), 8 * FRAME);
-        window.note(commit(FRAME, 8 * COMMIT_TIME_MAX), now + 8 * COMMIT_TIME_MAX);
+        window.record(commit(FRAME, 8 * COMMIT_TIME_MAX), now + 8 * COMMIT_TIME_MAX);
         window.tick(FRAME / 2, now + 9 * COMMIT_TIME_MAX);
         assert_eq!(window.bytes(), FRAME);
     }
@@ -209,7 +209,7 @@ mod tests {
     fn a_shorter_delay_counts_if_all_callers_have_given_up() {
         for (ms, is_late, frames) in [(1_500, false, 32), (1_500, true, 4), (900, true, 32)] {
             let mut window = Window::default();
-            window.note(Commit { is_late, ..commit(FRAME, ms * MS) }, clock::now());
+            window.record(Commit { is_late, ..commit(FRAME, ms * MS) }, clock::now());
             assert_eq!(window.bytes(), frames * FRAME, "{ms} ms, late: {is_late}");
         }
     }
@@ -218,7 +218,7 @@ mod tests {
     fn a_stall_during_a_small_write_leaves_the_window_open() {
         let mut window = Window::default();
         let commit = Commit { bytes: 100, took: 2 * COMMIT_TIME_MAX, is_late: true, in_flight_bytes: 100 };
-        window.note(commit, clock::now());
+        window.record(commit, clock::now());
         assert_eq!(window.bytes(), 32 * FRAME);
     }
 
@@ -228,7 +228,7 @@ mod tests {
         {
             let mut window = Window { bytes: FRAME, ..Window::default() };
             let in_flight_bytes = if is_full { FRAME } else { FRAME - 1 };
-            window.note(Commit { in_flight_bytes, ..commit(FRAME, took * MS) }, clock::now());
+            window.record(Commit { in_flight_bytes, ..commit(FRAME, took * MS) }, clock::now());
             assert_eq!(window.bytes(), FRAME / 8 * eighths, "{took} ms");
         }
     }
@@ -255,7 +255,7 @@ mod tests {
             now = committed;
             let (window, in_flight) = &mut windows[group];
             let commit = Commit { in_flight_bytes: *in_flight, ..commit(BYTES, now - proposed) };
-            window.note(commit, now);
+            window.record(commit, now);
             *in_flight -= BYTES;
             if now > start + half {
                 used[group] += on_wire.div_duration_f64(half);

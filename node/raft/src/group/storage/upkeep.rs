@@ -72,7 +72,7 @@ impl Group {
         let before = std::mem::replace(&mut *last, Written { applied, rate, at: now });
         drop(last);
         if applied != before.applied {
-            let share = self.0.options.fair_share.note(self.id(), now);
+            let share = self.0.options.fair_share.record(self.id(), now);
             self.0.proposals.set_share(share);
         }
     }

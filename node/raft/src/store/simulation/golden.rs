@@ -224,7 +224,7 @@ fn the_backlog_of_an_import_waits_outside_the_queue_of_the_disk_if_other_groups_
             (cluster.group(1).expect("it runs"), cluster.store(1).expect("it runs").0.engine.clone());
         let mut ops = Vec::new();
         Op::new(Kind::Put, b"key", &vec![1; VALUE_BYTES]).pack(&mut ops);
-        fair_share.note(GroupId(2), clock::now() + PATIENCE);
+        fair_share.record(GroupId(2), clock::now() + PATIENCE);
         // The upkeep that purges the log has seen the other group.
         cluster.outgrow_log(&[1]).await;
         let before = group.status_now().last_index;

@@ -202,7 +202,7 @@ mod tests {
     fn one_delay_limits_merged_proposals_to_a_part_of_what_was_in_flight() {
         let (mut queue, took, now) = (Queue::default(), Duration::from_secs(3), clock::now());
         let commit = Commit { bytes: 50_000, took, is_late: false, in_flight_bytes: 400_000 };
-        queue.window.note(commit, now);
+        queue.window.record(commit, now);
         queue.waiting.extend((0..8).map(|_| waiting(1, 50_000)));
         let batches = std::iter::from_fn(|| queue.take_batch());
         assert_eq!(Vec::from_iter(batches.map(|batch| batch.len())), [2, 2]);
