@@ -2,6 +2,8 @@
 //!
 //! Rust programs use `dtkv-client`, which re-exports this crate's messages, operations and limits.
 
+#[doc(hidden)]
+pub mod capacity;
 pub mod check;
 pub mod cluster_id;
 #[doc(hidden)]

@@ -1,96 +1,13 @@
 //! The planner's working copy of a cluster, with dense indexes and running sums.
 
+use crate::input::{Picture, Placed, Site, ZoneRule};
 use crate::shards::Family;
+use crate::zones::zone_limit;
 use crate::{GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// If the average node has less than this, a plan ignores bytes.
 const BYTES_MATTER: f64 = (256 << 20) as f64;
-/// How full a disk may be after it has taken a replica.
-pub(crate) const FULL: f64 = 0.8;
-
-/// How voters of a group are spread over zones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum ZoneRule {
-    /// No zone has a majority of a group, where that is possible.
-    #[default]
-    Preferred,
-    /// Every voter of a group is in a zone of its own.
-    Required,
-}
-
-/// A node, as the planner sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Site {
-    /// Its zone; nodes without one share the empty zone.
-    pub zone: String,
-    /// Its zone is unknown, so the groups on it do not count as misplaced.
-    pub is_place_unknown: bool,
-    /// Bytes of its disk; 0 while unknown.
-    pub capacity: u64,
-    /// Bytes of its disk in use; 0 while unknown.
-    pub used: u64,
-    /// Bytes of data that still fit into its memory; `None` without a limit, or while unknown.
-    pub memory_room: Option<u64>,
-    /// It is to have replicas, even if it is down.
-    pub keeps: bool,
-    /// It can take replicas now.
-    pub open: bool,
-    /// It can lead groups now.
-    pub leads: bool,
-    /// Groups prefer to be led by nodes with a higher one.
-    pub priority: u32,
-}
-
-/// A group to be placed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Placed {
-    /// Its voters, after the current change if there is one.
-    pub voters: BTreeSet<NodeId>,
-    /// Its leader.
-    pub leader: Option<NodeId>,
-    /// Bytes of a replica.
-    pub bytes: u64,
-    /// The part of that which is in memory.
-    pub memory: u64,
-    /// The number of its keyspace, if it is a shard.
-    pub keyspace: Option<u32>,
-    /// Its replicas may move now.
-    pub movable: bool,
-}
-
-/// The input of a plan.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Picture {
-    /// All nodes.
-    pub sites: BTreeMap<NodeId, Site>,
-    /// All groups.
-    pub groups: BTreeMap<GroupId, Placed>,
-    /// Voters that a group should have.
-    pub replicas: usize,
-    /// The placement rule for zones.
-    pub rule: ZoneRule,
-    /// Tolerated imbalance, in percent of the mean.
-    pub tolerance_percent: u32,
-    /// Whether bytes are balanced, or only numbers of replicas.
-    pub by_bytes: bool,
-}
-
-impl Picture {
-    /// Counts a voter as moved, with its bytes.
-    pub fn apply(&mut self, group: GroupId, from: Option<NodeId>, to: Option<NodeId>) {
-        let Some(placed) = self.groups.get_mut(&group) else { return };
-        placed.voters.retain(|voter| Some(*voter) != from);
-        placed.voters.extend(to);
-        for (node, sign) in [(from, -1), (to, 1)] {
-            if let Some(site) = node.and_then(|node| self.sites.get_mut(&node)) {
-                site.used = site.used.saturating_add_signed(sign * placed.bytes as i64);
-                site.memory_room =
-                    site.memory_room.map(|room| room.saturating_add_signed(-sign * placed.memory as i64));
-            }
-        }
-    }
-}
 
 pub(crate) struct Slot {
     pub id: NodeId,
@@ -99,8 +16,9 @@ pub(crate) struct Slot {
     pub keeps: bool,
     pub open: bool,
     pub capacity: f64,
-    pub used: f64,
-    pub memory_room: f64,
+    /// Infinite without a limit.
+    pub memory_headroom: f64,
+    pub disk_headroom: f64,
     /// Of its replicas.
     pub memory: f64,
     pub count: f64,
@@ -113,6 +31,13 @@ pub(crate) struct Card {
     pub id: GroupId,
     /// Indexes of nodes.
     pub voters: Vec<usize>,
+    /// Nodes with a learner, and the bytes that it has loaded.
+    pub learners: Vec<(usize, f64)>,
+    pub unloaded: Vec<usize>,
+    pub excluded: Vec<usize>,
+    pub replicas: usize,
+    /// The maximum number of its voters in one zone.
+    pub zone_cap: usize,
     pub leader: Option<usize>,
     /// Index of its keyspace.
     pub family: Option<usize>,
@@ -127,10 +52,7 @@ pub struct Board {
     pub(crate) cards: Vec<Card>,
     pub(crate) families: Vec<Family>,
     pub(crate) zones: usize,
-    /// Maximum number of voters of one group in one zone.
-    pub zone_cap: usize,
     pub(crate) rule: ZoneRule,
-    replicas: usize,
     positions: BTreeMap<NodeId, usize>,
     cards_by_id: BTreeMap<GroupId, usize>,
     pub(crate) mean_count: f64,
@@ -147,9 +69,7 @@ impl Board {
             cards: Vec::with_capacity(picture.groups.len()),
             families: Vec::new(),
             zones: 0,
-            zone_cap: usize::MAX,
             rule: picture.rule,
-            replicas: picture.replicas,
             positions: BTreeMap::new(),
             cards_by_id: BTreeMap::new(),
             mean_count: 0.0,
@@ -158,7 +78,7 @@ impl Board {
             tolerance: f64::from(picture.tolerance_percent) / 100.0,
         };
         board.add_sites(picture);
-        board.zone_cap = board.cap_for(picture.replicas);
+        let mut zone_caps: BTreeMap<usize, usize> = BTreeMap::new();
         let mut families: BTreeMap<u32, usize> = BTreeMap::new();
         for (&id, placed) in &picture.groups {
             let new = || {
@@ -166,7 +86,9 @@ impl Board {
                 board.families.len() - 1
             };
             let family = placed.keyspace.map(|number| *families.entry(number).or_insert_with(new));
-            board.add_card(id, placed, family);
+            let limit = || zone_limit(&picture.sites, picture.rule, placed.replicas);
+            let zone_cap = *zone_caps.entry(placed.replicas).or_insert_with(limit);
+            board.add_card(id, placed, family, zone_cap);
         }
         board.sum_up();
         board
@@ -191,8 +113,8 @@ impl Board {
                 keeps: site.keeps,
                 open: site.open && site.keeps,
                 capacity: site.capacity as f64,
-                used: site.used as f64,
-                memory_room: site.memory_room.map_or(f64::INFINITY, |room| room as f64),
+                memory_headroom: site.headroom.memory_bytes.map_or(f64::INFINITY, |bytes| bytes as f64),
+                disk_headroom: site.headroom.disk_bytes.map_or(f64::INFINITY, |bytes| bytes as f64),
                 memory: 0.0,
                 count: 0.0,
                 bytes: 0.0,
@@ -201,13 +123,13 @@ impl Board {
         }
     }
 
-    fn add_card(&mut self, id: GroupId, placed: &Placed, family: Option<usize>) {
+    fn add_card(&mut self, id: GroupId, placed: &Placed, family: Option<usize>, zone_cap: usize) {
         let at = self.cards.len();
         let voters: Vec<usize> = placed.voters.iter().map(|id| self.positions[id]).collect();
         for &voter in &voters {
             self.slots[voter].count += 1.0;
             self.slots[voter].bytes += placed.bytes as f64;
-            self.slots[voter].memory += placed.memory as f64;
+            self.slots[voter].memory += placed.usage_on(self.slots[voter].id).0 as f64;
             self.slots[voter].groups.push(at);
         }
         if let Some(family) = family.map(|family| &mut self.families[family]) {
@@ -215,9 +137,16 @@ impl Board {
             voters.iter().for_each(|voter| family.counts[*voter] += 1);
         }
         self.cards_by_id.insert(id, at);
+        let positions = |nodes: &BTreeSet<NodeId>| nodes.iter().filter_map(|id| self.position(*id)).collect();
+        let learner = |(id, loaded): (&NodeId, &u64)| Some((self.position(*id)?, *loaded as f64));
         self.cards.push(Card {
             id,
             voters,
+            learners: placed.learners.iter().filter_map(learner).collect(),
+            unloaded: positions(&placed.unloaded),
+            excluded: positions(&placed.excluded),
+            replicas: placed.replicas,
+            zone_cap,
             family,
             leader: placed.leader.and_then(|id| self.positions.get(&id).copied()),
             bytes: placed.bytes as f64,
@@ -234,21 +163,6 @@ impl Board {
         self.mean_use = if self.by_bytes && bytes / keeping >= BYTES_MATTER { uses / keeping } else { 0.0 };
     }
 
-    /// The maximum number of a group's voters that one zone should have. For `Preferred` at least the largest minority, because
-    /// fewer gain nothing.
-    fn cap_for(&self, replicas: usize) -> usize {
-        if self.rule == ZoneRule::Required {
-            return 1;
-        }
-        let mut sizes = vec![0usize; self.zones + 1];
-        for slot in self.slots.iter().filter(|slot| slot.keeps && !slot.is_place_unknown) {
-            sizes[slot.zone] += 1;
-        }
-        let room = |cap: usize| sizes.iter().map(|size| cap.min(*size)).sum::<usize>();
-        let least = (replicas.saturating_sub(1) / 2).max(1);
-        (least..=replicas).find(|cap| room(*cap) >= replicas).unwrap_or(replicas.max(1))
-    }
-
     /// Voters of a group in a zone.
     pub(crate) fn in_zone(&self, card: usize, zone: usize) -> usize {
         self.cards[card].voters.iter().filter(|voter| self.slots[**voter].zone == zone).count()
@@ -261,7 +175,8 @@ impl Board {
             let zone = self.slots[**voter].zone;
             let before = voters.iter().take_while(|other| other != voter);
             !self.slots[**voter].is_place_unknown
-                && before.filter(|other| self.slots[**other].zone == zone).count() >= self.zone_cap
+                && before.filter(|other| self.slots[**other].zone == zone).count()
+                    >= self.cards[card].zone_cap
         };
         voters.iter().filter(over).count()
     }
@@ -313,7 +228,7 @@ impl Board {
         let zones: usize = (0..self.cards.len()).map(|card| self.violations(card)).sum();
         let missing = |card: &Card| {
             let kept = card.voters.iter().filter(|voter| self.slots[**voter].keeps).count();
-            self.replicas.saturating_sub(kept)
+            card.replicas.saturating_sub(kept)
         };
         let missing: usize = self.cards.iter().map(missing).sum();
         spread + 10.0 * self.crowding() + 100.0 * zones as f64 + 1_000.0 * missing as f64
@@ -337,47 +252,51 @@ impl Board {
                 && slot.share(slot.bytes) < self.mean_use * (1.0 - self.tolerance.max(0.01)))
     }
 
-    /// Whether a disk has room for a replica.
-    pub(crate) fn has_room(&self, slot: usize, bytes: f64) -> bool {
-        let slot = &self.slots[slot];
-        slot.capacity == 0.0 || slot.used + bytes <= slot.capacity * FULL
-    }
-
-    /// Whether a node can load a replica, and still accept writes.
-    pub(crate) fn has_memory(&self, slot: usize, card: usize) -> bool {
-        self.cards[card].memory <= self.slots[slot].memory_room
-    }
-
-    /// Removes a voter, adds one, or both.
+    /// Removes a member, adds a voter, or both.
     pub(crate) fn shift(&mut self, card: usize, from: Option<usize>, to: Option<usize>) {
-        let (bytes, memory) = (self.cards[card].bytes, self.cards[card].memory);
-        if let Some(family) = self.cards[card].family.map(|family| &mut self.families[family]) {
-            from.into_iter().for_each(|from| family.counts[from] = family.counts[from].saturating_sub(1));
-            to.into_iter().for_each(|to| family.counts[to] += 1);
-        }
-        if let Some(from) = from {
-            self.cards[card].voters.retain(|voter| *voter != from);
-            let slot = &mut self.slots[from];
-            slot.groups.retain(|other| *other != card);
-            slot.count -= 1.0;
-            slot.bytes -= bytes;
-            slot.used = (slot.used - bytes).max(0.0);
-            slot.memory_room += memory;
-            slot.memory -= memory;
-            if self.cards[card].leader == Some(from) {
-                self.cards[card].leader = None;
-            }
+        for slot in from.into_iter().chain(to) {
+            self.remove_member(card, slot);
         }
         if let Some(to) = to {
-            self.cards[card].voters.push(to);
-            self.cards[card].voters.sort_unstable();
-            let slot = &mut self.slots[to];
-            slot.groups.push(card);
-            slot.count += 1.0;
-            slot.bytes += bytes;
-            slot.used += bytes;
-            slot.memory_room -= memory;
-            slot.memory += memory;
+            self.add_voter(card, to);
+        }
+    }
+
+    fn remove_member(&mut self, at: usize, from: usize) {
+        let (card, slot) = (&mut self.cards[at], &mut self.slots[from]);
+        let (memory, disk) = card.usage_on(from);
+        slot.memory_headroom += memory;
+        slot.disk_headroom += disk;
+        card.learners.retain(|(learner, _)| *learner != from);
+        card.unloaded.retain(|member| *member != from);
+        if !card.voters.contains(&from) {
+            return;
+        }
+        card.voters.retain(|voter| *voter != from);
+        if card.leader == Some(from) {
+            card.leader = None;
+        }
+        slot.groups.retain(|other| *other != at);
+        slot.count -= 1.0;
+        slot.bytes -= disk;
+        slot.memory -= memory;
+        if let Some(family) = card.family {
+            self.families[family].counts[from] -= 1;
+        }
+    }
+
+    fn add_voter(&mut self, at: usize, to: usize) {
+        let (card, slot) = (&mut self.cards[at], &mut self.slots[to]);
+        card.voters.push(to);
+        card.voters.sort_unstable();
+        slot.groups.push(at);
+        slot.count += 1.0;
+        slot.bytes += card.bytes;
+        slot.memory += card.memory;
+        slot.disk_headroom = (slot.disk_headroom - card.bytes).max(0.0);
+        slot.memory_headroom = (slot.memory_headroom - card.memory).max(0.0);
+        if let Some(family) = card.family {
+            self.families[family].counts[to] += 1;
         }
     }
 
@@ -387,6 +306,22 @@ impl Board {
 
     pub(crate) fn card(&self, group: GroupId) -> Option<usize> {
         self.cards_by_id.get(&group).copied()
+    }
+}
+
+impl Card {
+    /// As [`Placed::usage_on`].
+    pub fn usage_on(&self, slot: usize) -> (f64, f64) {
+        let (memory, disk) = match self.learners.iter().find(|(learner, _)| *learner == slot) {
+            _ if self.voters.contains(&slot) => (self.memory, self.bytes),
+            Some((_, loaded)) => (self.memory.min(*loaded), self.bytes.min(*loaded)),
+            None => (0.0, 0.0),
+        };
+        if self.unloaded.contains(&slot) { (0.0, disk) } else { (memory, disk) }
+    }
+
+    pub fn has_learner(&self, slot: usize) -> bool {
+        self.learners.iter().any(|(learner, _)| *learner == slot)
     }
 }
 

@@ -3,7 +3,9 @@
 //! Shards split in a fixed order, so one that is too large or too busy may have to wait for the splits of others. Hashing
 //! makes them all about equal. The texts go into the catalog, and have no figure that changes with every write.
 
-use crate::board::{Picture, Placed};
+use crate::fit::{Margin, Shortfall};
+use crate::halves::{self, HashBuckets};
+use crate::input::{Picture, Placed};
 use crate::room::memory_for_data;
 use crate::{GroupId, NodeId, shards};
 use dtkv_contract::keyspace::{CLUSTER_SHARDS_MAX, SPLIT_DATA_FORMAT};
@@ -78,15 +80,19 @@ impl From<&IdentityResponse> for NodeUsage {
     }
 }
 
-/// Likewise for the leader of a shard.
+/// What the leader of a shard reports, as far as splits depend on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardUsage {
     /// Its keys, without the sessions: a split does not halve those.
     pub bytes: u64,
     /// The partition that has most of them.
     pub largest: Option<String>,
+    /// The partitions that each have much of them.
+    pub large: Vec<String>,
     /// The partition that has most of its writes.
     pub busiest: Option<String>,
+    /// How its next splits would divide the bytes; `None` if its leader has not sampled that.
+    pub buckets: Option<HashBuckets>,
 }
 
 impl From<&GroupStatus> for ShardUsage {
@@ -98,7 +104,20 @@ impl From<&GroupStatus> for ShardUsage {
         ShardUsage {
             bytes: status.used_bytes,
             largest: shown(&status.largest_partition),
+            large: status.large_partitions.iter().filter_map(|key| shown(key)).collect(),
             busiest: shown(&status.busiest_partition),
+            buckets: HashBuckets::of(&status.bytes_by_hash),
+        }
+    }
+}
+
+impl ShardUsage {
+    /// The bytes that stay in the shard at its next split. Without a sample, one large partition may go either way.
+    fn kept_bytes(&self) -> u64 {
+        match (self.buckets, &self.largest) {
+            (Some(buckets), _) => self.bytes.saturating_sub(buckets.moving_bytes()),
+            (None, Some(_)) => 0,
+            (None, None) => self.bytes / 2,
         }
     }
 }
@@ -114,7 +133,7 @@ pub enum Verdict {
     NoRoom(String),
     /// It needs one, which is not allowed.
     Refuse(String),
-    /// None would help, because the partition in the second text is the cause.
+    /// None would help, because of the partitions in the second text, a line each.
     Useless(String, String),
     /// The next shard is created on these nodes.
     Split(Vec<NodeId>, String),
@@ -160,10 +179,11 @@ pub struct Situation {
     pub now_ms: u64,
 }
 
-/// Why a shard should split, and the partition that would make that useless.
-struct Need<'a> {
+/// Why a shard should split.
+struct Need {
     why: String,
-    partition: Option<&'a String>,
+    /// The partitions that make a split useless, as far as they are known; `None` if it helps.
+    indivisible: Option<Vec<String>>,
 }
 
 impl Situation {
@@ -179,13 +199,14 @@ impl Situation {
             let needs = shards
                 .flat_map(|shard| [self.size_need(entry, shard), self.load_need(entry, shard)])
                 .flatten();
-            match needs.min_by_key(|need| need.partition.is_some()) {
+            match needs.min_by_key(|need| need.indivisible.is_some()) {
                 None => return Verdict::Stay,
-                Some(Need { why, partition: Some(key) }) => {
-                    return Verdict::Useless(
-                        format!("{why}, but one partition is the cause, and cannot be divided"),
-                        key.clone(),
-                    );
+                Some(Need { why, indivisible: Some(keys) }) => {
+                    let cause = match keys.len() {
+                        1 => "one partition is the cause, and cannot be divided",
+                        _ => "its partitions cannot be divided by the next few splits",
+                    };
+                    return Verdict::Useless(format!("{why}, but {cause}"), keys.join("\n"));
                 }
                 Some(Need { why, .. }) if entry.shards >= entry.max_shards => {
                     return Verdict::Refuse(format!(
@@ -232,21 +253,28 @@ impl Situation {
         let Some((id, parent)) = self.next_parent(entry).filter(|(_, parent)| parent.movable) else {
             return Verdict::Wait(format!("{why}, but the shard that splits next is unhealthy or moving"));
         };
-        // One large partition may go either way.
-        let kept =
-            self.shards.get(&id).filter(|usage| usage.largest.is_none()).map_or(0, |usage| usage.bytes / 2);
-        let memory = parent.memory.saturating_sub(kept);
-        let (child, mut picture) = (entry.group_id(entry.shards), self.picture.clone());
-        // The copy is in its log too.
-        picture.groups.insert(
-            child,
-            Placed { bytes: 2 * memory, memory, keyspace: Some(entry.number), ..Placed::default() },
-        );
-        picture.replicas = parent.voters.len();
-        match shards::place(&picture, child..child + 1, entry.number).and_then(|mut placed| placed.pop()) {
-            Some(members) => Verdict::Split(members.nodes, why),
-            None => Verdict::NoRoom(format!("{why}, but {}", lack(&picture, memory))),
+        // The child also gets a copy of all sessions, which are part of the parent's memory.
+        let memory = parent.memory.saturating_sub(self.shards.get(&id).map_or(0, ShardUsage::kept_bytes));
+        let desired = parent.replicas.min(self.picture.keeping_nodes());
+        // A parent that lacks replicas because it fits on no other node must still be able to split.
+        let fewest = desired.min(parent.voters.len()).max(1);
+        match self
+            .place_child(entry, memory, desired.max(1))
+            .or_else(|_| self.place_child(entry, memory, fewest))
+        {
+            Ok(nodes) => Verdict::Split(nodes, why),
+            Err(shortfall) => Verdict::NoRoom(format!("{why}, but the new shard fits nowhere: {shortfall}")),
         }
+    }
+
+    fn place_child(&self, entry: &Keyspace, memory: u64, replicas: usize) -> Result<Vec<NodeId>, Shortfall> {
+        let id = entry.group_id(entry.shards);
+        let child =
+            Placed { replicas, bytes: memory, memory, keyspace: Some(entry.number), ..Placed::default() };
+        let mut picture = self.picture.clone();
+        picture.groups.insert(id, child);
+        let placed = shards::place(&picture, &[id], Margin::Keep)?;
+        Ok(placed.into_iter().flat_map(|members| members.nodes).collect())
     }
 
     /// Why not all nodes can take part in a split, or keep its settings in their copies of the catalog.
@@ -269,7 +297,7 @@ impl Situation {
         Some((id, self.picture.groups.get(&id)?))
     }
 
-    fn size_need(&self, entry: &Keyspace, shard: u32) -> Option<Need<'_>> {
+    fn size_need(&self, entry: &Keyspace, shard: u32) -> Option<Need> {
         let id = entry.group_id(shard);
         let (usage, voters) = (self.shards.get(&id)?, &self.picture.groups.get(&id)?.voters);
         let limits =
@@ -279,11 +307,22 @@ impl Situation {
         let most = parts.fold(self.rule.bytes, u64::min);
         (usage.bytes > most).then(|| Need {
             why: format!("shard {shard} has passed {}", text::size(most)),
-            partition: usage.largest.as_ref(),
+            indivisible: self.indivisible(entry, usage),
         })
     }
 
-    fn load_need(&self, entry: &Keyspace, shard: u32) -> Option<Need<'_>> {
+    /// The large partitions of a shard, if more shards would only stay empty.
+    fn indivisible(&self, entry: &Keyspace, usage: &ShardUsage) -> Option<Vec<String>> {
+        if let Some(largest) = &usage.largest {
+            return Some(vec![largest.clone()]);
+        }
+        let buckets = |shard: u32| self.shards.get(&entry.group_id(shard))?.buckets;
+        let helps =
+            usage.buckets.is_none_or(HashBuckets::is_divisible) && halves::divides_soon(entry, buckets);
+        (!helps).then(|| usage.large.clone())
+    }
+
+    fn load_need(&self, entry: &Keyspace, shard: u32) -> Option<Need> {
         let (id, busy_ms) = (entry.group_id(shard), self.rule.busy_seconds * 1_000);
         let group = self.picture.groups.get(&id)?;
         let leader = group
@@ -311,28 +350,11 @@ impl Situation {
             .is_none_or(|last| last.ended_at_ms.abs_diff(self.now_ms) >= busy_ms / SETTLING_PART);
         (is_cause && has_settled).then(|| Need {
             why: format!("shard {shard} keeps the processors of n{leader} busy while another node is idle"),
-            partition: self.shards.get(&id).and_then(|usage| usage.busiest.as_ref()),
+            indivisible: self.shards.get(&id).and_then(|usage| usage.busiest.clone()).map(|key| vec![key]),
         })
     }
 }
 
 fn is_idle(node: &NodeUsage) -> bool {
     node.processor_percent.is_some_and(|percent| percent < IDLE_PERCENT)
-}
-
-/// Why a new shard of this size fits nowhere.
-fn lack(picture: &Picture, memory: u64) -> String {
-    let keeping = || picture.sites.values().filter(|site| site.keeps);
-    let with_memory = keeping().filter(|site| site.memory_room.is_none_or(|room| room >= memory)).count();
-    let needed = text::count(picture.replicas, "node");
-    let about = text::size(memory.next_multiple_of((memory.next_power_of_two() / 8).max(1)));
-    if keeping().count() >= picture.replicas && with_memory < picture.replicas {
-        format!(
-            "the new shard needs about {about} of free memory on {needed}; add nodes, or raise their memory limit"
-        )
-    } else {
-        format!(
-            "the new shard needs {needed} in the right zones that take replicas, with disk space for twice {about}; add nodes, or enlarge their disks"
-        )
-    }
 }

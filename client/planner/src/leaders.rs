@@ -1,7 +1,7 @@
 //! Plans that spread leaders evenly over the nodes that can lead and have the same priority. Where no single transfer
 //! helps, a chain of them does.
 
-use crate::board::Picture;
+use crate::input::Picture;
 use crate::{GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

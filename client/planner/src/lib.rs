@@ -10,24 +10,36 @@
 //!
 //! A node whose memory or disk is *tight* gives replicas away before all that, and no other move makes one tighter.
 //!
-//! The operator and the `dtkv` command both plan with this crate. It is not an interface for other programs.
+//! The operator, `dtkv` and `kubectl dtkv` all plan with this crate. It is not an interface for other programs.
 
 mod board;
+mod failed;
+mod fit;
 pub mod growth;
+pub mod halves;
+mod input;
 mod leaders;
 mod members;
+pub mod membership;
 mod plan;
+mod replicas;
 pub mod room;
 mod shards;
 mod single;
 #[cfg(test)]
 mod tests;
+mod zones;
 
-pub use board::{Board, Picture, Placed, Site, ZoneRule};
+pub use board::Board;
+pub use failed::FailedLearners;
+pub use fit::{Margin, Shortfall};
+pub use input::{Picture, Placed, Site, ZoneRule};
 pub use leaders::{Transfer, plan_leaders};
-pub use members::{Cause, Change, Members, plan_members};
+pub use members::{Cause, Change, Members, MembersPlan, Need, plan_members};
 pub use plan::{Between, Move, Plan, plan_replicas, plan_zones};
-pub use shards::place_shards;
+pub use replicas::{REPLICAS_DEFAULT, ReplicaCount};
+pub use shards::{place, place_shards};
+pub use zones::{avoidable_majority, zone_limit};
 
 type NodeId = u64;
 type GroupId = u32;

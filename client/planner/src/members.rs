@@ -1,18 +1,23 @@
 //! A whole plan for a cluster without an operator. It has what the operator does one reconcile at a time, in the same
-//! order: the number of voters and the nodes that leave, then zones, then balance.
+//! order: redundancy, then zones, then balance.
 
-use crate::board::{Board, Picture};
-use crate::plan::{Between, plan_replicas, plan_zones};
+use crate::board::Board;
+use crate::fit::{Margin, Shortfall};
+use crate::input::Picture;
+use crate::membership::Goal;
+use crate::plan::{Between, Plan, plan_replicas, plan_zones};
 use crate::{GroupId, NodeId};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a plan needs to know about a group besides its voters.
+/// A move for balance can free the headroom that a repair needs, so a plan tries the repairs again, this often at most.
+const ROUNDS_MAX: usize = 4;
+
+/// What a plan needs to know about a group whose members may change.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
-    /// The number of voters that it should have.
-    pub wanted: usize,
-    /// They have the data already. An interrupted move leaves one.
-    pub learners: BTreeSet<NodeId>,
+    /// A voter whose node leaves is removed without a replacement if none fits, and at least so many remain.
+    pub replicas_min: usize,
     /// The voters that do not serve.
     pub unhealthy: BTreeSet<NodeId>,
 }
@@ -20,7 +25,7 @@ pub struct Members {
 /// Why the voters of a group change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// It has too few or too many.
+    /// It has too few or too many, or one that does not fit into the memory of its node.
     Replicas,
     /// A node is to have no replicas.
     Drain,
@@ -40,87 +45,240 @@ pub struct Change {
     pub cause: Cause,
 }
 
+/// What a group needs, but cannot get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// Another voter.
+    MoreVoters,
+    /// A voter less.
+    FewerVoters,
+    /// A replacement for the voter on this node, which is to have no replicas.
+    Leave(NodeId),
+    /// A replacement for the voter on this node, which cannot load it.
+    Reload(NodeId),
+    /// A replacement for the voter on this node, whose zone has too many.
+    OtherZone(NodeId),
+}
+
+/// The result of [`plan_members`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MembersPlan {
+    /// In their order, each with its goal for [`crate::membership::next_step`].
+    pub changes: Vec<(Change, Goal)>,
+    /// What groups still need after all changes, and why they cannot get it.
+    pub unmet: BTreeMap<GroupId, (Need, Shortfall)>,
+    /// The cluster after all changes.
+    pub after: Picture,
+}
+
+/// Plans changes for the groups with `members`, and for no others. With `balances` it also spreads the replicas evenly.
+pub fn plan_members(picture: &Picture, members: &BTreeMap<GroupId, Members>, balances: bool) -> MembersPlan {
+    let mut picture = picture.clone();
+    for (id, group) in &mut picture.groups {
+        group.movable &= members.contains_key(id);
+    }
+    let (board, keeping) = (Board::new(&picture), picture.keeping_nodes());
+    let mut planning = Planning { picture, board, keeping, members: members.clone(), changes: Vec::new() };
+    planning.remove_useless_learners();
+    for _ in 0..ROUNDS_MAX {
+        planning.repair_all();
+        let repairs = planning.changes.len();
+        planning.add_moves(&plan_zones(&planning.picture, usize::MAX), Cause::Zones);
+        if balances {
+            planning.use_learners();
+            planning.add_moves(
+                &plan_replicas(&planning.picture, &Between::default(), usize::MAX),
+                Cause::Balance,
+            );
+        }
+        if planning.changes.len() == repairs {
+            break;
+        }
+    }
+    planning.repair_all();
+    let unmet = members.keys().filter_map(|id| Some((*id, planning.unmet(*id)?))).collect();
+    MembersPlan { changes: planning.changes, unmet, after: planning.picture }
+}
+
 struct Planning {
     picture: Picture,
     board: Board,
-    changes: Vec<Change>,
-}
-
-/// The changes in their order, and the groups that cannot get their voters. Only groups with `members` change.
-pub fn plan_members(picture: &Picture, members: &BTreeMap<GroupId, Members>) -> (Vec<Change>, Vec<GroupId>) {
-    let mut planning = Planning { picture: picture.clone(), board: Board::new(picture), changes: Vec::new() };
-    // Large replicas fit into the fewest places.
-    let mut ids = Vec::from_iter(members.keys().copied());
-    ids.sort_by_key(|id| std::cmp::Reverse(picture.groups[id].memory >> 20));
-    ids.retain(|id| planning.resize(*id, &members[id]).is_none());
-    members.iter().for_each(|(id, members)| planning.use_learners(*id, members));
-    for one in plan_zones(&planning.picture, usize::MAX).moves {
-        planning.add(one.group, Some(one.from), Some(one.to), Cause::Zones);
-    }
-    for one in plan_replicas(&planning.picture, &Between::default(), usize::MAX).moves {
-        planning.add(one.group, Some(one.from), Some(one.to), Cause::Balance);
-    }
-    (planning.changes, ids)
+    keeping: usize,
+    members: BTreeMap<GroupId, Members>,
+    changes: Vec<(Change, Goal)>,
 }
 
 impl Planning {
-    fn add(&mut self, group: GroupId, remove: Option<NodeId>, add: Option<NodeId>, cause: Cause) {
-        self.picture.apply(group, remove, add);
-        self.board.apply(group, remove, add);
-        self.changes.push(Change { group, remove, add, cause });
+    fn add(&mut self, change: Change) {
+        let Change { group: id, remove, add, .. } = change;
+        let removes_learner = remove.is_some_and(|node| !self.picture.groups[&id].voters.contains(&node));
+        self.picture.apply(id, remove, add);
+        self.board.apply(id, remove, add);
+        if let (Some(members), Some(node)) = (self.members.get_mut(&id), remove) {
+            members.unhealthy.remove(&node);
+        }
+        let group = &self.picture.groups[&id];
+        let goal = match remove {
+            Some(learner) if removes_learner => Goal::remove_learner(learner),
+            Some(_) => Goal { add, remove, voters: group.voters.len() },
+            None => Goal { add, remove, voters: group.replicas },
+        };
+        self.changes.push((change, goal));
+    }
+
+    fn add_moves(&mut self, plan: &Plan, cause: Cause) {
+        for one in &plan.moves {
+            self.add(Change { group: one.group, remove: Some(one.from), add: Some(one.to), cause });
+        }
     }
 
     fn leaves(&self, node: NodeId) -> bool {
         self.picture.sites.get(&node).is_none_or(|site| !site.keeps)
     }
 
-    /// None if no node can take a replica that is needed, or a voter that has to stay is unhealthy.
-    fn resize(&mut self, id: GroupId, members: &Members) -> Option<()> {
-        loop {
-            let voters = &self.picture.groups[&id].voters;
-            let is_unhealthy = |node| members.unhealthy.contains(&node);
-            let leaving = voters
-                .iter()
-                .copied()
-                .filter(|node| self.leaves(*node))
-                .max_by_key(|node| is_unhealthy(*node));
-            let cause = if leaving.is_some() { Cause::Drain } else { Cause::Replicas };
-            if voters.len() > members.wanted {
-                let remove = leaving
-                    .or_else(|| self.board.least_wanted(id, is_unhealthy))
-                    .or_else(|| self.board.least_wanted(id, |_| true))?;
-                if !is_unhealthy(remove) && voters.iter().any(|node| is_unhealthy(*node)) {
-                    return None;
+    fn ids(&self) -> Vec<GroupId> {
+        self.members.keys().copied().collect()
+    }
+
+    /// Any other learner may be there on purpose.
+    fn remove_useless_learners(&mut self) {
+        for id in self.ids() {
+            let group = self.picture.groups[&id].clone();
+            for &learner in group.learners.keys() {
+                let cause = if self.leaves(learner) { Cause::Drain } else { Cause::Replicas };
+                if self.leaves(learner) || group.unloaded.contains(&learner) {
+                    self.add(Change { group: id, remove: Some(learner), add: None, cause });
+                    self.exclude(id, learner);
                 }
-                self.add(id, Some(remove), None, cause);
-            } else if voters.len() < members.wanted || leaving.is_some() {
-                let learner = self.board.best_target(id, leaving, |node| !members.learners.contains(&node));
-                let add = learner.or_else(|| self.board.best_target(id, leaving, |_| false))?;
-                self.add(id, leaving, Some(add), cause);
-            } else {
-                return Some(());
             }
         }
     }
 
-    /// Completes the moves that are still worth it. Any other learner may be there on purpose, and stays unless its node leaves.
-    fn use_learners(&mut self, id: GroupId, members: &Members) {
-        for &learner in &members.learners {
-            if self.leaves(learner) {
-                self.changes.push(Change {
-                    group: id,
-                    remove: Some(learner),
-                    add: None,
-                    cause: Cause::Drain,
-                });
-                continue;
+    /// A node that could not load a replica does not get it again in the same plan.
+    fn exclude(&mut self, id: GroupId, node: NodeId) {
+        if let Some(group) = self.picture.groups.get_mut(&id) {
+            group.excluded.insert(node);
+        }
+        if let (Some(card), Some(slot)) = (self.board.card(id), self.board.position(node)) {
+            self.board.cards[card].excluded.push(slot);
+        }
+    }
+
+    /// Makes one change at a time, for the group with the fewest copies. So every group gets its second copy before
+    /// any takes the headroom for a third.
+    fn repair_all(&mut self) {
+        loop {
+            let before = self.changes.len();
+            let mut queue = BTreeSet::from_iter(self.ids().into_iter().map(|id| (self.urgency(id), id)));
+            while let Some((_, id)) = queue.pop_first() {
+                let Some(Ok(change)) = self.repair(id) else { continue };
+                let unloaded = change.remove.filter(|node| self.picture.groups[&id].unloaded.contains(node));
+                self.add(change);
+                if let Some(node) = unloaded {
+                    self.exclude(id, node);
+                }
+                queue.insert((self.urgency(id), id));
             }
-            let mut only_this = self.picture.clone();
-            only_this.groups.iter_mut().for_each(|(other, group)| group.movable &= *other == id);
-            for one in plan_replicas(&only_this, &Between { from: None, to: Some([learner].into()) }, 1).moves
-            {
-                self.add(id, Some(one.from), Some(learner), Cause::Balance);
+            // A removal may have freed headroom for a group that found none.
+            if self.changes.len() == before {
+                return;
             }
         }
+    }
+
+    /// The lowest goes first. Among equals, that is the largest replica, which fits on the fewest nodes.
+    fn urgency(&self, id: GroupId) -> (usize, Reverse<u64>) {
+        let group = &self.picture.groups[&id];
+        let copies = group.voters.iter().filter(|node| self.serves(id, **node)).count();
+        (copies, Reverse(group.memory >> 20))
+    }
+
+    fn serves(&self, id: GroupId, node: NodeId) -> bool {
+        !self.members[&id].unhealthy.contains(&node) && !self.picture.groups[&id].unloaded.contains(&node)
+    }
+
+    /// What a group needs for its redundancy, the most urgent first.
+    fn needs(&self, id: GroupId) -> Vec<Need> {
+        let group = &self.picture.groups[&id];
+        if group.voters.len() > group.replicas {
+            return vec![Need::FewerVoters];
+        }
+        let (mut leaving, staying): (Vec<NodeId>, Vec<NodeId>) =
+            group.voters.iter().partition(|node| self.leaves(**node));
+        leaving.sort_by_key(|node| self.serves(id, *node));
+        let unloaded = staying.iter().copied().filter(|node| group.unloaded.contains(node));
+        let mut needs =
+            Vec::from_iter(leaving.into_iter().map(Need::Leave).chain(unloaded.map(Need::Reload)));
+        if group.voters.len() < group.replicas.min(self.keeping) {
+            needs.push(Need::MoreVoters);
+        }
+        needs
+    }
+
+    /// The next change for the redundancy of a group, or why there is none. `None` if it needs none.
+    fn repair(&self, id: GroupId) -> Option<Result<Change, (Need, Shortfall)>> {
+        let attempt = |need: Need| self.change_for(id, need).map_err(|shortfall| (need, shortfall));
+        self.needs(id).into_iter().map(attempt).min_by_key(Result::is_err)
+    }
+
+    fn change_for(&self, id: GroupId, need: Need) -> Result<Change, Shortfall> {
+        let from = match need {
+            Need::FewerVoters => return self.surplus_voter(id).and_then(|node| self.removal(id, node)),
+            Need::MoreVoters => None,
+            Need::Leave(node) | Need::Reload(node) | Need::OtherZone(node) => Some(node),
+        };
+        let cause = if matches!(need, Need::Leave(_)) { Cause::Drain } else { Cause::Replicas };
+        let can_shrink = self.picture.groups[&id].voters.len() > self.members[&id].replicas_min.max(1);
+        match (self.board.repair_target(id, from, |_| false), need) {
+            (Some(to), _) => Ok(Change { group: id, remove: from, add: Some(to), cause }),
+            (None, Need::Leave(node)) if can_shrink => self.removal(id, node),
+            (None, _) => Err(self.board.shortfall(id, from, Margin::Use)),
+        }
+    }
+
+    fn surplus_voter(&self, id: GroupId) -> Result<NodeId, Shortfall> {
+        let unhealthy = self.board.least_wanted(id, |node| !self.serves(id, node));
+        let leaving = self.board.least_wanted(id, |node| self.leaves(node));
+        let both = self.board.least_wanted(id, |node| self.leaves(node) && !self.serves(id, node));
+        // Removing an unhealthy voter would not bring a group nearer to its goal while a leaving one is left.
+        let voter = both.or(leaving).or(unhealthy).or_else(|| self.board.least_wanted(id, |_| true));
+        voter.ok_or(Shortfall::Nodes)
+    }
+
+    /// A group does not give up a voter that serves while it has one that does not.
+    fn removal(&self, id: GroupId, node: NodeId) -> Result<Change, Shortfall> {
+        let unhealthy = self.picture.groups[&id].voters.iter().find(|voter| !self.serves(id, **voter));
+        if let Some(&unhealthy) = unhealthy.filter(|_| self.serves(id, node)) {
+            return Err(Shortfall::Unhealthy { node: unhealthy });
+        }
+        let cause = if self.leaves(node) { Cause::Drain } else { Cause::Replicas };
+        Ok(Change { group: id, remove: Some(node), add: None, cause })
+    }
+
+    /// Completes the interrupted moves that are still worth it.
+    fn use_learners(&mut self) {
+        for id in self.ids() {
+            for learner in Vec::from_iter(self.picture.groups[&id].learners.keys().copied()) {
+                let mut only_this = self.picture.clone();
+                only_this.groups.iter_mut().for_each(|(other, group)| group.movable &= *other == id);
+                let between = Between { from: None, to: Some([learner].into()) };
+                self.add_moves(&plan_replicas(&only_this, &between, 1), Cause::Balance);
+            }
+        }
+    }
+
+    fn unmet(&self, id: GroupId) -> Option<(Need, Shortfall)> {
+        if let Some(repair) = self.repair(id) {
+            return repair.err();
+        }
+        let card = self.board.card(id)?;
+        let from = self.board.crowding_voter(card)?;
+        let need = Need::OtherZone(self.board.slots[from].id);
+        if let Some(&node) = self.members[&id].unhealthy.first() {
+            return Some((need, Shortfall::Unhealthy { node }));
+        }
+        // The next plan makes a move that is possible, but has to wait for a change in this one.
+        let is_stuck = self.board.zone_fix(card).is_none();
+        is_stuck.then(|| (need, self.board.shortfall_of(card, Some(from), Margin::Keep, true)))
     }
 }

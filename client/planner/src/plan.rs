@@ -1,7 +1,8 @@
 //! Greedy plans of many moves. Each move lowers the cost the most between the fullest node that can give a replica
 //! and the emptiest that can take it.
 
-use crate::board::{Board, Picture};
+use crate::board::Board;
+use crate::input::Picture;
 use crate::{GroupId, NodeId};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -224,8 +225,9 @@ impl Board {
     fn zones_open_from(&self, giver: usize) -> Vec<bool> {
         let own = self.slots[giver].zone;
         let is_open = |zone: usize| {
-            let allows =
-                |card: &usize| self.in_zone(*card, zone) + 1 - usize::from(zone == own) <= self.zone_cap;
+            let allows = |card: &usize| {
+                self.in_zone(*card, zone) + 1 - usize::from(zone == own) <= self.cards[*card].zone_cap
+            };
             self.slots[giver].groups.iter().any(allows)
         };
         (0..=self.zones).map(is_open).collect()

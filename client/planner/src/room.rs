@@ -1,33 +1,23 @@
 //! How full the memory and the disk of each node are, the moves that relieve a tight one, and whether another node would.
 
 use crate::NodeId;
-use crate::board::{Board, FULL, Picture, Site};
+use crate::board::Board;
+use crate::fit::USABLE;
+use crate::input::{Picture, Site};
 use crate::plan::{Between, plan_replicas};
+use dtkv_contract::capacity;
 
-/// A process without data needs this much. Advice is a multiple of it, so that it does not change with every write.
-pub const PROCESS_BYTES: u64 = 64 << 20;
-/// The reserve of a node with 171 to 512 MiB.
-pub const RESERVE_BYTES: u64 = 64 << 20;
-
-/// A node is tight above this part of what its memory or its disk can take. The rest is for the writes until help comes.
-const TIGHT: f64 = 0.75;
+/// A node is tight above this fraction of what its memory or its disk can take. The rest is for the writes until help comes.
+const TIGHT: f64 = 0.7;
 /// A replica that takes less than this part makes no difference.
 const NOTICEABLE: f64 = 0.01;
 /// Enough to fill a new node.
 const MOVES_AHEAD: usize = 256;
 
-/// How much more data a node can load and still accept writes. Caches shrink as the data grows, and the pages of removed
-/// keys are used again, so what it has `used` besides its `data` counts only up to a point.
-pub fn memory_room(limit: u64, used: u64, data: u64) -> u64 {
-    let loaded = used.min(data + data / 4 + PROCESS_BYTES.max(limit / 4));
-    let reserve = (limit / 8).max(RESERVE_BYTES).min(limit / 8 * 3);
-    // A node that was full accepts writes again when it has an eighth more than its reserve.
-    limit.saturating_sub(loaded + reserve + reserve / 8) / 5 * 4
-}
-
-/// How much data a node with this memory limit can hold at least.
+/// How much data a plan would put on an empty node with this memory limit; 0 without a limit.
 pub fn memory_for_data(limit: u64) -> u64 {
-    memory_room(limit, limit, 0)
+    let headroom = capacity::of_empty_node(limit, 0).memory_bytes.unwrap_or(0);
+    (headroom as f64 * USABLE) as u64
 }
 
 /// A node that stays tight after all moves, if another node would relieve it.
@@ -46,10 +36,9 @@ pub fn with_another(mut picture: Picture, like: NodeId) -> Picture {
         leads: true,
         ..picture.sites.get(&like).cloned().unwrap_or_default()
     };
-    for group in picture.groups.values().filter(|group| group.voters.contains(&like)) {
-        site.memory_room = site.memory_room.map(|room| room + group.memory);
+    for (memory, disk) in picture.groups.values().map(|group| group.usage_on(like)) {
+        site.add_headroom(memory as i64, disk as i64);
     }
-    site.used = 0;
     picture.sites.insert(picture.sites.keys().max().map_or(1, |last| last + 1), site);
     picture
 }
@@ -83,8 +72,9 @@ impl Board {
     /// How full the memory or the disk of a node would be with so many more bytes, whichever is fuller. 1 is full.
     fn fill(&self, slot: usize, memory: f64, bytes: f64) -> f64 {
         let slot = &self.slots[slot];
-        let of_disk = if slot.capacity > 0.0 { (slot.used + bytes) / (slot.capacity * FULL) } else { 0.0 };
-        of_disk.max((slot.memory + memory) / (slot.memory + slot.memory_room).max(1.0))
+        let of_disk = (slot.bytes + bytes) / (slot.bytes + slot.disk_headroom).max(1.0);
+        let of_memory = (slot.memory + memory) / (slot.memory + slot.memory_headroom).max(1.0);
+        of_disk.max(of_memory)
     }
 
     fn fill_with(&self, card: usize, slot: usize) -> f64 {

@@ -1,11 +1,11 @@
 //! Spreads the shards of each keyspace, because a keyspace gains nothing from shards that share their nodes.
 
-use crate::board::{Board, Picture, Placed};
-use crate::{GroupId, NodeId};
+use crate::GroupId;
+use crate::board::Board;
+use crate::fit::{Margin, Shortfall};
+use crate::input::{Picture, Placed};
 use dtkv_contract::v1::{FirstMembers, Keyspace};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::ops::Range;
 
 /// The shards of one keyspace.
 pub(crate) struct Family {
@@ -17,13 +17,14 @@ pub(crate) struct Family {
 
 impl Picture {
     /// Adds the shards of a new keyspace, on their first members if it has any.
-    pub fn expect(&mut self, entry: &Keyspace) {
+    pub fn expect(&mut self, entry: &Keyspace, replicas: usize) {
         for (shard, id) in entry.group_ids().enumerate() {
             let nodes =
                 entry.first_members.get(shard).into_iter().flat_map(|first| first.nodes.iter().copied());
             let (leader, keyspace) = (nodes.clone().next(), Some(entry.number));
             self.groups.entry(id).or_insert(Placed {
                 voters: nodes.collect(),
+                replicas,
                 leader,
                 keyspace,
                 ..Placed::default()
@@ -32,35 +33,51 @@ impl Picture {
     }
 }
 
-/// The first members of a new keyspace; `None` if too few nodes can take replicas.
-pub fn place_shards(picture: &Picture, entry: &Keyspace) -> Option<Vec<FirstMembers>> {
+/// The first members of a new keyspace.
+///
+/// # Errors
+/// If too few nodes can take replicas.
+pub fn place_shards(
+    picture: &Picture,
+    entry: &Keyspace,
+    replicas: usize,
+) -> Result<Vec<FirstMembers>, Shortfall> {
     let mut picture = picture.clone();
-    picture.expect(&Keyspace { first_members: Vec::new(), ..entry.clone() });
-    place(&picture, entry.group_ids(), entry.number)
+    picture.expect(&Keyspace { first_members: Vec::new(), ..entry.clone() }, replicas);
+    place(&picture, &Vec::from_iter(entry.group_ids()), Margin::Keep)
 }
 
-/// The first members of new shards of a keyspace, which the picture has without voters.
-pub(crate) fn place(picture: &Picture, ids: Range<GroupId>, keyspace: u32) -> Option<Vec<FirstMembers>> {
+/// Gives each of these groups of the picture its number of voters; a new group has none yet. The first node of each
+/// should lead.
+///
+/// # Errors
+/// If too few nodes can take replicas.
+pub fn place(picture: &Picture, ids: &[GroupId], margin: Margin) -> Result<Vec<FirstMembers>, Shortfall> {
     let mut board = Board::new(picture);
-    // Of this keyspace, and of other groups.
-    let mut led: BTreeMap<NodeId, (usize, usize)> = BTreeMap::new();
-    for group in picture.groups.values() {
-        if let Some(leader) = group.leader {
-            let (own, others) = led.entry(leader).or_default();
-            *(if group.keyspace == Some(keyspace) { own } else { others }) += 1;
+    let mut leaders =
+        Vec::from_iter(picture.groups.values().filter_map(|it| Some((it.leader?, it.keyspace))));
+    let mut placed = Vec::new();
+    for (&id, group) in ids.iter().map(|id| (id, &picture.groups[id])) {
+        let mut nodes = Vec::from_iter(group.voters.iter().copied());
+        while nodes.len() < group.replicas {
+            let target = match margin {
+                Margin::Keep => board.best_target(id, None, |_| false),
+                Margin::Use => board.repair_target(id, None, |_| false),
+            };
+            let target = target.ok_or_else(|| board.shortfall(id, None, margin))?;
+            board.apply(id, None, Some(target));
+            nodes.push(target);
         }
-    }
-    let place = |id| {
-        let next = |_| board.best_target(id, None, |_| false).inspect(|to| board.apply(id, None, Some(*to)));
-        let mut nodes: Vec<NodeId> = (0..picture.replicas).map(next).collect::<Option<_>>()?;
-        nodes.sort_by_key(|node| {
-            let site = &picture.sites[node];
-            (Reverse((site.leads, site.priority)), led.get(node).copied())
+        nodes.sort_by_cached_key(|node| {
+            let preference = picture.sites.get(node).map(|site| (site.leads, site.priority));
+            let led = || leaders.iter().filter(|(leader, _)| leader == node);
+            let led_in_keyspace = led().filter(|(_, keyspace)| *keyspace == group.keyspace).count();
+            (Reverse(preference), led_in_keyspace, led().count())
         });
-        led.entry(*nodes.first()?).or_default().0 += 1;
-        Some(FirstMembers { nodes })
-    };
-    ids.map(place).collect()
+        leaders.extend(nodes.first().map(|leader| (*leader, group.keyspace)));
+        placed.push(FirstMembers { nodes });
+    }
+    Ok(placed)
 }
 
 impl Board {

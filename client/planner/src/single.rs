@@ -2,25 +2,27 @@
 
 use crate::ZoneRule;
 use crate::board::Board;
+use crate::fit::Margin;
 use crate::{GroupId, NodeId};
 
 impl Board {
-    /// Whether a node may replace a voter, or be an additional one: it takes replicas, has none of this group, has
-    /// room, and its zone does not get too many.
+    /// Whether a node may replace a voter, or be an additional one: it takes replicas, has no voter of this group, has
+    /// the headroom, and its zone does not get too many.
     pub(crate) fn is_legal(&self, card: usize, from: Option<usize>, to: usize) -> bool {
-        self.is_possible(card, to)
-            && self.has_memory(to, card)
-            && self.zone_after(card, from, to) <= self.zone_cap
+        self.is_possible(card, to, Margin::Keep)
+            && self.zone_after(card, from, to) <= self.cards[card].zone_cap
     }
 
-    fn is_possible(&self, card: usize, to: usize) -> bool {
+    fn is_possible(&self, card: usize, to: usize, margin: Margin) -> bool {
         self.slots[to].open
             && !self.cards[card].voters.contains(&to)
-            && self.has_room(to, self.cards[card].bytes)
+            && !self.cards[card].excluded.contains(&to)
+            && !self.cards[card].unloaded.contains(&to)
+            && self.fits(card, to, margin)
     }
 
     /// Voters in the target's zone after the move.
-    fn zone_after(&self, card: usize, from: Option<usize>, to: usize) -> usize {
+    pub(crate) fn zone_after(&self, card: usize, from: Option<usize>, to: usize) -> usize {
         let zone = self.slots[to].zone;
         let leaves = from.is_some_and(|from| self.slots[from].zone == zone);
         self.in_zone(card, zone) + 1 - usize::from(leaves)
@@ -35,50 +37,51 @@ impl Board {
         from: Option<NodeId>,
         refused: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
-        let card = self.card(group)?;
-        self.choose(card, from, |to| self.has_memory(to, card) && !refused(self.slots[to].id))
+        self.choose(self.card(group)?, from, Margin::Keep, refused)
     }
 
-    /// Like [`Board::best_target`], for a group that lacks a replica. If no node seems to have the memory, it takes
-    /// one that is not full yet: refused writes do less harm than a missing copy.
+    /// Like [`Board::best_target`], for a group that lacks a replica. It uses the margin of a node if no other has the
+    /// headroom, or none in as good a zone; but not because a better one is only `refused` for now.
     pub fn repair_target(
         &self,
         group: GroupId,
         from: Option<NodeId>,
         refused: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
-        match self.best_target(group, from, |_| false) {
-            Some(_) => self.best_target(group, from, refused),
-            None => self.choose(self.card(group)?, from, |to| !refused(self.slots[to].id)),
-        }
+        let card = self.card(group)?;
+        let best = self.position(self.choose(card, from, Margin::Use, |_| false)?)?;
+        let margin = if self.fits(card, best, Margin::Keep) { Margin::Keep } else { Margin::Use };
+        self.choose(card, from, margin, refused)
     }
 
     fn choose(
         &self,
         card: usize,
         from: Option<NodeId>,
-        is_allowed: impl Fn(usize) -> bool,
+        margin: Margin,
+        refused: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
         let from = from.and_then(|id| self.position(id));
-        let possible: Vec<usize> =
-            (0..self.slots.len()).filter(|to| self.is_possible(card, *to) && is_allowed(*to)).collect();
-        let rank = |to: &usize| {
-            let crowd = self.zone_after(card, from, *to).max(self.zone_cap);
-            ((crowd, self.is_tight_with(card, *to), self.kin(card, *to)), *to)
+        let zone_cap = self.cards[card].zone_cap;
+        let is_candidate = |to: &usize| self.is_possible(card, *to, margin) && !refused(self.slots[*to].id);
+        let rank = |to: usize| {
+            let crowd = self.zone_after(card, from, to).max(zone_cap);
+            let needs_copy = !self.cards[card].has_learner(to);
+            let uses_margin = !self.fits(card, to, Margin::Keep);
+            (crowd, needs_copy, uses_margin, self.is_tight_with(card, to), self.kin(card, to))
         };
-        let best = possible.into_iter().min_by(|left, right| {
-            let (left, right) = (rank(left), rank(right));
-            let pressure = self.pressure(left.1).total_cmp(&self.pressure(right.1));
-            left.0.cmp(&right.0).then(pressure).then(left.1.cmp(&right.1))
+        let best = (0..self.slots.len()).filter(is_candidate).min_by(|left, right| {
+            let pressure = self.pressure(*left).total_cmp(&self.pressure(*right));
+            rank(*left).cmp(&rank(*right)).then(pressure).then(left.cmp(right))
         })?;
-        let legal = self.zone_after(card, from, best) <= self.zone_cap || self.rule == ZoneRule::Preferred;
+        let legal = self.zone_after(card, from, best) <= zone_cap || self.rule == ZoneRule::Preferred;
         legal.then(|| self.slots[best].id)
     }
 
     /// Whether the placement rule allows this node in the place of a voter.
     pub fn may_replace(&self, group: GroupId, from: Option<NodeId>, to: NodeId) -> bool {
         let (Some(card), Some(to)) = (self.card(group), self.position(to)) else { return false };
-        self.zone_after(card, from.and_then(|id| self.position(id)), to) <= self.zone_cap
+        self.zone_after(card, from.and_then(|id| self.position(id)), to) <= self.cards[card].zone_cap
     }
 
     /// The voter that a group should lose: one in the fullest zone, if a zone has too many; then a follower rather
@@ -87,7 +90,7 @@ impl Board {
         let card = self.card(group)?;
         let voters = self.cards[card].voters.iter().copied();
         let rank = |voter: usize| {
-            let crowd = self.in_zone(card, self.slots[voter].zone).max(self.zone_cap);
+            let crowd = self.in_zone(card, self.slots[voter].zone).max(self.cards[card].zone_cap);
             (!self.slots[voter].keeps, crowd)
         };
         voters
@@ -113,17 +116,22 @@ impl Board {
         self.shift(card, from, to);
     }
 
-    /// A move that leaves fewer voters in zones that have too many.
-    pub(crate) fn zone_fix(&self, card: usize) -> Option<(usize, usize)> {
+    /// The voter that should leave a zone which has too many of a group.
+    pub(crate) fn crowding_voter(&self, card: usize) -> Option<usize> {
         if self.violations(card) == 0 {
             return None;
         }
-        let id = self.cards[card].id;
         let crowded = |node: NodeId| {
             let Some(slot) = self.position(node).map(|at| &self.slots[at]) else { return false };
-            !slot.is_place_unknown && self.in_zone(card, slot.zone) > self.zone_cap
+            !slot.is_place_unknown && self.in_zone(card, slot.zone) > self.cards[card].zone_cap
         };
-        let from = self.position(self.least_wanted(id, crowded)?)?;
+        self.position(self.least_wanted(self.cards[card].id, crowded)?)
+    }
+
+    /// A move that leaves fewer voters in zones that have too many.
+    pub(crate) fn zone_fix(&self, card: usize) -> Option<(usize, usize)> {
+        let from = self.crowding_voter(card)?;
+        let id = self.cards[card].id;
         let to = self.best_target(id, Some(self.slots[from].id), |_| false)?;
         let to = self.position(to)?;
         self.is_legal(card, Some(from), to).then_some((from, to))

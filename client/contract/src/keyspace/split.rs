@@ -23,8 +23,12 @@ impl Keyspace {
             None if growth.failure.is_empty() => String::new(),
             None => format!("the last split was undone: {}", growth.failure),
         };
-        let partition =
-            if growth.partition.is_empty() { String::new() } else { format!("it is {:?}", growth.partition) };
+        let names = Vec::from_iter(growth.partition.lines().map(|name| format!("{name:?}")));
+        let partition = match &names[..] {
+            [] => String::new(),
+            [name] => format!("it is {name}"),
+            _ => format!("they are {}", names.join(", ")),
+        };
         let parts = Vec::from_iter(
             [&growth.note[..], &partition, &state].into_iter().filter(|part| !part.is_empty()),
         );

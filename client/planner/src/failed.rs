@@ -1,0 +1,57 @@
+//! Keeps a group off a node on which its learner has failed, so that a driver does not copy it there again and again.
+
+use crate::input::Picture;
+use crate::{GroupId, NodeId};
+use dtkv_contract::v1::Headroom;
+use std::collections::BTreeMap;
+
+/// Headroom varies a little all the time. It counts as more when it has grown by a tenth of the replica, and by this.
+const GROWTH_BYTES_MIN: u64 = 4 << 20;
+const GROWTH_DIVISOR: u64 = 10;
+
+/// The learners that did not load or catch up. A node is tried again when it has more headroom, or after a back-off,
+/// because the cause may have been the network.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FailedLearners(BTreeMap<(GroupId, NodeId), Failure>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Failure {
+    headroom: Headroom,
+    retry_at: u64,
+}
+
+impl FailedLearners {
+    /// Records a failure. `headroom` is the node's before it got the learner. Times are in any one unit.
+    pub fn record(&mut self, group: GroupId, node: NodeId, headroom: Headroom, retry_at: u64) {
+        self.0.insert((group, node), Failure { headroom, retry_at });
+    }
+
+    /// Forgets the failures whose back-off has expired.
+    pub fn expire(&mut self, now: u64) {
+        self.0.retain(|_, failure| failure.retry_at > now);
+    }
+
+    /// Whether none is recorded.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Excludes the nodes that have no more headroom than at their failure.
+    pub fn exclude_from(&self, picture: &mut Picture) {
+        for (&(id, node), failure) in &self.0 {
+            let (Some(group), Some(site)) = (picture.groups.get_mut(&id), picture.sites.get(&node)) else {
+                continue;
+            };
+            let step = (group.memory / GROWTH_DIVISOR).max(GROWTH_BYTES_MIN);
+            let has_grown = |now: Option<u64>, then: Option<u64>| match (now, then) {
+                (Some(now), Some(then)) => now >= then.saturating_add(step),
+                _ => false,
+            };
+            let has_more = has_grown(site.headroom.memory_bytes, failure.headroom.memory_bytes)
+                || has_grown(site.headroom.disk_bytes, failure.headroom.disk_bytes);
+            if !has_more {
+                group.excluded.insert(node);
+            }
+        }
+    }
+}

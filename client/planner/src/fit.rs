@@ -1,0 +1,140 @@
+//! Whether a replica fits on a node, and what is missing if it fits on none. The figures are the headroom that nodes report.
+
+use crate::board::Board;
+use crate::{GroupId, NodeId, ZoneRule};
+use dtkv_text::text;
+use std::fmt;
+
+/// A replica may take this fraction of a node's headroom. The rest is the margin for errors and for writes during the copy.
+pub(crate) const USABLE: f64 = 0.8;
+
+/// Whether a placement leaves the margin of a node alone. No placement uses the node's own reserve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Margin {
+    /// For balance and for new groups.
+    Keep,
+    /// For a group that lacks a replica: a full node does less harm than a missing copy.
+    Use,
+}
+
+/// Why a group cannot get the voters that it should have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Shortfall {
+    /// Every node that is to have replicas is a voter already.
+    Nodes,
+    /// Only nodes in zones that have enough of its voters are left.
+    Zones,
+    /// The node that comes closest lacks this much memory.
+    Memory { node: NodeId, bytes: u64 },
+    /// The node that comes closest lacks this much disk space.
+    Disk { node: NodeId, bytes: u64 },
+    /// This node would do, but does not take replicas now.
+    Unavailable { node: NodeId },
+    /// This node would do, but a learner has failed on it.
+    Failed { node: NodeId },
+    /// A healthy voter would have to leave while this one does not serve.
+    Unhealthy { node: NodeId },
+}
+
+impl fmt::Display for Shortfall {
+    /// The cause, and what to do.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Shortfall::Nodes => write!(f, "no other node is left for it; add a node"),
+            Shortfall::Zones => {
+                write!(
+                    f,
+                    "all other nodes are in zones that have enough of its voters; add a node in another zone"
+                )
+            }
+            Shortfall::Memory { node, bytes } => write!(
+                f,
+                "n{node} lacks {} of memory for it, and no other node comes closer; raise the memory limit, or add a larger node",
+                about(bytes)
+            ),
+            Shortfall::Disk { node, bytes } => write!(
+                f,
+                "n{node} lacks {} of disk space for it, and no other node comes closer; enlarge the disk, or add a node with a larger one",
+                about(bytes)
+            ),
+            Shortfall::Unavailable { node } => {
+                write!(f, "n{node} does not take replicas now; bring it back, or add a node")
+            }
+            Shortfall::Failed { node } => write!(
+                f,
+                "its new replica on n{node} did not load or catch up, and was removed; see that node's log, or add a node"
+            ),
+            Shortfall::Unhealthy { node } => {
+                write!(f, "its voter on n{node} does not serve; bring that node back, or remove it first")
+            }
+        }
+    }
+}
+
+/// Rounds up to about two digits, so that a text does not change with every write.
+fn about(bytes: u64) -> String {
+    let step = (bytes.next_power_of_two() / 8).max(1 << 20);
+    text::size(bytes.next_multiple_of(step))
+}
+
+impl Board {
+    /// The headroom in memory and on disk that a node lacks for a voter of a group.
+    fn missing(&self, card: usize, slot: usize, margin: Margin) -> (f64, f64) {
+        let (memory, disk) = self.cards[card].usage_on(slot);
+        let usable = if margin == Margin::Keep { USABLE } else { 1.0 };
+        let (card, slot) = (&self.cards[card], &self.slots[slot]);
+        let lack = |needed: f64, headroom: f64| (needed / usable - headroom).max(0.0);
+        (lack(card.memory - memory, slot.memory_headroom), lack(card.bytes - disk, slot.disk_headroom))
+    }
+
+    /// Whether a node can load and store a replica, and still accept writes.
+    pub(crate) fn fits(&self, card: usize, slot: usize, margin: Margin) -> bool {
+        self.missing(card, slot, margin) == (0.0, 0.0)
+    }
+
+    /// Why no node can be another voter of a group, in the place of `from` if that is given.
+    pub fn shortfall(&self, group: GroupId, from: Option<NodeId>, margin: Margin) -> Shortfall {
+        let Some(card) = self.card(group) else { return Shortfall::Nodes };
+        let from = from.and_then(|node| self.position(node));
+        self.shortfall_of(card, from, margin, self.rule == ZoneRule::Required)
+    }
+
+    pub(crate) fn shortfall_of(
+        &self,
+        card: usize,
+        from: Option<usize>,
+        margin: Margin,
+        keeps_zones: bool,
+    ) -> Shortfall {
+        let is_other = |slot: &usize| self.slots[*slot].keeps && !self.cards[card].voters.contains(slot);
+        let others = Vec::from_iter((0..self.slots.len()).filter(is_other));
+        if others.is_empty() {
+            return Shortfall::Nodes;
+        }
+        let is_allowed = |slot: &usize| {
+            !keeps_zones
+                || self.slots[*slot].is_place_unknown
+                || self.zone_after(card, from, *slot) <= self.cards[card].zone_cap
+        };
+        let total = |slot: &usize| {
+            let (memory, disk) = self.missing(card, *slot, margin);
+            memory + disk
+        };
+        let allowed = others.into_iter().filter(is_allowed);
+        let Some(slot) = allowed.min_by(|left, right| total(left).total_cmp(&total(right))) else {
+            return Shortfall::Zones;
+        };
+        let node = self.slots[slot].id;
+        let (memory, disk) = self.missing(card, slot, margin);
+        if memory > 0.0 {
+            Shortfall::Memory { node, bytes: memory.ceil() as u64 }
+        } else if disk > 0.0 {
+            Shortfall::Disk { node, bytes: disk.ceil() as u64 }
+        } else if self.cards[card].excluded.contains(&slot) {
+            Shortfall::Failed { node }
+        } else {
+            Shortfall::Unavailable { node }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Distinguishes a slow learner from one that has failed. A copy may take hours, so the timeout counts from the last progress.
+
+use super::{Learner, peer};
+use crate::NodeId;
+use dtkv_contract::v1::GroupStatus;
+
+/// How long a learner may make no progress.
+const STALL_MS: u64 = 60_000;
+/// Nothing shows while a learner installs a snapshot, so it gets a millisecond more for each of this many bytes.
+const INSTALLED_BYTES_PER_MS: u64 = 10_000;
+/// How long a learner may be unloaded. Its node loads it again if the memory was short only during the copy.
+const UNLOADED_MS: u64 = 10_000;
+
+/// The best that a driver has seen of one learner. Times are in ms, from any steady clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    term: u64,
+    least_unstored: u64,
+    least_unapplied: u64,
+    most_sent: u64,
+    progressed_at: u64,
+    /// It counts from the first time, because a learner that does not fit may be loaded and unloaded in turns.
+    unloaded_since: Option<u64>,
+}
+
+impl Progress {
+    /// For a learner that is added now.
+    pub fn new(now: u64) -> Progress {
+        Progress {
+            term: 0,
+            least_unstored: u64::MAX,
+            least_unapplied: u64::MAX,
+            most_sent: 0,
+            progressed_at: now,
+            unloaded_since: None,
+        }
+    }
+
+    /// Returns the state of the learner on `node`, from the leader's status and, if it has answered, its own.
+    pub fn observe(
+        &mut self,
+        now: u64,
+        leader: &GroupStatus,
+        node: NodeId,
+        own: Option<&GroupStatus>,
+    ) -> Learner {
+        if own.is_some_and(|own| own.unloaded_bytes > 0) {
+            let since = *self.unloaded_since.get_or_insert(now);
+            return if now - since >= UNLOADED_MS { Learner::CannotLoad } else { Learner::Loading };
+        }
+        if self.has_progressed(leader, node, own) {
+            self.progressed_at = now;
+        }
+        let state = Learner::of(leader, own);
+        let is_ready = state == Learner::Loaded && super::has_log(leader, node);
+        let timeout = STALL_MS + leader.tree_bytes / INSTALLED_BYTES_PER_MS;
+        if !is_ready && now - self.progressed_at > timeout { Learner::Stalled } else { state }
+    }
+
+    fn has_progressed(&mut self, leader: &GroupStatus, node: NodeId, own: Option<&GroupStatus>) -> bool {
+        let Some(peer) = peer(leader, node) else { return false };
+        if leader.term != self.term {
+            // A new leader begins its snapshot again.
+            (self.term, self.most_sent) = (leader.term, 0);
+        }
+        let before = *self;
+        let applied = own.map_or(0, |own| own.applied_index);
+        self.least_unstored = self.least_unstored.min(leader.commit_index.saturating_sub(peer.match_index));
+        self.least_unapplied = self.least_unapplied.min(leader.commit_index.saturating_sub(applied));
+        self.most_sent = self.most_sent.max(peer.snapshot_sent_bytes.unwrap_or(0));
+        let is_sent_by_older_node = peer.snapshot_in_flight && peer.snapshot_sent_bytes.is_none();
+        *self != before || is_sent_by_older_node
+    }
+}
