@@ -34,7 +34,7 @@ const CRATES: [(&str, Layers<'static>); 5] = [
             &["admission", "caller"],
             &["metrics", "rate_limits"],
             &["calls"],
-            &["watch", "monitoring"],
+            &["control", "watch", "monitoring"],
             &["keyspace"],
             &["grpc", "http"],
             &["port"],

@@ -5,16 +5,12 @@
 //! the shards enforce the `quota`, and tend their `journals`.
 
 mod batch;
-pub(crate) mod catalog;
 mod history;
-mod journals;
 mod list;
 mod merge;
-pub(crate) mod quota;
 mod router;
 mod routes;
 mod shard_watch;
-pub(crate) mod split;
 mod watch;
 
 pub(crate) use routes::Routed;

@@ -8,6 +8,7 @@ pub mod access;
 pub mod admission;
 mod caller;
 mod calls;
+mod control;
 pub mod errors;
 pub mod grpc;
 mod http;

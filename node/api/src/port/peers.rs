@@ -3,9 +3,8 @@
 use crate::caller::audience::Audience;
 use crate::calls::forward::relay::LOCATE;
 use crate::calls::{self, frame, renewal};
+use crate::control::{catalog, quota, split};
 use crate::errors;
-use crate::keyspace::split;
-use crate::keyspace::{catalog, quota};
 use crate::monitoring::load;
 use crate::monitoring::overview;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};

@@ -110,7 +110,7 @@ impl Service {
     }
 
     /// Drops large answers of the keyspaces that are beyond one and a half times their limit.
-    pub(in crate::keyspace) async fn trim_excess_answers(&self, task: Task) -> Infallible {
+    pub(crate) async fn trim_excess_answers(&self, task: Task) -> Infallible {
         loop {
             tokio::time::sleep(EXCESS_INTERVAL).await;
             let trim = |(id, bytes_max)| async move {
@@ -138,7 +138,7 @@ impl Service {
     }
 
     /// For all groups, with or without a quota.
-    pub(in crate::keyspace) async fn drop_idle_sessions(&self, task: Task) -> Infallible {
+    pub(crate) async fn drop_idle_sessions(&self, task: Task) -> Infallible {
         loop {
             tokio::time::sleep(IDLE_INTERVAL).await;
             for group in self.0.store.groups() {

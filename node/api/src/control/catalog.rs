@@ -189,7 +189,7 @@ impl Service {
     }
 
     /// Any replica will do, so a node can get its first copy while the catalog has no quorum.
-    pub(super) async fn follow_catalog(&self, task: Task) -> Infallible {
+    pub(crate) async fn follow_catalog(&self, task: Task) -> Infallible {
         loop {
             sleep(FOLLOW_INTERVAL).await;
             if self.has_heard_of_catalog()
@@ -212,7 +212,7 @@ impl Service {
 
     /// While the catalog has no leader, the replicas that are left may know less than the copy of some other node.
     /// During an upgrade, the replica that this node reads may also leave out rate limits that another node knows.
-    pub(super) async fn compare_copies(&self, task: Task) -> Infallible {
+    pub(crate) async fn compare_copies(&self, task: Task) -> Infallible {
         loop {
             sleep(FOLLOW_INTERVAL).await;
             let was_missed = self.0.catalog.was_missed.swap(false, Relaxed);
@@ -253,7 +253,7 @@ impl Service {
     }
 
     /// For the nodes that have no shard. Every replica does it, because the catalog may have no leader.
-    pub(super) async fn announce_catalog(&self, task: Task) -> Infallible {
+    pub(crate) async fn announce_catalog(&self, task: Task) -> Infallible {
         loop {
             sleep(ANNOUNCE_INTERVAL).await;
             if self.0.store.group(CATALOG).is_ok_and(|group| group.is_of_keyspaces()) {

@@ -5,8 +5,9 @@
 
 mod attempt;
 mod calls;
-mod patience;
+
 mod pipeline;
+mod retry;
 mod window;
 
 use crate::service::Service;
@@ -75,7 +76,7 @@ struct Leader {
 }
 
 impl Service {
-    pub(super) async fn follow_splits(&self, task: Task) -> Infallible {
+    pub(crate) async fn follow_splits(&self, task: Task) -> Infallible {
         let (mut tasks, mut busy, mut round) = (JoinSet::new(), BTreeSet::new(), 0);
         loop {
             tokio::time::sleep(INTERVAL).await;

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const GROUPS_AT_ONCE: usize = 64;
 
 impl Service {
-    pub(super) async fn follow_journals(&self, task: Task) -> Infallible {
+    pub(crate) async fn follow_journals(&self, task: Task) -> Infallible {
         loop {
             task.succeeded();
             tokio::time::sleep(INTERVAL).await;

@@ -212,7 +212,7 @@ impl Service {
         Ok(self.sizes(ids, |group| group.is_leader() && group.is_ready()).encode_to_vec())
     }
 
-    pub(super) async fn follow_usage(&self, task: Task) -> Infallible {
+    pub(crate) async fn follow_usage(&self, task: Task) -> Infallible {
         loop {
             tokio::time::sleep(FETCH_INTERVAL).await;
             let question = &self.wanted_sizes();
