@@ -1,12 +1,16 @@
-//! Whole plans, splits and room. The operator's tests cover single moves, with its layouts.
+//! Splits and headroom. The operator's tests cover single moves, with its layouts.
+
+mod convergence;
+mod members;
 
 use crate::growth::{NodeUsage, ShardUsage, Situation, Verdict};
-use crate::room::{balanced, memory_for_data, needs_relief, with_another};
+use crate::halves::{HashBuckets, sampled_shards};
+use crate::room::{balanced, needs_relief, with_another};
 use crate::*;
+use dtkv_contract::capacity;
 use dtkv_contract::keyspace::SPLIT_DATA_FORMAT;
 use dtkv_contract::v1::keyspace::State;
 use dtkv_contract::v1::{Growth, Keyspace};
-use std::collections::BTreeMap;
 
 const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 1024 * MIB;
@@ -26,13 +30,13 @@ fn entry(shards: u32) -> Keyspace {
 /// Shards of these sizes in MiB, all on the same voters.
 fn cluster(nodes: u64, voters: &[u64], sizes: &[u64]) -> Situation {
     let mut cluster = Situation { now_ms: 1_000_000, ..Situation::default() };
-    cluster.picture = Picture { replicas: 3, tolerance_percent: 10, by_bytes: true, ..Picture::default() };
+    cluster.picture = Picture { tolerance_percent: 10, by_bytes: true, ..Picture::default() };
     for id in 1..=nodes {
         let site = Site {
             keeps: true,
             open: true,
             leads: true,
-            memory_room: Some(memory_for_data(LIMIT)),
+            headroom: capacity::of_empty_node(LIMIT, 0),
             ..Site::default()
         };
         cluster.picture.sites.insert(id, site);
@@ -49,6 +53,7 @@ fn cluster(nodes: u64, voters: &[u64], sizes: &[u64]) -> Situation {
     }
     for (id, bytes) in entry(64).group_ids().zip(sizes.iter().map(|size| size * MIB)) {
         let placed = Placed {
+            replicas: 3,
             leader: Some(1),
             bytes,
             memory: bytes,
@@ -63,48 +68,10 @@ fn cluster(nodes: u64, voters: &[u64], sizes: &[u64]) -> Situation {
     cluster
 }
 
-/// Carries out a plan, and returns the replicas on each node.
-fn rebalance(picture: &mut Picture, members: &Members) -> Vec<usize> {
-    let members: BTreeMap<_, _> = picture.groups.keys().map(|id| (*id, members.clone())).collect();
-    let (changes, stuck) = plan_members(picture, &members);
-    assert_eq!(stuck, []);
-    changes.iter().for_each(|change| picture.apply(change.group, change.remove, change.add));
-    assert_eq!(plan_members(picture, &members).0, [], "a second plan");
-    picture.sites.keys().map(|node| Board::new(picture).load(*node)).collect()
-}
-
-#[test]
-fn one_plan_grows_groups_and_another_empties_nodes() {
-    let (mut picture, three) =
-        (cluster(5, &[1], &[1; 10]).picture, Members { wanted: 3, ..Members::default() });
-    assert_eq!(rebalance(&mut picture, &three), [6; 5]);
-    picture.sites.range_mut(4..).for_each(|(_, site)| site.keeps = false);
-    assert_eq!(rebalance(&mut picture, &three), [10, 10, 10, 0, 0]);
-}
-
-#[test]
-fn a_learner_is_preferred_and_an_unhealthy_voter_leaves_first() {
-    let with_learner = Members { wanted: 2, learners: [4].into(), ..Members::default() };
-    assert_eq!(rebalance(&mut cluster(4, &[1], &[1]).picture, &with_learner), [1, 0, 0, 1]);
-    let degraded = Members { wanted: 2, unhealthy: [2].into(), ..Members::default() };
-    assert_eq!(rebalance(&mut cluster(3, &[1, 2, 3], &[1]).picture, &degraded), [1, 0, 1]);
-}
-
-#[test]
-fn no_replica_leaves_without_a_replacement() {
-    let mut picture = cluster(3, &[1, 2, 3], &[1]).picture;
-    picture.sites.entry(3).or_default().keeps = false;
-    let id = entry(1).group_id(0);
-    assert_eq!(
-        plan_members(&picture, &[(id, Members { wanted: 3, ..Members::default() })].into()),
-        (vec![], vec![id])
-    );
-}
-
 #[test]
 fn a_large_shard_splits_onto_the_empty_nodes() {
     assert_eq!(cluster(6, &[1, 2, 3], &[100]).judge(&entry(1), 1), Verdict::Stay);
-    let large = cluster(6, &[1, 2, 3], &[130]);
+    let large = cluster(6, &[1, 2, 3], &[150]);
     assert!(matches!(large.judge(&entry(1), 1), Verdict::Split(nodes, _) if nodes == [4, 5, 6]));
     assert_eq!(large.judge(&Keyspace { max_shards: 0, ..entry(1) }, 1), Verdict::Stay);
     let splitting = large.judge(&entry(1), 1).applied_to(&entry(1)).unwrap();
@@ -119,8 +86,8 @@ fn each_obstacle_to_a_split_is_named() {
         ("it is \"bob\"", |it, _| {
             it.shards.values_mut().for_each(|shard| shard.largest = Some("bob".into()))
         }),
-        ("free memory", |it, _| it.picture.sites.entry(2).or_default().memory_room = Some(MIB)),
-        ("disk space", |it, _| it.picture.sites.entry(2).or_default().capacity = 200 * MIB),
+        ("n2 lacks 96", |it, _| it.picture.sites.entry(2).or_default().headroom.memory_bytes = Some(MIB)),
+        ("disk space", |it, _| it.picture.sites.entry(2).or_default().headroom.disk_bytes = Some(50 * MIB)),
         ("upgrade", |it, _| it.nodes.entry(2).or_default().data_format = 8),
         ("unhealthy", |it, _| it.picture.groups.values_mut().for_each(|group| group.movable = false)),
         ("at most 4096", |it, _| it.entries = vec![entry(64); 64]),
@@ -130,7 +97,7 @@ fn each_obstacle_to_a_split_is_named() {
         }),
     ];
     for (expected, spoil) in cases {
-        let (mut large, mut entry) = (cluster(3, &[1, 2, 3], &[130]), entry(1));
+        let (mut large, mut entry) = (cluster(3, &[1, 2, 3], &[150]), entry(1));
         spoil(&mut large, &mut entry);
         let noted = large.judge(&entry, 1).applied_to(&entry).unwrap();
         assert!(noted.split().is_none() && noted.growth_note().unwrap().contains(expected), "{noted:?}");
@@ -178,12 +145,84 @@ fn load_splits_a_shard_only_if_it_lasts_and_another_node_is_idle() {
 #[test]
 fn nodes_are_added_only_while_that_relieves_a_tight_one() {
     assert_eq!(needs_relief(&cluster(3, &[1, 2, 3], &[80; 4]).picture), None);
-    assert_eq!(needs_relief(&cluster(3, &[1, 2, 3], &[450]).picture), None, "it is as large anywhere");
-    let mut picture = cluster(3, &[1, 2, 3], &[60, 120, 120, 120, 60]).picture;
+    assert_eq!(needs_relief(&cluster(3, &[1, 2, 3], &[500]).picture), None, "it is as large anywhere");
+    let mut picture = cluster(3, &[1, 2, 3], &[70, 120, 120, 120, 70]).picture;
     while let Some(tight) = needs_relief(&picture) {
         picture = balanced(with_another(picture, tight));
         assert_eq!(balanced(picture.clone()), picture);
     }
     assert!((4..=5).contains(&picture.sites.len()));
-    assert!(picture.sites.values().all(|site| site.memory_room >= Some(memory_for_data(LIMIT) / 4)));
+    let quarter = capacity::of_empty_node(LIMIT, 0).memory_bytes.map(|bytes| bytes / 4);
+    assert!(picture.sites.values().all(|site| site.headroom.memory_bytes >= quarter));
+}
+
+/// A keyspace whose shards have these bytes in MiB, by the next three bits of their partitions' hashes.
+fn sampled(buckets: &[[u64; 8]]) -> Situation {
+    let sizes = Vec::from_iter(buckets.iter().map(|shard| shard.iter().sum::<u64>()));
+    let mut cluster = cluster(3, &[1, 2, 3], &sizes);
+    for (usage, buckets) in cluster.shards.values_mut().zip(buckets) {
+        usage.buckets = Some(HashBuckets(buckets.map(|size| size * MIB)));
+        usage.large = vec!["acme".into(), "globex".into()];
+    }
+    cluster
+}
+
+#[test]
+fn a_split_for_size_begins_only_if_one_of_the_next_few_divides_the_bytes() {
+    let splits = |buckets: &[[u64; 8]]| {
+        matches!(sampled(buckets).judge(&entry(buckets.len() as u32), 1), Verdict::Split(..))
+    };
+    assert!(splits(&[[20; 8]]));
+    assert!(splits(&[[80, 0, 80, 0, 0, 0, 0, 0]]), "the second split divides them");
+    assert!(splits(&[[0, 80, 0, 80, 0, 0, 0, 0]]), "the third split divides them");
+    assert!(!splits(&[[80, 0, 0, 0, 80, 0, 0, 0]]), "only the fourth would");
+    let (empty, even, two) = ([0; 8], [1; 8], [80, 80, 0, 0, 0, 0, 0, 0]);
+    assert!(splits(&[empty, empty, two, empty]));
+    assert!(!splits(&[empty, empty, empty, two]), "three empty shards would split first");
+    assert!(splits(&[even, even, even, two]));
+    assert!(!splits(&[even, even, even, [160, 0, 0, 0, 0, 0, 0, 0]]), "the large shard would stay whole");
+}
+
+#[test]
+fn a_useless_split_names_the_partitions_and_is_still_made_on_request() {
+    let cluster = sampled(&[[160, 0, 0, 0, 0, 0, 0, 0]]);
+    let note = cluster.judge(&entry(1), 1).applied_to(&entry(1)).unwrap().growth_note().unwrap();
+    assert!(note.contains("cannot be divided") && note.contains(r#"they are "acme", "globex""#), "{note}");
+    assert!(matches!(cluster.judge(&entry(1), 2), Verdict::Split(..)));
+}
+
+#[test]
+fn samples_are_needed_of_the_shards_that_split_next() {
+    assert_eq!(
+        [1, 2, 3, 7].map(|shards| sampled_shards(&entry(shards))),
+        [vec![0], vec![0, 1], vec![0, 1], vec![0, 1, 3]]
+    );
+}
+
+#[test]
+fn a_child_needs_headroom_for_the_sampled_half_and_for_the_sessions() {
+    let fits = |buckets: [u64; 8], sessions: u64| {
+        let mut cluster = sampled(&[buckets]);
+        cluster.picture.groups.values_mut().for_each(|group| group.memory += sessions * MIB);
+        cluster.picture.sites.values_mut().for_each(|site| site.headroom.memory_bytes = Some(110 * MIB));
+        matches!(cluster.judge(&entry(1), 2), Verdict::Split(..))
+    };
+    assert!(fits([20; 8], 0));
+    assert!(!fits([20; 8], 20));
+    assert!(!fits([0, 160, 0, 0, 0, 0, 0, 0], 0));
+    assert!(fits([160, 0, 0, 0, 0, 0, 0, 0], 0));
+}
+
+#[test]
+fn a_child_gets_the_desired_count_or_else_that_of_its_parent() {
+    let voters = |cluster: &Situation| match cluster.judge(&entry(1), 2) {
+        Verdict::Split(nodes, _) => nodes.len(),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(voters(&cluster(5, &[1, 2, 3, 4], &[10])), 3);
+    assert_eq!(voters(&cluster(2, &[1], &[10])), 2);
+    let mut cluster = cluster(3, &[1], &[10]);
+    assert_eq!(voters(&cluster), 3);
+    cluster.picture.sites.entry(3).or_default().headroom.memory_bytes = Some(0);
+    assert_eq!(voters(&cluster), 1);
 }
