@@ -309,10 +309,10 @@ impl Machine {
         self.sessions.lowest_sequence(id).max(self.displaced.acknowledged_below(id, &self.tree))
     }
 
-    /// Approximate heap bytes.
+    /// Approximate heap bytes. A split copies all sessions, so the size of the child must not understate them.
     #[inline]
     pub fn bytes(&self) -> u64 {
-        self.tree.bytes() + self.sessions.bytes() + self.tree.journal.bytes()
+        self.tree.bytes() + self.sessions.memory_bytes() + self.tree.journal.bytes()
     }
 
     /// Every record that a checkpoint of the present state has, with its key. It reads the whole state.

@@ -22,6 +22,17 @@ fn the_map_never_changes() {
 }
 
 #[test]
+fn a_hash_bucket_names_the_shard_of_a_partition_after_three_more_splits() {
+    for (level, number) in (0..=3).flat_map(|level| (0..100).map(move |number| (level, number))) {
+        let (key, shards) = (format!("cart.{number}"), 1_u32 << level);
+        let own = carts(shards).shard(carts(shards).shard_of(key.as_bytes()).expect("a partition"));
+        let bucket = own.hash_bucket(key.as_bytes()) as u32;
+        assert_eq!(carts(8 * shards).shard_of(key.as_bytes()), Some(own.number + bucket * shards));
+        assert_eq!(own.halves()[1].has(key.as_bytes()), bucket % 2 == 1);
+    }
+}
+
+#[test]
 fn a_partition_is_the_first_segments() {
     let of = |key: &'static str| {
         [0, 1, 2].map(|depth| partition::of(key.as_bytes(), depth).map(|part| &key[..part.len()]))

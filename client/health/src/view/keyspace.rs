@@ -35,6 +35,8 @@ pub struct KeyspaceView {
     pub history: Option<HistoryView>,
     /// Memory of the answers that all shards remember for retries.
     pub answers_bytes: u64,
+    /// The part of `answers_bytes` that splits have copied, and that does not count against the limit for answers.
+    pub copied_answers_bytes: u64,
     /// Bytes of its requests and responses in flight on all nodes.
     pub inflight_bytes: u64,
     /// Its watches. One across partitions counts once for each shard.
@@ -114,6 +116,7 @@ impl KeyspaceView {
             used_bytes: groups.iter().map(|shard| shard.used_bytes).sum(),
             history: HistoryView::of_groups(entry, shards),
             answers_bytes: shards.iter().filter_map(newest).map(|replica| replica.answers_bytes).sum(),
+            copied_answers_bytes: shards.iter().filter_map(newest).map(|it| it.copied_answers_bytes).sum(),
             inflight_bytes: activities.iter().map(|it| it.inflight_bytes).sum(),
             watches: activities.iter().map(|it| it.watches).sum(),
             watch_bytes: activities.iter().map(|it| it.watch_bytes).sum(),
@@ -164,6 +167,14 @@ impl KeyspaceView {
         format!("{}{maximum}{growth}", self.shards)
     }
 
+    fn answers(&self) -> String {
+        let copies = match self.copied_answers_bytes {
+            0 => String::new(),
+            bytes => format!("; {} of them are copies from splits, for up to an hour", size(bytes)),
+        };
+        format!("{}, remembered for retries{copies}", size(self.answers_bytes))
+    }
+
     fn load(&self) -> String {
         let note = if self.is_paced { " (throttled)" } else { "" };
         format!("{:.2} cores{note}", self.load_millicores as f64 / 1_000.0)
@@ -211,7 +222,7 @@ impl KeyspaceView {
             ("shards", self.shards_with_growth()),
             ("used", self.usage() + if self.quota_bytes.is_none() { ", no quota" } else { "" }),
             ("history", self.history_with_horizon()),
-            ("answers", format!("{}, remembered for retries", size(self.answers_bytes))),
+            ("answers", self.answers()),
             ("watches", format!("{}, with {}", self.watches, size(self.watch_bytes))),
             ("load", format!("{}, with {} in flight", self.load(), size(self.inflight_bytes))),
             ("rate", self.rates()),

@@ -28,7 +28,7 @@ fn check_stored(node: ProcessId, keyspace: &Keyspace, replicas: &Replicas) {
     let shards = || keyspace.group_ids().filter_map(|id| replicas.get(id, node));
     let keys: u64 = shards().map(|status| status.used_bytes).sum();
     require!(keys <= 2 * quota_bytes, "a keyspace keeps to its quota", "{name} has {keys} bytes on n{node}");
-    let answers: u64 = shards().map(|status| status.answers_bytes).sum();
+    let answers: u64 = shards().map(|status| status.answers_bytes - status.copied_answers_bytes).sum();
     require!(
         answers <= 2 * ANSWERS_BYTES_MIN.max(*quota_bytes),
         "the answers of a keyspace are bounded",

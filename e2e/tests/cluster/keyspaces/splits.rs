@@ -217,6 +217,16 @@ async fn shards_split_by_themselves_or_say_why_not() -> Result<()> {
     for (name, shards) in [("even", 3), ("skewed", 1), ("fixed", 1)] {
         ensure!(shell.json(&format!("dtkv keyspace show {name}")).await?["shards"] == shards, "{name}");
     }
+    for entry in admin(&cluster).keyspaces(true).await?.keyspaces {
+        let status = admin(&cluster).group_status(entry.group_id(0), true).await?;
+        let (buckets, named) = (status.bytes_by_hash.len(), status.large_partitions.len());
+        let expected = match entry.name.as_str() {
+            "flat" => (0, 0),
+            "skewed" => (8, 1),
+            _ => (8, 0),
+        };
+        ensure!((buckets, named) == expected, "{status:?}");
+    }
     shell.run("dtkv keyspace create even --partition-depth 1 --max-shards 3").await?;
     shell.fails("dtkv keyspace set even --shards 2", 1, "never merge").await?;
     shell.fails("dtkv keyspace set even --shards 65", 2, "64").await?;
@@ -247,12 +257,16 @@ async fn quiet_watches_outlast_the_split_of_a_busy_shard_and_answers_count_once(
     for _ in 0..100 {
         store.put("other.key", vec![b'v'; 8 << 10]).await?;
     }
-    let answers = async || anyhow::Ok(shell.json("dtkv keyspace show busy").await?["answers_bytes"].as_u64());
-    let before = answers().await?;
+    let answers = async || {
+        let shown = shell.json("dtkv keyspace show busy").await?;
+        anyhow::Ok((shown["answers_bytes"].as_u64(), shown["copied_answers_bytes"].as_u64()))
+    };
+    let before = answers().await?.0.context("the size of the answers")?;
     shell.run("dtkv keyspace set busy --shards 4").await?;
+    let after = answers().await?;
     promise!(
-        before > Some(0) && answers().await? == before,
-        "the copies of {before:?} bytes of answers count"
+        before > 0 && after == (Some(4 * before), Some(3 * before)),
+        "{before} bytes of answers must be shown with three copies, which count for no limit: {after:?}"
     );
 
     shell.run("printf 'put cart.%s v\\n' {0..3} | dtkv -K busy batch").await?;

@@ -121,6 +121,7 @@ pub struct GroupGauges {
     info: IntGaugeVec,
     shard_bytes: IntGaugeVec,
     answers_bytes: IntGaugeVec,
+    copied_answers_bytes: IntGaugeVec,
     quota_bytes: IntGaugeVec,
     activity: [IntGaugeVec; 7],
     rate_limits: [IntGaugeVec; 2],
@@ -176,6 +177,11 @@ impl GroupGauges {
             answers_bytes: vector(
                 "dtkv_keyspace_answers_bytes",
                 "On the leader of a shard: memory of the answers that it remembers for retries.",
+                &["keyspace", "shard"],
+            ),
+            copied_answers_bytes: vector(
+                "dtkv_keyspace_copied_answers_bytes",
+                "On the leader of a shard: the part of its answers that a split has copied, and that no limit counts.",
                 &["keyspace", "shard"],
             ),
             activity: ACTIVITY.map(|(name, help, _)| vector(name, help, &["keyspace"])),
@@ -251,6 +257,7 @@ impl GroupGauges {
     fn set_keyspaces(&self, groups: &[GroupStatus], catalog: &Catalog) {
         self.shard_bytes.reset();
         self.answers_bytes.reset();
+        self.copied_answers_bytes.reset();
         self.quota_bytes.reset();
         self.history.iter().for_each(IntGaugeVec::reset);
         self.history_limit_bytes.reset();
@@ -259,6 +266,7 @@ impl GroupGauges {
             let labels = [&shard.keyspace, &shard.number.to_string()];
             self.shard_bytes.with_label_values(&labels).set(status.used_bytes as i64);
             self.answers_bytes.with_label_values(&labels).set(status.answers_bytes as i64);
+            self.copied_answers_bytes.with_label_values(&labels).set(status.copied_answers_bytes as i64);
             if let Some(history) = &status.history {
                 for (vector, (_, _, value)) in self.history.iter().zip(HISTORY) {
                     vector.with_label_values(&labels).set(value(history) as i64);

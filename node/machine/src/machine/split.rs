@@ -49,6 +49,11 @@ impl Machine {
         if self.is_closed() { 0 } else { own }
     }
 
+    /// The memory of the sessions that [`Machine::answers_bytes`] leaves out, because they are copies.
+    pub fn copied_answers_bytes(&self) -> u64 {
+        self.sessions.memory_bytes() - self.answers_bytes()
+    }
+
     /// Gives up the half of each child whose bit is set, because it has missed those switches.
     pub fn yield_to(&mut self, open_shards: u64) {
         let next_child = |machine: &Machine| machine.child_at(machine.tree.shard()?.level);

@@ -1,7 +1,7 @@
 //! Copies the partitions of a child out of a tree that keeps changing, and into the tree of that child.
 //!
-//! A walk sends every node once, and a node that changes is sent again. Each piece is true of one moment, and has the
-//! directories of its nodes. So the child is a valid tree after every piece, and equals its half once nothing is left.
+//! A walk sends every node once, and a node that changes is sent again. The child has the directories of a node before it
+//! gets that node. So it is a valid tree after every piece, and equals its half once nothing is left.
 
 use super::apply::remove::Below;
 use super::node::{NewNode, Node};
@@ -18,18 +18,34 @@ use std::sync::Arc;
 
 /// What a node counts against the size of a piece, even if it stays. That bounds the time for which the tree is locked.
 const VISIT_BYTES: usize = 64;
+/// A write changes all directories above its key, so those of a deep key would fill many pieces. The child only looks
+/// their keys up, which counts this fraction of storing them.
+const KNOWN_KEY_DIVISOR: usize = 16;
 
 /// What is still to be copied. Only the leader has it, and it affects no result.
 pub(super) struct Outgoing {
     child: Shard,
     /// The last key of the walk; None after its end.
     walked: Option<Arc<[u8]>>,
+    /// The create indexes of that node and of its directories, from the top.
+    walked_path: Vec<u64>,
+    /// The index of the tree's last change before the copy.
+    began_at: u64,
     changed: BTreeSet<Arc<[u8]>>,
 }
 
 impl Outgoing {
     fn moves(&self, key: &[u8]) -> bool {
         partition::of(key, self.child.partition_depth).is_some_and(|partition| self.child.has(partition))
+    }
+
+    /// Sends a node of the walk, if it moves.
+    fn visit(&mut self, node: &Node, writer: &mut Writer) {
+        writer.bytes += VISIT_BYTES;
+        if self.moves(&node.key) {
+            self.changed.remove(&node.key);
+            writer.add_node(node, false);
+        }
     }
 
     #[cold]
@@ -46,34 +62,22 @@ struct Writer {
     records: Vec<CopiedRecord>,
     bytes: usize,
     last_key: Arc<[u8]>,
-    /// The piece has this node and its directories.
-    last_node: Arc<[u8]>,
 }
 
 impl Writer {
-    fn add_node(&mut self, tree: &Tree, node: &Node) {
-        let is_written = |dir: &Node| {
-            self.last_node
-                .strip_prefix(&dir.key[..])
-                .is_some_and(|rest| rest.first().is_none_or(|byte| *byte == b'.'))
-        };
-        let upwards = std::iter::successors(Some(node), |node| Some(&tree.slab[node.parent]));
-        let path = Vec::from_iter(
-            upwards.take_while(|node| !tree.is_above_partitions(&node.key) && !is_written(node)),
-        );
-        for node in path.into_iter().rev() {
-            let mut record = Vec::new();
-            node.record().encode(&mut record);
-            self.add(&node.key, record.into());
-        }
-        self.last_node = node.key.clone();
+    /// `is_known`: the child stores this key already.
+    fn add_node(&mut self, node: &Node, is_known: bool) {
+        let mut record = Vec::new();
+        node.record().encode(&mut record);
+        self.add(&node.key, record.into(), is_known);
     }
 
-    fn add(&mut self, key: &Arc<[u8]>, record: Bytes) {
+    fn add(&mut self, key: &Arc<[u8]>, record: Bytes, is_known: bool) {
         let shared = key.iter().zip(self.last_key.iter()).take_while(|(own, last)| own == last).count();
         let rest = Bytes::copy_from_slice(&key[shared..]);
-        // The child stores each key whole.
-        self.bytes += key.len() + record.len();
+        // The child stores each new key whole.
+        let key_bytes = if is_known { rest.len().max(key.len() / KNOWN_KEY_DIVISOR) } else { key.len() };
+        self.bytes += key_bytes + record.len();
         self.records.push(CopiedRecord { shared: shared as u32, rest, record });
         self.last_key = key.clone();
     }
@@ -82,8 +86,10 @@ impl Writer {
 impl Tree {
     /// Begins a copy for this child, or ends it.
     pub(crate) fn copy_to(&mut self, child: Option<Shard>) {
+        let began_at = self.slab[ROOT].meta.update_index;
         self.outgoing = child.map(|child| {
-            Box::new(Outgoing { child, walked: Some(Arc::default()), changed: BTreeSet::new() })
+            let (walked_path, changed) = Default::default();
+            Box::new(Outgoing { child, walked: Some(Arc::default()), walked_path, began_at, changed })
         });
     }
 
@@ -96,31 +102,64 @@ impl Tree {
     pub(crate) fn copy_out(&mut self, room: &mut usize) -> Option<Vec<CopiedRecord>> {
         let mut outgoing = self.outgoing.take()?;
         let mut writer = Writer::default();
-        for node in outgoing.walked.take().into_iter().flat_map(|after| Walk::after(self, ROOT, &after, true))
-        {
-            writer.bytes += VISIT_BYTES;
-            if outgoing.moves(&node.key) {
-                outgoing.changed.remove(&node.key);
-                writer.add_node(self, node);
-            }
-            if writer.bytes >= *room {
-                outgoing.walked = Some(node.key.clone());
-                break;
-            }
-        }
-        while writer.bytes < *room
-            && let Some(key) = outgoing.changed.pop_first()
-        {
-            writer.bytes += VISIT_BYTES;
-            match self.find(&key) {
-                Some(slot) => writer.add_node(self, &self.slab[slot]),
-                None if planted::has(Mistake::RemovalsNotCopied) => {}
-                None => writer.add(&key, Bytes::new()),
-            }
-        }
+        self.continue_walk(&mut outgoing, &mut writer, *room);
+        self.copy_changes(&mut outgoing, &mut writer, *room);
         self.outgoing = Some(outgoing);
         *room = room.saturating_sub(writer.bytes);
         Some(writer.records)
+    }
+
+    fn continue_walk(&self, outgoing: &mut Outgoing, writer: &mut Writer, bytes_max: usize) {
+        let Some(after) = outgoing.walked.take() else { return };
+        let mut walk = Walk::after(self, ROOT, &after, true).peekable();
+        let Some(first) = walk.peek() else { return };
+        for dir in self.replaced_dirs(first, &outgoing.walked_path) {
+            outgoing.visit(dir, writer);
+        }
+        for node in walk {
+            outgoing.visit(node, writer);
+            if writer.bytes >= bytes_max {
+                outgoing.walked = Some(node.key.clone());
+                outgoing.walked_path = self.path_to(node).iter().map(|it| it.meta.create_index).collect();
+                return;
+            }
+        }
+    }
+
+    /// The directories above the next node of a walk that were created again since it passed them. The child empties such
+    /// a directory when it gets the new one, so that must come before anything below it.
+    fn replaced_dirs(&self, next: &Node, walked_path: &[u64]) -> Vec<&Node> {
+        let mut dirs = self.path_to(&self.slab[next.parent]);
+        let same = dirs.iter().zip(walked_path).take_while(|(dir, index)| dir.meta.create_index == **index);
+        let same_count = same.count();
+        dirs.split_off(same_count)
+    }
+
+    /// A node and its directories from the top, without the root.
+    fn path_to<'a>(&'a self, node: &'a Node) -> Vec<&'a Node> {
+        let upwards = std::iter::successors(Some(node), |node| Some(&self.slab[node.parent]));
+        let mut path = Vec::from_iter(upwards.take_while(|node| !node.key.is_empty()));
+        path.reverse();
+        path
+    }
+
+    /// Sends nothing before the walk has ended. A directory sorts before the keys below it, so the child has the present
+    /// directories of the first changed key.
+    fn copy_changes(&self, outgoing: &mut Outgoing, writer: &mut Writer, bytes_max: usize) {
+        while writer.bytes < bytes_max
+            && let Some(key) = outgoing.changed.pop_first()
+        {
+            debug_assert!(outgoing.walked.is_none(), "changes must follow the whole walk");
+            writer.bytes += VISIT_BYTES;
+            match self.find(&key).map(|slot| &self.slab[slot]) {
+                Some(node) => {
+                    let is_known = node.is_dir() && node.meta.create_index <= outgoing.began_at;
+                    writer.add_node(node, is_known);
+                }
+                None if planted::has(Mistake::RemovalsNotCopied) => {}
+                None => writer.add(&key, Bytes::new(), false),
+            }
+        }
     }
 
     /// Stores the records of a piece, without events. None if one is malformed.

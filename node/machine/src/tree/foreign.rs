@@ -6,9 +6,10 @@ use super::slab::Slot;
 use super::walk::Walk;
 use super::{ApplyContext, ROOT, Tree};
 use dtkv_contract::keyspace::partition;
+use dtkv_node_base::disk_format::FORMAT_DEEP_SHEDDING;
 use std::sync::Arc;
 
-/// One entry looks at this many nodes, or more until it has removed one or passed one.
+/// One entry visits this many nodes after the first one that it removes or passes.
 const SHED_AT_ONCE: usize = if cfg!(test) { 3 } else { 4_096 };
 
 impl Tree {
@@ -43,11 +44,15 @@ impl Tree {
     /// Removes some of the foreign nodes after a key, without events. Returns where to continue; None at the end.
     pub(crate) fn shed(&mut self, at: ApplyContext, after: &[u8]) -> Option<Arc<[u8]>> {
         let (mut leaves, mut passed, mut is_done) = (Vec::new(), None, true);
-        for (visited, (slot, node)) in Walk::after(self, ROOT, after, true).with_slots().enumerate() {
-            if visited >= SHED_AT_ONCE && (passed.is_some() || !leaves.is_empty()) {
+        let mut visited = 0;
+        for (slot, node) in Walk::after(self, ROOT, after, true).with_slots() {
+            let has_advanced = passed.is_some() || !leaves.is_empty();
+            if visited >= SHED_AT_ONCE && has_advanced {
                 is_done = false;
                 break;
             }
+            // Each entry descends through the same directories until they are empty. Those of a deep key would use it up.
+            visited += usize::from(has_advanced || at.format < FORMAT_DEEP_SHEDDING);
             if !self.is_foreign(node) {
                 passed = Some(&node.key);
             } else if node.child_count() == 0 {

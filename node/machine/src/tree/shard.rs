@@ -10,19 +10,11 @@ use dtkv_contract::packed::{self, Kind, Op};
 use dtkv_contract::v1::{Code, Shard};
 use dtkv_node_base::disk_format::FORMAT_PARTITION_RULES;
 use dtkv_node_base::planted::{self, Mistake};
-use std::collections::BTreeMap;
 
 impl Tree {
     /// Which shard this is; None in a numbered group.
     pub fn shard(&self) -> Option<&Shard> {
         self.shard.as_deref()
-    }
-
-    /// The partition that has most of the bytes, judged by a sample.
-    pub fn largest_partition(&self) -> Option<&[u8]> {
-        const SAMPLED_NODES: usize = 2_048;
-        let nodes = self.slab.sample(SAMPLED_NODES).map(|node| (&node.key[..], node.heap_bytes()));
-        dominant_partition(self.partitioned()?, nodes)
     }
 
     /// Makes the tree a shard, unless it is one already.
@@ -36,7 +28,7 @@ impl Tree {
     }
 
     #[inline]
-    fn partitioned(&self) -> Option<&Shard> {
+    pub(super) fn partitioned(&self) -> Option<&Shard> {
         self.shard().filter(|shard| shard.partition_depth > 0)
     }
 
@@ -96,24 +88,9 @@ impl Tree {
 }
 
 #[inline]
-fn own_partition<'k>(shard: &Shard, key: &'k [u8]) -> Result<&'k [u8], Code> {
+pub(super) fn own_partition<'k>(shard: &Shard, key: &'k [u8]) -> Result<&'k [u8], Code> {
     let partition = partition::of(key, shard.partition_depth).ok_or(Code::AbovePartition)?;
     if shard.has(partition) { Ok(partition) } else { Err(Code::WrongShard) }
-}
-
-/// The partition that has more than two thirds of the weight of a shard's keys.
-pub(crate) fn dominant_partition<'k>(
-    shard: &Shard,
-    keys: impl Iterator<Item = (&'k [u8], u64)>,
-) -> Option<&'k [u8]> {
-    let mut weights = BTreeMap::<&[u8], u64>::new();
-    for (key, weight) in keys {
-        if let Ok(partition) = own_partition(shard, key) {
-            *weights.entry(partition).or_default() += weight;
-        }
-    }
-    let total: u64 = weights.values().sum();
-    weights.into_iter().find(|(_, weight)| 3 * weight > 2 * total).map(|(partition, _)| partition)
 }
 
 fn is_plain_mkdir(op: &Op<'_>) -> bool {

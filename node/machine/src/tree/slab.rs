@@ -6,7 +6,7 @@ use hashbrown::HashTable;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::{Index, IndexMut};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// Position of a node in the slab. It is never visible outside the tree and never affects a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,6 +93,11 @@ impl Slab {
         }
     }
 
+    /// The slots that take memory.
+    fn slots(&self) -> usize {
+        self.chunks.iter().map(|chunk| chunk.nodes.len()).sum()
+    }
+
     /// The free slots that take memory.
     pub(super) fn holes(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.free.len()).sum()
@@ -101,8 +106,7 @@ impl Slab {
     /// The next slot of a compaction, from the end on. None if none is needed, or it has reached the first chunk with room.
     pub(super) fn next_to_move(&mut self) -> Option<Slot> {
         if self.unvisited == 0 {
-            let (holes, slots) =
-                (self.holes(), self.chunks.iter().map(|chunk| chunk.nodes.len()).sum::<usize>());
+            let (holes, slots) = (self.holes(), self.slots());
             self.lasting_holes = self.lasting_holes.min(holes);
             if holes - self.lasting_holes <= CHUNK.max(slots / HOLES_PART) {
                 return None;
@@ -125,11 +129,19 @@ impl Slab {
         to
     }
 
-    /// About this many nodes, from all over the slab.
+    /// Up to this many nodes, one from each of as many equal ranges of slots. The same slab gives the same nodes.
     pub(super) fn sample(&self, count: usize) -> impl Iterator<Item = &Node> {
-        // An even step would follow the pattern of a directory and its only child.
-        let step = (self.chunks.len() * CHUNK / count) | 1;
-        self.chunks.iter().flat_map(|chunk| &chunk.nodes).step_by(step).filter(|node| node.live)
+        let range_len = self.slots().div_ceil(count).max(1);
+        let mut nodes = self.chunks.iter().flat_map(|chunk| &chunk.nodes);
+        let mut passed = 0;
+        let picked = (0..count).map_while(move |range| {
+            // A fixed offset would follow the pattern of the writes, and could find only one of several writers.
+            let offset = xxh3_64(&(range as u64).to_le_bytes()) as usize % range_len;
+            let at = range * range_len + offset;
+            let skipped = at - std::mem::replace(&mut passed, at + 1);
+            nodes.nth(skipped)
+        });
+        picked.filter(|node| node.live)
     }
 
     /// For a slot that may have been released. It then has no node, a removed one, or another one.

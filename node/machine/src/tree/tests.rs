@@ -2,6 +2,7 @@
 
 mod annotations;
 mod compact;
+mod copy;
 pub(crate) mod cost;
 mod detached;
 mod events;
@@ -12,6 +13,7 @@ mod owners;
 mod paging;
 mod planted;
 mod restore;
+mod sample;
 mod scan;
 pub(crate) mod steps;
 mod tables;
@@ -37,6 +39,21 @@ pub(crate) struct Fixture {
 impl Fixture {
     pub(crate) fn new() -> Fixture {
         Fixture { tree: Tree::new(), index: 100, clock_ms: 5_000, format: context(0).format }
+    }
+
+    /// Shard 0 of a keyspace in which the first segment of a key is its partition.
+    pub(crate) fn shard(level: u32) -> Fixture {
+        let mut fixture = Fixture::new();
+        fixture.tree.define(Shard { keyspace: "carts".to_owned(), partition_depth: 1, number: 0, level });
+        fixture
+    }
+
+    /// Puts values of this size in one entry, with their directories.
+    pub(crate) fn put_all(&mut self, keys: impl IntoIterator<Item = String>, value_bytes: usize) {
+        let (keys, value) = (Vec::from_iter(keys), "v".repeat(value_bytes));
+        let puts = keys.iter().map(|key| Op { create_parents: true, ..op(Kind::Put, key, &value) });
+        self.apply_all(&Vec::from_iter(puts));
+        self.tree.take_events();
     }
 
     pub(crate) fn apply(&mut self, op: &Op<'_>) -> Code {

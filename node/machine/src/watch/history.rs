@@ -280,10 +280,14 @@ impl History {
         self.watched_at = Some(now);
     }
 
+    /// Whether a recent watch may still resume, so that events are kept for their full age.
+    pub(super) fn is_watched(&self, now: Instant) -> bool {
+        self.watched_at.is_some_and(|at| now.saturating_duration_since(at) <= self.age_max)
+    }
+
     /// Drops events beyond the limits.
     pub(super) fn trim(&mut self, now: Instant) {
-        let is_watched = self.watched_at.is_some_and(|at| now.saturating_duration_since(at) <= self.age_max);
-        let age_max = if is_watched { self.age_max } else { self.age_max.min(UNWATCHED_AGE_MAX) };
+        let age_max = if self.is_watched(now) { self.age_max } else { self.age_max.min(UNWATCHED_AGE_MAX) };
         while let Some(first) = self.batches.front() {
             let is_old = now.saturating_duration_since(first.at) > age_max;
             if !is_old && self.bytes <= self.bytes_max && self.node.threshold().allows(self.bytes) {
@@ -323,6 +327,8 @@ impl History {
             self.reset(self.applied);
             self.floor = after;
         }
+        // A watch of any replica of the parent may resume here, also one that the parent's leader has not heard of.
+        self.note_watched(clock::now());
         batches.for_each(|batch| self.keep(Arc::new(batch)));
         self.inherited_through = Some(through);
     }

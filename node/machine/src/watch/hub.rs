@@ -13,6 +13,7 @@ use dtkv_node_base::work;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
@@ -31,11 +32,21 @@ pub struct Hub {
     ahead: Mutex<Vec<Ahead>>,
     /// Whether a task dispatches events. Changes only under the lock of the history.
     is_running: AtomicBool,
+    /// A copy of [`History::is_watched`], because every append reads it.
+    is_watched: AtomicBool,
+    /// Whether a follower has reported that since the last trim.
+    is_watched_on_follower: AtomicBool,
     /// Index of the last entry whose dispatch is complete.
     completed: AtomicU64,
     woken: Notify,
     node: Arc<NodeHistory>,
     metrics: WatchMetrics,
+}
+
+impl fmt::Debug for Hub {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Hub").field("group", &self.group).finish_non_exhaustive()
+    }
 }
 
 #[derive(Default)]
@@ -63,6 +74,8 @@ impl Hub {
             registry: Mutex::default(),
             ahead: Mutex::default(),
             is_running: AtomicBool::new(false),
+            is_watched: AtomicBool::new(false),
+            is_watched_on_follower: AtomicBool::new(false),
             completed: AtomicU64::new(applied),
             woken: Notify::new(),
             node: options.node.clone(),
@@ -91,6 +104,19 @@ impl Hub {
         self.is_running.load(Ordering::SeqCst)
     }
 
+    /// Whether a recent watch may still resume here.
+    #[inline]
+    pub fn is_watched(&self) -> bool {
+        self.is_watched.load(Ordering::Relaxed)
+    }
+
+    /// Keeps events as long as a follower that [is watched](Hub::is_watched), because the child of a split gets only those
+    /// of the leader.
+    #[inline]
+    pub fn record_watch_on_follower(&self) {
+        self.is_watched_on_follower.store(true, Ordering::Relaxed);
+    }
+
     /// Adds the events of an applied entry. Called in the order of entries; never waits for a watch.
     pub fn publish(&self, index: u64, time_ms: u64, events: Vec<Event>) {
         if events.is_empty() {
@@ -116,9 +142,11 @@ impl Hub {
     pub fn trim(&self) {
         let now = clock::now();
         let mut history = self.history.lock();
-        if self.is_running.load(Ordering::SeqCst) {
+        let is_watched_on_follower = self.is_watched_on_follower.swap(false, Ordering::Relaxed);
+        if is_watched_on_follower || self.is_running.load(Ordering::SeqCst) {
             history.note_watched(now);
         }
+        self.is_watched.store(history.is_watched(now), Ordering::Relaxed);
         history.trim(now);
     }
 
@@ -185,6 +213,7 @@ impl Hub {
         let (applied, must_start) = {
             let mut history = self.history.lock();
             history.note_watched(clock::now());
+            self.is_watched.store(true, Ordering::Relaxed);
             (history.applied(), !self.is_running.swap(true, Ordering::SeqCst))
         };
         if must_start {

@@ -6,6 +6,7 @@ mod cost;
 mod model;
 mod more;
 mod short_history;
+mod split;
 
 use super::*;
 use crate::tree::ApplyContext;

@@ -7,8 +7,8 @@ use dtkv_node_base::planted::{self, Mistake};
 use super::storage::replica::Defined;
 use bytes::Bytes;
 use dtkv_contract::keyspace::{CATALOG_GROUP, level_in};
-use dtkv_contract::v1::Shard;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{GroupStatus, Shard};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::ShardNote;
 use prost::Message;
@@ -35,6 +35,24 @@ impl Group {
     /// What counts against a quota.
     pub fn used_bytes(&self) -> u64 {
         self.0.replica.used_bytes()
+    }
+
+    /// The memory of the answers that a split has copied to this shard. [`Group::answers_bytes`] leaves them out.
+    pub fn copied_answers_bytes(&self) -> u64 {
+        self.0.replica.state().map_or(0, |state| state.machine.copied_answers_bytes())
+    }
+
+    /// Adds to the status of a shard how its bytes are spread over partitions. Only with `shows_keys` does it name any.
+    pub fn describe_partitions(&self, status: &mut GroupStatus, shows_keys: bool) {
+        let Some(own) = self.shard() else { return };
+        let sample = self.0.replica.state().ok().and_then(|state| state.machine.tree.sample());
+        let Some(sizes) = sample.map(|sample| sample.into_sizes(status.used_bytes)) else { return };
+        status.bytes_by_hash = sizes.bytes_by_hash.to_vec();
+        if shows_keys {
+            status.largest_partition = sizes.largest.unwrap_or_default();
+            status.large_partitions = sizes.large;
+            status.busiest_partition = self.0.replica.hub().busiest_partition(&own.shard).unwrap_or_default();
+        }
     }
 
     /// Checks what a request takes this group for. Returns the note for its entry, if the group is a shard.

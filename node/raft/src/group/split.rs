@@ -233,15 +233,6 @@ impl Group {
         self.0.replica.state().map_or(0, |state| state.machine.tree.bytes())
     }
 
-    /// The partitions that have most of its bytes, and most of its recent writes; empty if none has.
-    pub fn dominant_partitions(&self) -> (Bytes, Bytes) {
-        let state = self.0.replica.state().ok();
-        let largest =
-            state.and_then(|state| state.machine.tree.largest_partition().map(Bytes::copy_from_slice));
-        let busiest = self.shard().and_then(|own| self.0.replica.hub().busiest_partition(&own.shard));
-        (largest.unwrap_or_default(), busiest.unwrap_or_default())
-    }
-
     /// Commits a step. Returns its index, or None if its conditions did not hold there.
     ///
     /// # Errors

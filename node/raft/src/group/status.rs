@@ -54,6 +54,7 @@ impl Group {
             (state.machine.bytes(), tree.node_count(), tree.nearest(b"").meta().update_time_ms)
         });
         let (tree_bytes, tree_nodes, changed_at_ms) = size.unwrap_or_default();
+        let copied_answers_bytes = self.copied_answers_bytes();
         let last_log = self.0.raft.data_metrics().borrow_watched().last_log;
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
         // Otherwise a second proposal would choose another survivor meanwhile.
@@ -92,7 +93,8 @@ impl Group {
             of_keyspaces: self.is_of_keyspaces(),
             shard: self.shard().map(|defined| defined.shard.clone()),
             used_bytes: self.used_bytes(),
-            answers_bytes: self.answers_bytes(),
+            answers_bytes: self.answers_bytes() + copied_answers_bytes,
+            copied_answers_bytes,
             history: self
                 .look(|tree| tree.journal().status(clock::wall_ms()))
                 .ok()
@@ -108,6 +110,8 @@ impl Group {
             confirmed: false,
             largest_partition: bytes::Bytes::new(),
             busiest_partition: bytes::Bytes::new(),
+            bytes_by_hash: Vec::new(),
+            large_partitions: Vec::new(),
             parked: self.is_parked(),
             last_contact_ms: self.0.contact.silence().map_or(u64::MAX, millis),
             ready: self.is_ready() && !self.is_too_long(self.commit_time()),

@@ -198,6 +198,27 @@ fn a_numbered_write_is_applied_once_at_whichever_level_it_is_repeated() {
 }
 
 #[test]
+fn copied_sessions_count_for_the_memory_of_a_child_but_not_for_its_limit_until_they_expire() {
+    let answers = |machine: &Machine| (machine.answers_bytes(), machine.copied_answers_bytes());
+    let mut parent = shard(&map(2, 1), 0);
+    put(&mut parent, 1, 0, 1, "cart.alice");
+    let bytes = parent.sessions().memory_bytes();
+    let mut copying = Copying::begin(&mut parent, 2);
+    assert!(copying.send(&mut parent, 100, usize::MAX));
+    assert_eq!(answers(&copying.child), (0, bytes));
+
+    let mut child = copying.switch(&mut parent, 3);
+    assert_eq!([&parent, &child, &restarted(&child)].map(answers), [(bytes, 0), (0, bytes), (0, bytes)]);
+    assert!(child.bytes() >= child.used_bytes() + bytes);
+
+    let trim = Op { expect_index: Some(u64::MAX), ..Op::new(Kind::Expire, b"", b"") };
+    apply(&mut child, 3_600, &frame(None, &[trim]));
+    assert_eq!(answers(&child), (0, bytes));
+    apply(&mut child, 3_601, &frame(None, &[trim]));
+    assert_eq!(answers(&child), (0, 0));
+}
+
+#[test]
 fn only_the_last_attempt_switches_and_only_right_after_its_copy() {
     let mut parent = shard(&map(2, 1), 0);
     let abandoned =

@@ -18,6 +18,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_machine::watch::Hub;
 use dtkv_node_net::transport::Transport;
 use futures::{Stream, StreamExt};
 use known_log::KnownLog;
@@ -47,18 +48,20 @@ pub struct GroupNetwork {
     quorum: Arc<QuorumClock>,
     catch_up: Arc<CatchUp>,
     applied_index: Arc<AtomicU64>,
+    hub: Arc<Hub>,
     lease_ms: u32,
 }
 
 impl GroupNetwork {
     /// The network of this generation of `group` on this node. It notes in `quorum` which replicas accepted
-    /// requests, and sends followers how long its leases are.
+    /// requests, and in `hub` whether they are watched. It sends followers how long its leases are.
     pub fn new(
         transport: Transport,
         (group, generation, is_of_keyspaces): (GroupId, u64, bool),
         quorum: Arc<QuorumClock>,
         catch_up: Arc<CatchUp>,
         applied_index: Arc<AtomicU64>,
+        hub: Arc<Hub>,
         lease: Duration,
     ) -> GroupNetwork {
         let (me, lease_ms) = (transport.identity().node, lease.as_millis() as u32);
@@ -71,6 +74,7 @@ impl GroupNetwork {
             quorum,
             catch_up,
             applied_index,
+            hub,
             lease_ms,
         }
     }
@@ -175,6 +179,9 @@ impl NetworkClient {
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let result = append_result(sent, reply)?;
         self.known_log.note(reply.committed_index);
+        if reply.is_watched && self.network.is_of_keyspaces {
+            self.network.hub.record_watch_on_follower();
+        }
         if reply.gone_back {
             self.network.quorum.note_gone_back(self.target);
         } else if result.is_ok() {

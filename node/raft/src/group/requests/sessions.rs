@@ -21,7 +21,7 @@ impl Group {
         self.0.replica.state().is_ok_and(|state| state.machine.remembers(scope))
     }
 
-    /// The memory of the remembered answers.
+    /// The memory of the remembered answers that count against the limit of a keyspace.
     pub fn answers_bytes(&self) -> u64 {
         self.0.replica.answers_bytes()
     }

@@ -204,6 +204,7 @@ struct Node {
     address: String,
     raft: TestRaft,
     state: State,
+    hub: Arc<Hub>,
 }
 
 /// Passes messages to the replica as soon as it exists.
@@ -298,12 +299,14 @@ impl Node {
         };
         let quorum = Arc::new(QuorumClock::new(id));
         let leader_view = Arc::new(LeaderView::default());
+        let hub = Arc::new(Hub::new(GroupId(1), 0, &WatchOptions::default()));
         let network = GroupNetwork::new(
             transport.clone(),
-            (GroupId(1), 5, false),
+            (GroupId(1), 5, true),
             quorum.clone(),
             Arc::default(),
             Arc::default(),
+            hub.clone(),
             Duration::from_millis(400),
         );
         let state = State::default();
@@ -313,14 +316,14 @@ impl Node {
         let inbound = GroupInbound::new(
             Arc::new(RaftHandle::new((raft.clone(), let_go), None, Arc::default())),
             (GroupId(1), 5),
-            Arc::new(Hub::new(GroupId(1), 0, &WatchOptions::default())),
+            hub.clone(),
             vote_hold,
             leader_view,
             quorum,
             Arc::default(),
         );
         assert!(door.0.set((inbound, raft.clone(), state.clone())).is_ok());
-        Node { id, transport, address, raft, state }
+        Node { id, transport, address, raft, state, hub }
     }
 
     fn entry(&self) -> NodeAddress {
@@ -381,6 +384,23 @@ fn check(ops: &[Bytes], count: usize) {
     let mut sorted = ops.to_vec();
     sorted.sort();
     assert!(sorted.iter().enumerate().all(|(i, got)| *got == op(i)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_of_a_shard_keeps_events_for_the_watches_of_its_followers() {
+    let nodes: [Node; 2] = nodes().await;
+    let leader = elect(&nodes.each_ref()).await.0 as usize - 1;
+    let (leader, follower) = (&nodes[leader], &nodes[1 - leader]);
+    let is_watched_after_a_write = async || {
+        propose(&leader.raft, 0..1).await;
+        leader.hub.trim();
+        leader.hub.is_watched()
+    };
+    assert!(!is_watched_after_a_write().await);
+    // This marks the follower as a watch would.
+    follower.hub.record_watch_on_follower();
+    follower.hub.trim();
+    assert!(is_watched_after_a_write().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
