@@ -229,6 +229,18 @@ impl Situation {
         }
     }
 
+    /// The shards whose confirmed status can change the verdict on a keyspace. Asking for one wakes an idle shard.
+    pub fn shards_to_confirm(&self, entry: &Keyspace, at_least: u32) -> Vec<GroupId> {
+        if self.judge(entry, at_least) == Verdict::Stay {
+            return Vec::new();
+        }
+        let sampled = halves::sampled_shards(entry);
+        let has_need =
+            |shard| self.size_need(entry, shard).or_else(|| self.load_need(entry, shard)).is_some();
+        let shards = (0..entry.shards).filter(|shard| sampled.contains(shard) || has_need(*shard));
+        shards.map(|shard| entry.group_id(shard)).collect()
+    }
+
     /// Plans the next split of a keyspace that is ready, and has none in progress.
     pub fn plan_split(&self, entry: &Keyspace, why: String) -> Verdict {
         if let Some(obstacle) = self.outdated_node() {

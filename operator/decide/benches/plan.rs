@@ -85,7 +85,8 @@ fn picture(old: u64, nodes: u64, groups: u32, zones: u64) -> Picture {
                 bytes,
                 memory: bytes,
                 movable: true,
-                keyspace: None,
+                replicas: 3,
+                ..Placed::default()
             },
         )
     });
@@ -100,7 +101,6 @@ fn picture(old: u64, nodes: u64, groups: u32, zones: u64) -> Picture {
     Picture {
         sites: (1..=nodes).map(|node| (node, site(node))).collect(),
         groups: placed.collect(),
-        replicas: 3,
         rule: ZoneRule::Preferred,
         tolerance_percent: 0,
         by_bytes: false,

@@ -154,7 +154,8 @@ fn under_replicated(draft: &Draft) -> String {
         (list(small.map(|(id, _)| id)), format!("fewer than {replicas} voters")),
     ];
     let found = parts.iter().filter(|(ids, _)| !ids.is_empty());
-    found.map(|(ids, what)| format!("groups {ids} have {what}")).collect::<Vec<_>>().join("; ")
+    let cause = draft.problems.get(&ProblemKind::ReplicaFitsNowhere).cloned();
+    found.map(|(ids, what)| format!("groups {ids} have {what}")).chain(cause).collect::<Vec<_>>().join("; ")
 }
 
 fn balanced(draft: &Draft, operation: Option<&Operation>) -> Condition {

@@ -43,6 +43,7 @@ const OPERATIONS: &[Operation] = &[
     (find_groups::run,                   &[Recovery],                      Beside),
     (create_groups::run,                 &[Bootstrap, Leaderless, Normal], Beside),
     (await_leaders::run,                 &[Leaderless],                    Always),
+    (repair_groups::run,                 &[Normal],                        Beside),
     (drain_nodes::run,                   &[Normal],                        Beside),
     (remove_nodes::run,                  &[Bootstrap, Normal],             Beside),
 

@@ -124,6 +124,8 @@ pub enum ProblemKind {
     NodesNeverServed,
     /// A lost node is not replaced.
     ReplacementHeld,
+    /// A group lacks a working replica, and no node can take one.
+    ReplicaFitsNowhere,
     /// The backup of a new cluster cannot be restored.
     RestoreFailed,
     /// A node does not hand its leaderships over before its restart, or does not recover after it.
@@ -149,6 +151,7 @@ impl ProblemKind {
             ProblemKind::ForeignVolumes => "ForeignVolumes",
             ProblemKind::NodesNeverServed => "NodesNeverServed",
             ProblemKind::ReplacementHeld => "ReplacementHeld",
+            ProblemKind::ReplicaFitsNowhere => "ReplicaFitsNowhere",
             ProblemKind::RestoreFailed => "RestoreFailed",
             ProblemKind::RolloutStalled => "RolloutStalled",
             ProblemKind::ScaleInBlocked => "ScaleInBlocked",

@@ -46,9 +46,11 @@ impl<'a> Draft<'a> {
     /// An empty one.
     pub fn new(facts: &'a Facts<'a>) -> Draft<'a> {
         let mut memory = facts.cluster.memory.clone();
-        if facts.is_faulty() {
+        if facts.is_unstable() {
             memory.last_fault = Some(facts.cluster.now);
         }
+        memory.failed_learners.expire(facts.cluster.now);
+        memory.headroom = facts.picture.sites.iter().map(|(id, site)| (*id, site.headroom)).collect();
         Draft {
             facts,
             memory,
@@ -123,14 +125,14 @@ impl<'a> Draft<'a> {
         !self.memory.moves.is_empty() || groups.any(|group| group.leader.is_some() && !group.is_at_rest())
     }
 
-    /// Whether every group and node is healthy, and has been for the specified time.
+    /// Whether there has been no fault for the specified time.
     pub fn is_calm(&self) -> bool {
         let (facts, cluster) = (self.facts, self.cluster());
         let is_rested = self
             .memory
             .last_fault
             .is_none_or(|at| cluster.now >= at + cluster.policy.grace(cluster.policy.rebalance.calm));
-        is_rested && !facts.is_faulty() && facts.ghosts.is_empty()
+        is_rested && !facts.is_unstable() && facts.ghosts.is_empty()
     }
 
     /// Adds an event of type `Normal`.
@@ -161,7 +163,7 @@ impl<'a> Draft<'a> {
 
     /// The planner's board, with everything that was decided so far.
     pub fn board(&self) -> Board {
-        self.facts.board(&self.memory)
+        Board::new(&self.facts.settled(&self.memory))
     }
 
     /// The first activity, and when it last made progress.

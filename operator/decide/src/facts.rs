@@ -2,15 +2,14 @@
 //! and where its replicas are.
 
 mod group;
+mod placement;
 
-pub use group::{GroupFacts, Health, keeps_up, majority};
+pub use group::{GroupFacts, Health, majority};
 
 use crate::keyspace::Catalog;
-use crate::memory::{Memory, MoveNote};
 use crate::observed::{Cluster, Config, GroupId, Node, NodeId, Process};
-use crate::placement::{Board, Picture, Placed, Site};
+use crate::placement::Picture;
 use crate::planted::{Mistake, has};
-use crate::policy::RebalanceMode;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,62 +78,6 @@ impl<'a> Facts<'a> {
         facts
     }
 
-    fn draw(&self) -> Picture {
-        let policy = &self.cluster.policy;
-        let sites = self.nodes.iter().map(|(&id, facts)| (id, self.site(id, facts))).collect();
-        // Another leader would begin the copy again.
-        let parent = |entry: &dtkv_client::v1::Keyspace| {
-            Some(entry.group_id(entry.parent_of(entry.split()?.shard)?.number))
-        };
-        let splitting: BTreeSet<GroupId> = self.cluster.catalog.entries().filter_map(parent).collect();
-        let placed = |(&id, group): (&GroupId, &GroupFacts<'a>)| {
-            let voters = group.believed().map(|config| config.voters.clone()).unwrap_or_default();
-            let leader = group.leader.map(|leader| leader.node);
-            let bytes = group.leader.map_or(0, |leader| rounded(leader.bytes));
-            let movable = group.health == Health::Healthy && group.is_at_rest() && !splitting.contains(&id);
-            let memory = group.leader.map_or(0, |leader| leader.tree_bytes);
-            (
-                id,
-                Placed { voters, leader, bytes, memory, movable, keyspace: self.cluster.keyspace_number(id) },
-            )
-        };
-        Picture {
-            sites,
-            groups: self.groups.iter().map(placed).collect(),
-            replicas: policy.replicas as usize,
-            rule: policy.zones,
-            tolerance_percent: policy.rebalance.tolerance_percent,
-            by_bytes: policy.rebalance.mode != RebalanceMode::OnScale,
-        }
-    }
-
-    fn site(&self, id: NodeId, facts: &NodeFacts) -> Site {
-        let node = &self.cluster.nodes[&id];
-        let store = node.store.answer();
-        let capacity = node.volume.as_ref().map_or(0, |volume| volume.capacity);
-        let free = store.map(|store| store.disk_free).filter(|free| *free > 0);
-        let keeps = !facts.offline && !facts.lost;
-        let takes = store.is_some_and(|store| !store.draining && !store.disk_low && !store.memory_low);
-        let evicting = node.object.as_ref().is_some_and(|object| object.evict_leaders);
-        let mut leaders = self.groups.values().filter_map(|group| group.leader);
-        let gets_snapshot =
-            leaders.any(|leader| leader.peers.get(&id).is_some_and(|peer| peer.gets_snapshot));
-        let has_resigned = store.is_some_and(|store| store.resigned);
-        let zone = self.zone_of(id).unwrap_or_default();
-        Site {
-            priority: self.cluster.policy.priorities.of(id, &zone),
-            zone,
-            is_place_unknown: self.is_place_unknown(id),
-            capacity,
-            used: free.map_or(0, |free| capacity.saturating_sub(free)),
-            memory_room: store
-                .and_then(|store| if store.memory_low { Some(0) } else { store.footprint.room() }),
-            keeps,
-            open: keeps && takes && facts.serving && !facts.cordoned,
-            leads: keeps && facts.serving && !facts.cordoned && !evicting && !gets_snapshot && !has_resigned,
-        }
-    }
-
     /// The zone of a node: that of its volume, or else that of its object or pod.
     pub fn zone_of(&self, id: NodeId) -> Option<String> {
         let node = self.cluster.nodes.get(&id)?;
@@ -184,6 +127,14 @@ impl<'a> Facts<'a> {
     /// Whether a group is not healthy or a node is down.
     pub fn is_faulty(&self) -> bool {
         self.groups.values().any(|group| group.health != Health::Healthy) || self.down().next().is_some()
+    }
+
+    /// Whether a fault may be under way. An unloaded voter is none: it can last, and other groups must still move.
+    pub fn is_unstable(&self) -> bool {
+        let is_stable = |group: &GroupFacts| {
+            group.leader.is_some_and(|leader| leader.config.voters.iter().all(|node| group.counts(*node)))
+        };
+        !self.groups.values().all(is_stable) || self.down().next().is_some()
     }
 
     /// Whether most of the other nodes answer. Otherwise the operator itself may be cut off.
@@ -245,48 +196,6 @@ impl<'a> Facts<'a> {
             .values()
             .filter_map(|other| other.store.answer())
             .any(|store| store.tombstones.contains(&node))
-    }
-
-    /// The planner's board, on which moves in progress count as finished.
-    pub fn board(&self, memory: &Memory) -> Board {
-        let mut board = Board::new(&self.settled(memory));
-        for (&id, group) in &self.groups {
-            let Some(leader) = group.leader else { continue };
-            for &learner in &leader.config.learners {
-                if !memory.moves.contains_key(&id) {
-                    board.apply(id, None, Some(learner));
-                }
-            }
-        }
-        board
-    }
-
-    /// The planner's input, in which moves in progress count as finished.
-    pub fn settled(&self, memory: &Memory) -> Picture {
-        let mut picture = self.picture.clone();
-        for (id, note) in &memory.moves {
-            let Some(group) = picture.groups.get_mut(id) else { continue };
-            // The new replica may not have loaded anything yet.
-            if let Some(site) = picture.sites.get_mut(&note.add) {
-                site.memory_room = site.memory_room.map(|room| room.saturating_sub(group.memory));
-            }
-            settle(group, note);
-        }
-        picture
-    }
-}
-
-/// Rounds to three binary digits, so that a plan does not change with every write.
-fn rounded(bytes: u64) -> u64 {
-    let shift = (u64::BITS - bytes.leading_zeros()).saturating_sub(3);
-    bytes >> shift << shift
-}
-
-fn settle(group: &mut Placed, note: &MoveNote) {
-    group.movable = false;
-    group.voters.insert(note.add);
-    if let Some(remove) = note.remove {
-        group.voters.remove(&remove);
     }
 }
 

@@ -2,8 +2,11 @@
 
 use crate::observed::{Cluster, NodeId};
 use crate::quantity;
-use dtkv_planner::room::{PROCESS_BYTES, RESERVE_BYTES, memory_room};
+use dtkv_contract::capacity;
 use std::collections::BTreeMap;
+
+/// Advice is a multiple of this, so that it does not change with every write.
+const ADVICE_STEP: u64 = 64 << 20;
 
 /// The memory of a node, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,17 +25,19 @@ impl Footprint {
         self.limit.map(|limit| limit.saturating_sub(self.used))
     }
 
-    /// How much more data it can load and still accept writes; `None` without a limit.
-    pub fn room(&self) -> Option<u64> {
-        Some(memory_room(self.limit?, self.used, self.data))
+    /// Whether it would still accept writes under this limit. Buffers and caches shrink with the limit, so it is enough
+    /// that the data would fit on an empty node.
+    pub fn fits_into(&self, limit: u64) -> bool {
+        let fits_as_it_is = self.used.saturating_add(capacity::memory_reserve(limit)) <= limit;
+        let for_data = capacity::of_empty_node(limit, 0).memory_bytes;
+        fits_as_it_is || for_data.is_none_or(|bytes| self.data < bytes)
     }
 
-    /// The lowest limit under which it still accepts writes. Buffers and caches shrink with the limit, so the data
-    /// counts, with a quarter for the allocator. A node keeps a reserve: an eighth of its limit, or up to three
-    /// eighths of a small one.
+    /// The lowest limit that is enough.
     fn needed(&self) -> u64 {
-        let loaded = self.used.min(self.data + self.data / 4 + PROCESS_BYTES);
-        loaded + (loaded / 7).max(RESERVE_BYTES.min(loaded / 5 * 3))
+        let mut limits =
+            (self.data / ADVICE_STEP + 1..u64::MAX / ADVICE_STEP).map(|steps| steps * ADVICE_STEP);
+        limits.find(|limit| self.fits_into(*limit)).unwrap_or(u64::MAX)
     }
 }
 
@@ -49,9 +54,8 @@ pub fn footprints(cluster: &Cluster, before: &BTreeMap<NodeId, Footprint>) -> BT
 /// runs within it.
 pub fn too_low(limit: u64, footprints: &BTreeMap<NodeId, Footprint>) -> Option<String> {
     let lowered = footprints.values().filter(|footprint| footprint.limit.is_none_or(|now| limit < now));
-    let needed = lowered.map(Footprint::needed).max().filter(|needed| *needed > limit)?;
-    let (limit, needed) =
-        (quantity::of_bytes(limit), quantity::of_bytes(needed.next_multiple_of(PROCESS_BYTES)));
+    let needed = lowered.filter(|footprint| !footprint.fits_into(limit)).map(Footprint::needed).max()?;
+    let (limit, needed) = (quantity::of_bytes(limit), quantity::of_bytes(needed));
     Some(format!(
         "the memory limit of {limit} is too low for the data of the nodes: set resources.limits.memory to at least \
          {needed}, and node.memory_bytes too if it is among the settings; or first remove keys or add nodes under the old limit"
@@ -75,13 +79,6 @@ mod tests {
         let why = too_low(512 * MIB, &nodes).expect("it is too low");
         assert!(why.contains("of 512Mi") && why.contains("at least 832Mi"), "{why}");
         assert_eq!(too_low(832 * MIB, &nodes), None);
-    }
-
-    #[test]
-    fn the_room_for_data_leaves_the_reserve_and_returns_when_keys_are_removed() {
-        let room = |used, data| node(used, data, 256)[&1].room().map(|bytes| bytes / MIB);
-        assert_eq!([room(176, 88), room(250, 150), room(176, 0)], [Some(8), Some(0), Some(96)]);
-        assert_eq!(Footprint::default().room(), None);
     }
 
     #[test]

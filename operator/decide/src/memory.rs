@@ -2,6 +2,8 @@
 //! but never a wrong step.
 
 use crate::observed::{GroupId, NodeId, Seconds};
+use dtkv_client::v1::Headroom;
+use dtkv_planner::{FailedLearners, membership};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Kept by the caller between two calls of [`crate::decide::decide`], which returns the new one.
@@ -10,7 +12,9 @@ pub struct Memory {
     /// Moves in progress, by group.
     pub moves: BTreeMap<GroupId, MoveNote>,
     /// Nodes that a group failed to move to, and until when they are not tried again.
-    pub back_off: BTreeMap<(GroupId, NodeId), Seconds>,
+    pub failed_learners: FailedLearners,
+    /// The headroom of each node with which the last reconcile has planned.
+    pub headroom: BTreeMap<NodeId, Headroom>,
     /// When each node went down.
     pub down_since: BTreeMap<NodeId, Seconds>,
     /// When each node was last asked to hand over its leaderships.
@@ -66,10 +70,12 @@ pub struct MoveNote {
     pub reason: MoveReason,
     /// When it began.
     pub since: Seconds,
-    /// Consecutive observations in which the new replica kept up.
-    pub caught_up: u32,
-    /// Time of the last observation.
-    pub sampled: Seconds,
+    /// The number of voters that the group has afterwards.
+    pub voters: usize,
+    /// The headroom of the node that gets a replica, when the move began.
+    pub headroom: Headroom,
+    /// How far the new replica has come.
+    pub progress: membership::Progress,
 }
 
 /// Why a replica moves.
@@ -77,6 +83,8 @@ pub struct MoveNote {
 pub enum MoveReason {
     /// A voter is lost or does not serve.
     Repair,
+    /// A voter does not fit into the memory of its node.
+    Unloaded,
     /// The node is being drained or removed.
     Drain,
     /// The group's zones break the placement rule.

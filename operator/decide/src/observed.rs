@@ -15,6 +15,7 @@ use crate::policy::{Policy, ZoneRule};
 use crate::rebalance::Rebalance;
 use crate::recovery::Recovery;
 use dtkv_client::admin::health;
+use dtkv_client::v1::Headroom;
 use dtkv_planner::growth::{NodeUsage, ShardUsage};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -331,6 +332,8 @@ pub struct Store {
     pub disk_free: u64,
     /// Its disk is nearly full, so it refuses writes that need more space.
     pub disk_low: bool,
+    /// How many more bytes of replicas it can take.
+    pub headroom: Headroom,
     /// Its memory.
     pub footprint: Footprint,
     /// What splits depend on.
@@ -439,6 +442,8 @@ impl Config {
 pub struct Leader {
     /// The node that leads.
     pub node: NodeId,
+    /// The term in which it leads.
+    pub term: u64,
     /// Its configuration.
     pub config: Config,
     /// The last committed index.
@@ -458,11 +463,9 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// The index that a member needs to count as caught up. A few entries can hold all the data, so a voter must have
-    /// begun, and a learner needs everything up to the entry that added it.
-    pub fn index_needed_by(&self, node: NodeId) -> u64 {
-        let least = if self.config.learners.contains(&node) { self.config.index } else { self.commit.min(1) };
-        least.max(self.commit.saturating_sub(CAUGHT_UP_ENTRIES))
+    /// The index that a healthy voter has at least. A few entries can hold all the data, so it must have begun.
+    pub fn index_needed(&self) -> u64 {
+        self.commit.min(1).max(self.commit.saturating_sub(CAUGHT_UP_ENTRIES))
     }
 }
 
@@ -475,6 +478,8 @@ pub struct Peer {
     pub contact_ms: u64,
     /// The leader is sending it a snapshot.
     pub gets_snapshot: bool,
+    /// The bytes of that snapshot that have been sent; nodes up to 0.25.0 report none.
+    pub snapshot_sent: Option<u64>,
 }
 
 /// A node's replica of a group.
@@ -494,12 +499,16 @@ pub struct Replica {
     pub doubt: Option<Doubt>,
     /// The end of its log.
     pub end: LogEnd,
+    /// The last index that it has applied.
+    pub applied: u64,
     /// The keyspace of a shard, once this replica has its definition.
     pub keyspace: Option<String>,
     /// How its generation began.
     pub origin: Origin,
     /// Bytes of the tree and of the log.
     pub bytes: u64,
+    /// Bytes of the tree, as far as it is loaded.
+    pub tree_bytes: u64,
 }
 
 impl Replica {

@@ -13,4 +13,5 @@ pub(crate) mod nodes;
 pub(crate) mod scaling;
 pub(crate) mod zones;
 
+pub use shared::growth::shards_to_confirm;
 pub use state::{Activity, OperationState};

@@ -50,6 +50,8 @@ pub enum Mistake {
     LostVolumesForgotten,
     /// Replicas of another generation count as those of the group.
     GenerationsMixed,
+    /// A learner counts as loaded as soon as it has the log.
+    LoadingIgnored,
 }
 
 pub use plot::has;

@@ -21,6 +21,8 @@ pub struct Policy {
     pub replicas: u32,
     /// Size of each node's volume, in bytes.
     pub volume_bytes: u64,
+    /// The memory limit of a pod with the current revision, in bytes, if one is specified.
+    pub memory_limit: Option<u64>,
     /// Whether the volume of a removed node is deleted with it.
     pub delete_scaled_volumes: bool,
     /// The placement rule for zones.
@@ -77,9 +79,9 @@ pub struct RebalancePolicy {
     pub tolerance_percent: u32,
     /// How long all nodes and groups must have been healthy before anything moves for balance.
     pub calm: Seconds,
-    /// How long a learner may take to catch up.
+    /// How long a learner may take to catch up, even if it makes progress.
     pub catch_up: Seconds,
-    /// How long a group does not try a node again that it failed to move to.
+    /// How long a group does not try a node again that it failed to move to, unless the node gains headroom.
     pub back_off: Seconds,
 }
 

@@ -14,6 +14,7 @@ mod machines;
 mod mistakes;
 mod operator;
 mod places;
+mod repairs;
 mod store;
 mod tests;
 mod watch;

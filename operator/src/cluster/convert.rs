@@ -183,6 +183,7 @@ pub fn move_object(status: &MoveStatus) -> dtkv_crds::Move {
         .to_owned(),
         reason: match status.reason {
             MoveReason::Repair => "Repair",
+            MoveReason::Unloaded => "Unloaded",
             MoveReason::Drain => "Drain",
             MoveReason::Zones => "Zones",
             MoveReason::Balance => "Balance",

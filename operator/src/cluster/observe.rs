@@ -13,7 +13,7 @@ use super::{convert, identity, never_served, recoveries};
 use crate::context::{Context, Remembered};
 use crate::machines::Machines;
 use crate::store;
-use ask::{Answers, ask};
+use ask::{Answers, add_samples, ask};
 use dtkv_crds::{DtKvNode, names};
 use dtkv_operator_decide::observed::{
     Cluster, Group, GroupId, Identity, Node, NodeId, NodeObject, Reach, Recorded, Seconds, Volume,
@@ -47,7 +47,7 @@ pub async fn observe(
         .map(|it| (it.name_any(), recoveries::observe(it, &cluster_id, &answers.replicas)));
     let mut memory = remembered.memory.clone();
     memory.progress = memory.progress.or_else(|| convert::progress(&objects.cluster));
-    Cluster {
+    let mut cluster = Cluster {
         name: objects.cluster.name_any(),
         deleting: objects.cluster.metadata.deletion_timestamp.is_some(),
         groups: groups(&answers, &policy, &identity),
@@ -69,7 +69,11 @@ pub async fn observe(
         memory,
         now: seconds_now(),
         policy,
+    };
+    if !confirm {
+        add_samples(&context.stores, objects.uid(), &addresses, &mut cluster).await;
     }
+    cluster
 }
 
 /// The addresses of all nodes with a running process.

@@ -11,7 +11,7 @@ const INSTALLED_BYTES_PER_MS: u64 = 10_000;
 /// How long a learner may be unloaded. Its node loads it again if the memory was short only during the copy.
 const UNLOADED_MS: u64 = 10_000;
 
-/// The best that a driver has seen of one learner. Times are in ms, from any steady clock.
+/// The best that a driver has seen of one learner. Times are in ms. A clock that goes back only delays the timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     term: u64,
@@ -46,7 +46,11 @@ impl Progress {
     ) -> Learner {
         if own.is_some_and(|own| own.unloaded_bytes > 0) {
             let since = *self.unloaded_since.get_or_insert(now);
-            return if now - since >= UNLOADED_MS { Learner::CannotLoad } else { Learner::Loading };
+            return if now.saturating_sub(since) >= UNLOADED_MS {
+                Learner::CannotLoad
+            } else {
+                Learner::Loading
+            };
         }
         if self.has_progressed(leader, node, own) {
             self.progressed_at = now;
@@ -54,7 +58,7 @@ impl Progress {
         let state = Learner::of(leader, own);
         let is_ready = state == Learner::Loaded && super::has_log(leader, node);
         let timeout = STALL_MS + leader.tree_bytes / INSTALLED_BYTES_PER_MS;
-        if !is_ready && now - self.progressed_at > timeout { Learner::Stalled } else { state }
+        if !is_ready && now.saturating_sub(self.progressed_at) > timeout { Learner::Stalled } else { state }
     }
 
     fn has_progressed(&mut self, leader: &GroupStatus, node: NodeId, own: Option<&GroupStatus>) -> bool {

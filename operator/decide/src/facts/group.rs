@@ -91,6 +91,11 @@ impl<'a> GroupFacts<'a> {
         self.healthy.contains(&node) || self.is_unloaded(node) && keeps_up && !self.doubts(node)
     }
 
+    /// Whether a majority of these voters help to commit.
+    pub fn has_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
+        voters.iter().filter(|node| self.counts(**node)).count() >= majority(voters.len())
+    }
+
     /// See [`Group::is_unloaded`].
     pub fn is_unloaded(&self, node: NodeId) -> bool {
         self.group.is_some_and(|group| group.is_unloaded(node))
@@ -128,10 +133,10 @@ fn is_healthy(cluster: &Cluster, group: &Group, leader: &Leader, node: NodeId) -
     has_replica && !group.doubts(node) && (node == leader.node || keeps_up(leader, node))
 }
 
-/// Whether a member is in contact with the leader and has nearly all of its log.
-pub fn keeps_up(leader: &Leader, node: NodeId) -> bool {
+/// Whether a voter is in contact with the leader and has nearly all of its log.
+fn keeps_up(leader: &Leader, node: NodeId) -> bool {
     leader.peers.get(&node).is_some_and(|peer| {
-        peer.contact_ms <= CONTACT_MS && !peer.gets_snapshot && peer.matched >= leader.index_needed_by(node)
+        peer.contact_ms <= CONTACT_MS && !peer.gets_snapshot && peer.matched >= leader.index_needed()
     })
 }
 

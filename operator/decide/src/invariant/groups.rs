@@ -17,7 +17,14 @@ fn majority(count: usize) -> usize {
 
 fn follows(leader: &Leader, node: NodeId) -> bool {
     let peer = leader.peers.get(&node);
-    peer.is_some_and(|peer| peer.contact_ms <= CONTACT_MS && peer.matched >= leader.index_needed_by(node))
+    peer.is_some_and(|peer| peer.contact_ms <= CONTACT_MS && peer.matched >= leader.index_needed())
+}
+
+/// Whether a learner has stored and applied the entry that added it. A short log can hold much data.
+fn is_loaded(cluster: &Cluster, id: GroupId, leader: &Leader, node: NodeId) -> bool {
+    let replica = cluster.groups.get(&id).and_then(|group| group.replicas.get(&node));
+    leader.peers.get(&node).is_some_and(|peer| peer.matched >= leader.config.index)
+        && replica.is_some_and(|replica| replica.failure.is_none() && replica.applied >= leader.config.index)
 }
 
 /// Members that are in contact with the leader, have nearly all of its log, and report neither a failure nor a state that
@@ -78,7 +85,9 @@ pub fn one_change_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) -> 
             says(comes <= 1 && goes <= 1, "more than one voter comes or goes")?;
             says(learned, "the new voter was not a learner before")?;
             let has_log = voters.difference(&leader.config.voters).all(|node| follows(leader, *node));
-            says(has_log, "the new voter has not caught up")
+            says(has_log, "the new voter has not caught up")?;
+            let mut new = voters.difference(&leader.config.voters);
+            says(new.all(|node| is_loaded(cluster, id, leader, *node)), "the new voter is not loaded")
         }
         _ => Ok(()),
     }
@@ -107,7 +116,7 @@ pub fn majority_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), 
         Step::AddLearner { group, .. } => {
             let voters =
                 leader(cluster, *group).map(|leader| leader.config.voters.clone()).unwrap_or_default();
-            let fine = healthy(cluster, *group, &voters).len() >= majority(voters.len());
+            let fine = counting(cluster, *group, &voters).len() >= majority(voters.len());
             says(fine, "no majority is healthy".into())
         }
         Step::ChangeMembership { group, voters, .. } => {

@@ -69,9 +69,12 @@ pub fn revived_as_approved(cluster: &Cluster, before: &[Step], step: &Step) -> R
             says(store.is_none_or(|store| store.replicas == 0), "the lost node answers")
         }
         Step::DestroyGeneration { group, generation, .. } => {
-            let serving = cluster.groups.get(group).filter(|group| group.leader.is_some());
-            let mut replicas = serving.into_iter().flat_map(|group| group.replicas.values());
-            says(replicas.any(|it| it.origin == Origin::Revival(*generation)), "no successor serves")
+            let Some(group) = cluster.groups.get(group) else { return says(false, "it has no replica") };
+            let leading = group.leader.as_ref().and_then(|leader| group.replicas.get(&leader.node));
+            let is_leading =
+                |it: &Replica| leading.is_some_and(|own| own.end.generation == it.end.generation);
+            let is_successor = |it: &Replica| is_leading(it) && it.origin == Origin::Revival(*generation);
+            says(group.replicas.values().any(is_successor), "no successor serves")
         }
         _ => Ok(()),
     }

@@ -14,6 +14,7 @@ impl Cluster {
                 groups: 16,
                 replicas: 3,
                 volume_bytes: 10 << 30,
+                memory_limit: None,
                 delete_scaled_volumes: false,
                 zones: ZoneRule::Preferred,
                 rebalance: RebalancePolicy::default(),

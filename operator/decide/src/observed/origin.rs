@@ -51,6 +51,12 @@ impl Group {
         known.any(|other| Some(other) != first) && !has(Mistake::GenerationsMixed)
     }
 
+    /// Whether the generation that serves has replaced this one. Beside a rival, it is unknown which one is wanted.
+    pub fn has_superseded(&self, generation: u64) -> bool {
+        let is_successor = |replica: &Replica| replica.origin == Origin::Revival(generation);
+        self.leader.is_some() && !self.has_rivals() && self.replicas.values().any(is_successor)
+    }
+
     /// Moves the replicas of replaced generations out of `replicas`, so that nothing counts on them.
     pub fn set_replaced_apart(&mut self) {
         let origins: Vec<Origin> = self.replicas.values().map(|replica| replica.origin.clone()).collect();

@@ -10,5 +10,6 @@ pub mod members;
 pub mod moves;
 pub mod nodes;
 pub mod pods;
+pub mod repairs;
 pub mod volumes;
 pub mod zones;

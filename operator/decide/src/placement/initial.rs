@@ -4,7 +4,7 @@
 use crate::observed::{GroupId, LayoutNode, LayoutRecord, NodeId};
 use crate::policy::ZoneRule;
 use dtkv_client::placement::{GroupPlacement, NodeLoad, digest, spread_leaders};
-use dtkv_planner::{Board, Picture, Placed, Site};
+use dtkv_planner::{Site, zone_limit};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The reason why there is no layout.
@@ -100,10 +100,9 @@ fn place(record: &LayoutRecord) -> Result<Vec<GroupPlacement>, InitialError> {
 }
 
 fn zone_cap(zones: &BTreeMap<NodeId, &str>, replicas: usize, rule: ZoneRule) -> usize {
-    let site = |zone: &str| Site { zone: zone.to_owned(), keeps: true, open: true, ..Site::default() };
+    let site = |zone: &str| Site { zone: zone.to_owned(), keeps: true, ..Site::default() };
     let sites = zones.iter().map(|(node, zone)| (*node, site(zone))).collect();
-    let groups: BTreeMap<GroupId, Placed> = BTreeMap::new();
-    Board::new(&Picture { sites, groups, replicas, rule, ..Picture::default() }).zone_cap
+    zone_limit(&sites, rule, replicas)
 }
 
 /// Among equals, the first choice rotates, so that the same nodes do not always share groups.

@@ -14,8 +14,9 @@ fn picture(nodes: u64, used: &[NodeId], groups: u32, replicas: u32, zones: u64, 
         leader: Some(group.preferred_leader),
         bytes: 1 << 20,
         memory: 1 << 20,
-        keyspace: None,
+        replicas: replicas as usize,
         movable: true,
+        ..Placed::default()
     };
     let site = |node| Site {
         zone: zone(node).unwrap_or_default(),
@@ -32,7 +33,6 @@ fn picture(nodes: u64, used: &[NodeId], groups: u32, replicas: u32, zones: u64, 
             .iter()
             .map(|group| (group.group_id, placed(group)))
             .collect(),
-        replicas: replicas as usize,
         rule,
         tolerance_percent: 0,
         by_bytes: true,
@@ -116,7 +116,7 @@ fn a_layout_that_differs_from_its_record_is_refused() {
 fn a_full_disk_takes_nothing() {
     let mut picture = picture(4, &all(3), 9, 3, 0, ZoneRule::Preferred);
     let new = picture.sites.get_mut(&4).unwrap();
-    (new.capacity, new.used) = (100 << 20, 80 << 20);
+    (new.capacity, new.headroom.disk_bytes) = (100 << 20, Some(1 << 20));
     assert_eq!(plan_replicas(&picture, &Between::default(), usize::MAX).moves, []);
 }
 
@@ -125,17 +125,15 @@ fn leaders_are_handed_along_a_chain() {
     let group = |voters: [NodeId; 2], leader| Placed {
         voters: voters.into(),
         leader: Some(leader),
-        bytes: 0,
-        memory: 0,
-        keyspace: None,
+        replicas: 2,
         movable: true,
+        ..Placed::default()
     };
     let groups = [group([1, 2], 1), group([1, 2], 1), group([1, 2], 1), group([2, 3], 2), group([2, 3], 2)];
     let site = || Site { keeps: true, open: true, leads: true, ..Site::default() };
     let picture = Picture {
         sites: (1..=3).map(|node| (node, site())).collect(),
         groups: (1..).zip(groups).collect(),
-        replicas: 2,
         ..Picture::default()
     };
     let transfers = plan_leaders(&picture, 8);

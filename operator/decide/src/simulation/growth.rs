@@ -1,7 +1,9 @@
 //! Keyspaces that split, and clusters that get more nodes by themselves.
 
 use super::*;
+use crate::memory::Memory;
 use crate::observed::Origin;
+use crate::ops::shards_to_confirm;
 use dtkv_client::v1::keyspace::State;
 
 const MIB: u64 = 1 << 20;
@@ -73,6 +75,18 @@ fn a_keyspace_gets_the_shards_of_its_object_and_keeps_them() {
         assert_eq!(world.keyspaces.entries["carts"].shards, 5);
         assert_wanted(&world, &mut operator);
     }
+}
+
+#[test]
+fn only_the_shards_that_a_split_depends_on_are_woken_for_their_samples() {
+    let (mut world, mut operator) = with_carts(64, None);
+    world.keyspaces.wanted.get_mut("carts").unwrap().shards = 8;
+    settle(&mut world, &mut operator);
+    let entry = world.keyspaces.entries["carts"].clone();
+    let woken = |world: &World| shards_to_confirm(&world.observe(operator.epoch, &Memory::default()));
+    assert_eq!(woken(&world), [0; 0]);
+    world.groups.get_mut(&entry.group_id(6)).unwrap().bytes = 300 * MIB;
+    assert_eq!(woken(&world), [0, 1, 2, 6].map(|shard| entry.group_id(shard)));
 }
 
 #[test]

@@ -300,6 +300,8 @@ impl World {
         if !voters.contains(&leader) {
             return refuse("the leader would leave");
         }
+        let unloaded = voters.difference(&old.voters).copied().find(|node| self.is_unloaded(*node, group));
+        self.history.claim(unloaded.is_none(), || format!("group {group} got an unloaded voter"));
         let breaks_off = old.outgoing.is_empty() && old.voters != *voters && self.dice(12) == 0;
         let Some(truth) = self.groups.get_mut(&group) else { return refuse("no group") };
         let before = truth.commit;

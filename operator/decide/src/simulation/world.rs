@@ -90,8 +90,10 @@ pub struct World {
     pub cordoned: BTreeSet<NodeId>,
     /// Uids of the pods whose memory is full. They refuse snapshots.
     pub full: BTreeSet<String>,
-    /// The memory limit of every node.
+    /// The memory limit of every node whose pod has none of its own.
     pub memory_limit: Option<u64>,
+    /// The memory limits of single pods, by uid.
+    pub pod_limits: BTreeMap<String, u64>,
     /// The replicas that do not fit into a pod, by its uid.
     pub unloaded: BTreeSet<(String, GroupId)>,
     /// The leaders that users have pinned.
@@ -134,6 +136,7 @@ impl World {
             cordoned: BTreeSet::new(),
             full: BTreeSet::new(),
             memory_limit: None,
+            pod_limits: BTreeMap::new(),
             unloaded: BTreeSet::new(),
             pins: BTreeMap::new(),
             blackout: 0,
@@ -288,7 +291,7 @@ impl World {
         nodes.filter_map(|node| Some((node, self.disk(node)?)))
     }
 
-    fn used(&self, disk: &Disk) -> u64 {
+    pub fn used(&self, disk: &Disk) -> u64 {
         disk.garbage + disk.replicas.keys().map(|group| self.groups[group].bytes).sum::<u64>()
     }
 
@@ -311,6 +314,7 @@ impl World {
                 leaders: self.groups.values().filter(|group| group.leader == Some(id)).count() as u32,
                 disk_free: self.volumes[&id].capacity.saturating_sub(self.used(disk)),
                 disk_low: false,
+                headroom: self.headroom(id),
                 footprint: self.footprint(id),
                 usage: NodeUsage {
                     memory_limit: self.footprint(id).limit.unwrap_or(0),
@@ -355,6 +359,8 @@ impl World {
                     is_unloaded,
                     doubt,
                     bytes: 0,
+                    tree_bytes: self.loaded_bytes(node, id),
+                    applied: if is_unloaded { 0 } else { replica.matched },
                     keyspace: self.groups[&id].keyspace.clone().filter(|_| replica.matched > 0),
                     end,
                     origin,
@@ -379,17 +385,14 @@ impl World {
             let contact_ms = if self.lives(*other) { 100 } else { u64::MAX };
             (
                 *other,
-                Peer {
-                    matched: replica.map_or(0, |replica| replica.matched),
-                    contact_ms,
-                    gets_snapshot: false,
-                },
+                Peer { matched: replica.map_or(0, |replica| replica.matched), contact_ms, ..Peer::default() },
             )
         };
         let peers = named.iter().filter(|other| **other != node).map(peer).collect();
         let is_pinned = self.pins.get(&id) == Some(&node);
         Some(Leader {
             node,
+            term: truth.elections.into(),
             config: truth.config.clone(),
             commit: truth.commit,
             peers,
@@ -409,6 +412,7 @@ pub fn policy(nodes: u32, groups: u32, replicas: u32) -> Policy {
         groups,
         replicas,
         volume_bytes: 4 << 30,
+        memory_limit: None,
         delete_scaled_volumes: false,
         zones: ZoneRule::Preferred,
         rebalance: RebalancePolicy { calm: 10, catch_up: 120, back_off: 60, ..RebalancePolicy::default() },

@@ -5,12 +5,14 @@ use crate::store::Stores;
 use dtkv_client::admin::NodeAdmin;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::{ClientConnections, GroupStatus, IdentityResponse, Integrity, ListNodesResponse, Role};
+use dtkv_contract::capacity;
 use dtkv_operator_decide::footprint::Footprint;
 use dtkv_operator_decide::keyspace::Catalog;
 use dtkv_operator_decide::observed::{
-    CONTACT_MS, Clients, Config, Doubt, Group, GroupId, GroupRecord, Leader, Loaded, LogEnd, NodeId, Origin,
-    Peer, Reach, Replica, Store,
+    CONTACT_MS, Clients, Cluster, Config, Doubt, Group, GroupId, GroupRecord, Leader, Loaded, LogEnd, NodeId,
+    Origin, Peer, Reach, Replica, Store,
 };
+use dtkv_operator_decide::ops::shards_to_confirm;
 use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,6 +95,32 @@ pub async fn ask(
     answers
 }
 
+/// Adds the samples that splits depend on to an observation without confirmation. Asking for one wakes the shard, so
+/// only keyspaces that need a split are asked. A leader that does not answer leaves its shard without a sample.
+pub async fn add_samples(
+    stores: &Stores,
+    uid: &str,
+    addresses: &BTreeMap<NodeId, String>,
+    cluster: &mut Cluster,
+) {
+    let leader_of = |group: GroupId| {
+        let node = cluster.groups.get(&group)?.leader.as_ref()?.node;
+        Some((group, stores.node(uid, node, addresses.get(&node)?, None).ok()?))
+    };
+    let question = |(group, admin): (GroupId, NodeAdmin)| async move {
+        (group, stores.count("GroupStatus", admin.group_status(group, true)).await.ok())
+    };
+    let questions: Vec<_> =
+        shards_to_confirm(cluster).into_iter().filter_map(leader_of).map(question).collect();
+    let answers: Vec<_> = stream::iter(questions).buffer_unordered(AT_ONCE).collect().await;
+    for (group, status) in answers {
+        let leader = cluster.groups.get_mut(&group).and_then(|group| group.leader.as_mut());
+        if let (Some(leader), Some(status)) = (leader, status.filter(|status| status.confirmed)) {
+            leader.usage = (&status).into();
+        }
+    }
+}
+
 /// The replica of each group that leads in the highest term. A replaced generation may have had higher ones.
 fn claims(answers: &Answers) -> BTreeMap<GroupId, GroupStatus> {
     let mut claims: BTreeMap<GroupId, GroupStatus> = BTreeMap::new();
@@ -172,6 +200,7 @@ fn store(answer: &NodeAnswer) -> Store {
         known.filter(|(status, _)| !status.self_).partition(|(status, _)| status.tombstone);
     let ids = |nodes: Vec<(_, NodeId)>| nodes.into_iter().map(|(_, id)| id).collect::<BTreeSet<_>>();
     let listed = u32::try_from(answer.groups.len()).unwrap_or(u32::MAX);
+    let loaded_bytes: u64 = answer.groups.iter().map(|group| group.tree_bytes).sum();
     let unloaded: u64 = answer.groups.iter().map(|group| group.unloaded_bytes).sum();
     let numbered = identity.known_groups.iter().filter(|it| it.group_id < CATALOG_GROUP);
     let records =
@@ -193,9 +222,10 @@ fn store(answer: &NodeAnswer) -> Store {
         leaders: identity.leaders,
         disk_free: identity.disk_free_bytes,
         disk_low: identity.disk_low,
+        headroom: capacity::of_node(identity, loaded_bytes),
         footprint: Footprint {
             used: identity.memory_bytes + unloaded,
-            data: answer.groups.iter().map(|group| group.tree_bytes).sum::<u64>() + unloaded,
+            data: loaded_bytes + unloaded,
             limit: Some(identity.memory_limit_bytes).filter(|limit| *limit > 0),
         },
         memory_low: identity.memory_low,
@@ -246,6 +276,7 @@ fn replica(status: &GroupStatus) -> Replica {
             .or_else(|| status.gone_back.then(|| "its disk went back in time".to_owned())),
         is_unloaded: status.unloaded_bytes > 0 && !status.gone_back,
         end: LogEnd { generation: status.generation, term: status.last_term, index: status.last_index },
+        applied: status.applied_index,
         origin: match &status.origin {
             Some(origin) if origin.replaced_generation != 0 => Origin::Revival(origin.replaced_generation),
             Some(origin) => origin
@@ -260,6 +291,7 @@ fn replica(status: &GroupStatus) -> Replica {
             Integrity::Disputed => Some(Doubt::Disputed),
         },
         bytes: status.tree_bytes.saturating_add(status.log_bytes),
+        tree_bytes: status.tree_bytes,
     }
 }
 
@@ -271,11 +303,13 @@ fn leader(status: &GroupStatus) -> Leader {
                 matched: peer.match_index,
                 contact_ms: peer.last_contact_ms,
                 gets_snapshot: peer.snapshot_in_flight,
+                snapshot_sent: peer.snapshot_sent_bytes,
             },
         )
     };
     Leader {
         node: status.node_id,
+        term: status.term,
         config: config(status),
         commit: status.commit_index,
         is_pinned: status.pinned_ms > 0,

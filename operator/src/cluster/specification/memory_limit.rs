@@ -33,7 +33,7 @@ pub async fn spec_error(
 
 /// The limit of a node's process, in bytes. The pod template can replace it or limit the whole pod, and a setting can lower
 /// it.
-fn limit_of(spec: &DtKvClusterSpec) -> Option<u64> {
+pub(super) fn limit_of(spec: &DtKvClusterSpec) -> Option<u64> {
     let limit_in = |resources: &Value| match &resources["limits"]["memory"] {
         Value::String(text) => quantity::bytes(text),
         other => other.as_u64(),

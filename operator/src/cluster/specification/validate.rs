@@ -57,6 +57,7 @@ pub fn unchecked(spec: &DtKvClusterSpec, revision: &str) -> Policy {
         groups: spec.groups.count,
         replicas: spec.groups.replicas,
         volume_bytes: quantity::bytes(&spec.storage.size.0).unwrap_or_default(),
+        memory_limit: super::memory_limit::limit_of(spec),
         delete_scaled_volumes: spec.storage.when_scaled == Retention::Delete,
         zones: crate::cluster::convert::zone_rule(spec.placement.enforcement),
         rebalance: rebalance(spec),

@@ -40,7 +40,7 @@ fn node(id: NodeId) -> Node {
 /// Three nodes with one group, and everything as specified.
 fn cluster() -> Cluster {
     let config = Config { index: 1, committed: true, voters: [1, 2, 3].into(), ..Config::default() };
-    let peer = Peer { matched: 9, contact_ms: 1, gets_snapshot: false };
+    let peer = Peer { matched: 9, contact_ms: 1, ..Peer::default() };
     let leader = Leader {
         node: 1,
         config: config.clone(),

@@ -5,8 +5,7 @@ use crate::draft::Draft;
 use crate::memory::MoveReason;
 use crate::ops::OperationState;
 use crate::ops::shared::moves::{self, Budget};
-use crate::placement::Move;
-use crate::placement::{Between, Plan, plan_replicas};
+use crate::placement::{Between, Move, Picture, Plan, plan_replicas};
 use crate::planted::{Mistake, has};
 use crate::policy::RebalanceMode;
 use std::collections::BTreeSet;
@@ -21,7 +20,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
     let mut picture = draft.facts.settled(&draft.memory);
     picture.by_bytes = draft.cluster().policy.rebalance.mode == RebalanceMode::Automatic;
-    let mut plan = plan_replicas(&picture, &Between::default(), LOOK_AHEAD);
+    let mut plan = around_failed_learners(picture, |it| plan_replicas(it, &Between::default(), LOOK_AHEAD));
     if has(Mistake::BalancedForEver) {
         let needless =
             draft.board().least_wanted(1, |_| true).zip(draft.board().best_target(1, None, |_| false));
@@ -48,27 +47,34 @@ fn note_delay(draft: &mut Draft) {
     }
 }
 
+/// A plan that avoids the nodes on which learners have failed. If that leaves no move, the plan that waits for them, so
+/// that the cluster does not count as balanced.
+pub fn around_failed_learners(mut picture: Picture, plan: impl Fn(&Picture) -> Plan) -> Plan {
+    let possible = plan(&picture);
+    if !possible.moves.is_empty() || picture.groups.values().all(|group| group.excluded.is_empty()) {
+        return possible;
+    }
+    picture.groups.values_mut().for_each(|group| group.excluded.clear());
+    plan(&picture)
+}
+
 /// Begins the first moves of a plan, at most this many at a time.
 pub fn carry_out(draft: &mut Draft, plan: &Plan, moves: u32) -> OperationState {
+    let Some(first) = plan.moves.first() else { return OperationState::Idle };
+    if draft.facts.settled(&draft.memory).groups[&first.group].excluded.contains(&first.to) {
+        let waiting_for =
+            format!("another attempt, because a replica on node {} did not load or catch up", first.to);
+        draft.postpone("balance replicas", &waiting_for);
+        return OperationState::Idle;
+    }
     let mut budget = Budget::of(draft, moves);
-    let mut possible = false;
     // A second move of a group depends on its first.
     let mut seen = BTreeSet::new();
     for one in plan.moves.iter().filter(|one| seen.insert(one.group)) {
-        if draft.memory.back_off.contains_key(&(one.group, one.to)) {
-            let waiting_for =
-                format!("another attempt, because a new replica on node {} did not catch up", one.to);
-            draft.postpone("balance replicas", &waiting_for);
-            continue;
-        }
-        possible = true;
         if budget.is_spent() {
             break;
         }
         moves::begin(draft, &mut budget, one.group, one.to, Some(one.from), MoveReason::Balance);
     }
-    match possible {
-        true => OperationState::working(Balance, format!("balance replicas with {} moves", plan.moves.len())),
-        false => OperationState::Idle,
-    }
+    OperationState::working(Balance, format!("balance replicas with {} moves", plan.moves.len()))
 }

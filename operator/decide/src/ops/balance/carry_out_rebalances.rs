@@ -10,7 +10,7 @@ use crate::facts::Health;
 use crate::observed::NodeId;
 use crate::ops::OperationState;
 use crate::ops::zones::repair_zones;
-use crate::placement::{Between, Board, Move, Plan, Transfer, plan_replicas, plan_zones};
+use crate::placement::{Between, Board, Move, Picture, Plan, Transfer, plan_replicas, plan_zones};
 use crate::policy::RebalanceMode;
 use crate::rebalance::{Phase, Planned, Proposal, Rebalance, RebalanceStatus, Scope};
 use dtkv_client::placement::digest;
@@ -138,35 +138,32 @@ fn aim(draft: &Draft, object: &Rebalance) -> Aim {
     picture.by_bytes = true;
     let nodes: BTreeSet<NodeId> = object.nodes.iter().copied().collect();
     let some = (!nodes.is_empty()).then(|| nodes.clone());
-    let plan = match object.mode {
-        Scope::Full => full(&mut picture),
-        Scope::AddNodes => plan_replicas(&picture, &Between { from: None, to: some }, MOST),
-        Scope::RemoveNodes => away(&picture, &nodes),
-        Scope::ZoneRepair => plan_zones(&picture, MOST),
+    let plan = balance_replicas::around_failed_learners(picture, |picture| match object.mode {
+        Scope::Full => full(picture.clone()),
+        Scope::AddNodes => plan_replicas(picture, &Between { from: None, to: some.clone() }, MOST),
+        Scope::RemoveNodes => away(picture, &nodes),
+        Scope::ZoneRepair => plan_zones(picture, MOST),
         Scope::LeadersOnly => Plan::default(),
-    };
+    });
     let with_leaders = matches!(object.mode, Scope::Full | Scope::LeadersOnly);
     let transfers = if with_leaders { balance_leaders::plan(draft, MOST) } else { Vec::new() };
     Aim { plan, transfers }
 }
 
 /// Repairs zones first, and then balances replicas.
-fn full(picture: &mut crate::placement::Picture) -> Plan {
-    let mut plan = plan_zones(picture, MOST);
+fn full(mut picture: Picture) -> Plan {
+    let mut plan = plan_zones(&picture, MOST);
     for one in &plan.moves {
-        if let Some(group) = picture.groups.get_mut(&one.group) {
-            group.voters.remove(&one.from);
-            group.voters.insert(one.to);
-            group.movable = false;
-        }
+        picture.apply(one.group, Some(one.from), Some(one.to));
+        picture.groups.entry(one.group).and_modify(|group| group.movable = false);
     }
-    let rest = plan_replicas(picture, &Between::default(), MOST);
+    let rest = plan_replicas(&picture, &Between::default(), MOST);
     plan.moves.extend(rest.moves);
     plan.after = rest.after;
     plan
 }
 
-fn away(picture: &crate::placement::Picture, nodes: &BTreeSet<NodeId>) -> Plan {
+fn away(picture: &Picture, nodes: &BTreeSet<NodeId>) -> Plan {
     let mut board = Board::new(picture);
     let mut plan = Plan { before: board.cost(), ..Plan::default() };
     for (&group, placed) in &picture.groups {

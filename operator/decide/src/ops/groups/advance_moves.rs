@@ -6,31 +6,29 @@ mod find;
 
 use crate::decision::OperationKind;
 use crate::draft::Draft;
-use crate::facts::{GroupFacts, keeps_up, majority};
+use crate::facts::GroupFacts;
 use crate::memory::{MoveNote, MoveReason};
 use crate::observed::{GroupId, Leader, NodeId, Seconds};
 use crate::ops::OperationState;
-use crate::ops::shared::members::{change, replace, successor};
-use crate::ops::shared::moves::must_go;
+use crate::ops::shared::members;
+use crate::ops::shared::moves::{goal, kind_of, must_go};
 use crate::ops::shared::pods::is_outdated;
+use crate::placement::membership::{Abort, Goal, Learner, Next, Progress};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
-use std::collections::BTreeSet;
+use dtkv_client::v1::Headroom;
 
 /// A learner whose purpose no operator remembers is left alone for this long, because a user may be moving the replica by hand.
 const FOUND_GRACE: Seconds = 60;
-/// A learner that lacks at most this many entries has caught up.
-const ALMOST_NOTHING: u64 = 16;
-/// One that lacks more has caught up once it has kept up in this many observations.
-const SAMPLES: u32 = 3;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let facts = draft.facts;
     if draft.cluster().identity.bootstrapped && facts.is_frozen() {
+        // A learner cannot make progress without a leader, so this time must not count against it.
+        let restarted = Progress::new(draft.cluster().now * 1_000);
+        draft.memory.moves.values_mut().for_each(|note| note.progress = restarted);
         return OperationState::Idle;
     }
-    let now = draft.cluster().now;
-    draft.memory.back_off.retain(|_, until| *until > now);
     draft.memory.moves.retain(|group, _| facts.groups.contains_key(group));
     for (&id, group) in &facts.groups {
         find::note_learner(draft, id, group);
@@ -50,17 +48,6 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
 }
 
-fn kind_of(reason: MoveReason) -> OperationKind {
-    match reason {
-        MoveReason::Repair => OperationKind::Repair,
-        MoveReason::Drain => OperationKind::Drain,
-        MoveReason::Zones => OperationKind::Zones,
-        MoveReason::Balance => OperationKind::Balance,
-        MoveReason::Resize => OperationKind::Resize,
-        MoveReason::Found => OperationKind::Move,
-    }
-}
-
 /// Takes the step that the configuration of the group calls for.
 fn advance(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
     let Some(leader) = group.leader else { return };
@@ -68,21 +55,32 @@ fn advance(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
         return;
     }
     if !leader.config.outgoing.is_empty() {
-        if has(Mistake::JointChangeLeft) {
-            return;
+        if !has(Mistake::JointChangeLeft) {
+            members::advance(draft, id, group, Goal::default());
         }
-        let (voters, learners) = (leader.config.voters.clone(), leader.config.learners.clone());
-        change(draft, id, group, voters, learners);
         return;
     }
     destroy_leftovers(draft, id, group, leader);
-    let Some(note) = draft.memory.moves.get(&id).cloned() else { return };
-    if leader.config.voters.contains(&note.add) {
-        leave(draft, id, group, leader, &note);
-    } else if leader.config.learners.contains(&note.add) {
-        promote(draft, id, group, leader, note);
-    } else {
-        add_again(draft, id, group, leader, &note);
+    let now = draft.cluster().now;
+    let Some(note) = draft.memory.moves.get_mut(&id) else { return };
+    let learner = members::learner(&mut note.progress, now, group, leader, note.add);
+    let note = note.clone();
+    let next = members::next(draft, group, leader, goal(&note), learner);
+    match next {
+        Next::Done | Next::Abort(_) if leader.config.voters.contains(&note.add) => complete(draft, id, &note),
+        _ if leader.config.voters.contains(&note.add) => _ = members::take(draft, id, group, next),
+        _ if note.reason == MoveReason::Found => remove_found(draft, id, group, &note),
+        _ if !is_wanted(draft, leader, &note) => _ = give_up(draft, id, group, note.add),
+        Next::Abort(Abort::Outdated) => _ = give_up(draft, id, group, note.add),
+        // The planner keeps adding a learner that its node refuses, which would hold up the other moves to that node.
+        _ if learner == Learner::CannotLoad || learner == Learner::Stalled => {
+            fail(draft, id, group, &note, learner)
+        }
+        _ if now >= note.since + draft.cluster().policy.rebalance.catch_up => {
+            fail(draft, id, group, &note, learner)
+        }
+        Next::AddLearner { .. } => add_again(draft, id, group, note.add, next),
+        _ => _ = members::take(draft, id, group, next),
     }
 }
 
@@ -102,64 +100,19 @@ fn destroy_leftovers(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader:
     }
 }
 
-/// The new replica votes. If the old one had to keep leading until now, another step removes it.
-fn leave(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, note: &MoveNote) {
-    let Some(remove) = note.remove.filter(|remove| leader.config.voters.contains(remove)) else {
-        draft.memory.moves.remove(&id);
-        return;
-    };
-    let mut voters = leader.config.voters.clone();
-    voters.remove(&remove);
-    if voters.is_empty() {
-        draft.memory.moves.remove(&id);
-        return;
-    }
-    replace(draft, id, group, leader, remove, voters, leader.config.learners.clone());
-}
-
-/// Waits until the learner has the log, and then makes it a voter in the place of the old one.
-fn promote(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, mut note: MoveNote) {
-    let now = draft.cluster().now;
-    let mut learners = leader.config.learners.clone();
-    learners.remove(&note.add);
-    // An unloaded learner keeps up with the log, but must not replace a replica that serves, or soon will again.
-    let is_better = |old| {
-        !group.is_unloaded(old) && draft.facts.nodes.get(&old).is_some_and(|node| !node.lost && !node.offline)
-    };
-    let is_worse = group.is_unloaded(note.add) && note.remove.is_some_and(is_better);
-    let too_late = now >= note.since + draft.cluster().policy.rebalance.catch_up || is_worse;
-    if too_late || !is_wanted(draft, leader, &note) {
-        if note.reason != MoveReason::Found || now >= note.since + draft.cluster().policy.grace(FOUND_GRACE) {
-            give_up(draft, id, group, leader, &note, learners, too_late);
-        }
-        return;
-    }
-    if now > note.sampled {
-        note.caught_up = if keeps_up(leader, note.add) { note.caught_up + 1 } else { 0 };
-        note.sampled = now;
-        draft.memory.moves.insert(id, note.clone());
-    }
-    if note.reason == MoveReason::Found || !has_caught_up(leader, &note) || group.doubts(note.add) {
-        return;
-    }
-    let mut voters = leader.config.voters.clone();
-    voters.insert(note.add);
-    match note.remove {
-        // If only the new replica can take over from a leader that leaves, the group has a voter more for a moment.
-        Some(remove) if remove != leader.node || successor(draft, group, leader, remove).is_some() => {
-            voters.remove(&remove);
-            replace(draft, id, group, leader, remove, voters, learners);
-        }
-        _ => {
-            change(draft, id, group, voters, learners);
-        }
+/// Ends a move. Balancing must not bring a replica straight back to the node that could not load it.
+fn complete(draft: &mut Draft, id: GroupId, note: &MoveNote) {
+    draft.memory.moves.remove(&id);
+    if let Some(node) = note.remove.filter(|_| note.reason == MoveReason::Unloaded) {
+        let headroom = draft.memory.headroom.get(&node).copied().unwrap_or_default();
+        back_off(draft, id, node, only_memory(headroom));
     }
 }
 
-fn has_caught_up(leader: &Leader, note: &MoveNote) -> bool {
-    let Some(peer) = leader.peers.get(&note.add) else { return false };
-    keeps_up(leader, note.add)
-        && (peer.matched + ALMOST_NOTHING >= leader.commit || note.caught_up >= SAMPLES)
+fn remove_found(draft: &mut Draft, id: GroupId, group: &GroupFacts, note: &MoveNote) {
+    if draft.cluster().now >= note.since + draft.cluster().policy.grace(FOUND_GRACE) {
+        give_up(draft, id, group, note.add);
+    }
 }
 
 /// Whether the reason of the move still holds.
@@ -178,51 +131,64 @@ fn is_wanted(draft: &Draft, leader: &Leader, note: &MoveNote) -> bool {
             MoveReason::Drain | MoveReason::Repair => {
                 note.remove.is_some_and(|remove| stays && must_go(draft, remove))
             }
-            MoveReason::Zones | MoveReason::Balance => stays && size <= replicas,
+            // A voter that has been loaded again may not stay so.
+            MoveReason::Unloaded | MoveReason::Zones | MoveReason::Balance => stays && size <= replicas,
             MoveReason::Resize => size < replicas,
             MoveReason::Found => false,
         }
 }
 
-/// Removes the learner again.
-fn give_up(
-    draft: &mut Draft,
-    id: GroupId,
-    group: &GroupFacts,
-    leader: &Leader,
-    note: &MoveNote,
-    learners: BTreeSet<NodeId>,
-    too_late: bool,
-) {
-    if change(draft, id, group, leader.config.voters.clone(), learners) {
-        let now = draft.cluster().now;
-        if too_late {
-            let until = now + draft.cluster().policy.rebalance.back_off;
-            draft.memory.back_off.insert((id, note.add), until);
-            draft.warn(
-                "ReplicaDidNotCatchUp",
-                format!(
-                    "the new replica of group {id} on node {} did not catch up in time and is removed",
-                    note.add
-                ),
-            );
-        }
+/// Ends a move, and removes its learner if that was added. Returns whether it could.
+fn give_up(draft: &mut Draft, id: GroupId, group: &GroupFacts, node: NodeId) -> bool {
+    let is_learner = group.leader.is_some_and(|leader| leader.config.learners.contains(&node));
+    let has_ended = !is_learner || members::advance(draft, id, group, Goal::remove_learner(node));
+    if has_ended {
         draft.memory.moves.remove(&id);
+    }
+    has_ended
+}
+
+/// Gives up a learner that cannot load or does not catch up, and keeps the group off its node for now.
+fn fail(draft: &mut Draft, id: GroupId, group: &GroupFacts, note: &MoveNote, learner: Learner) {
+    if !give_up(draft, id, group, note.add) {
+        return;
+    }
+    let (what, headroom) = match learner {
+        Learner::CannotLoad => ("does not fit into memory", only_memory(note.headroom)),
+        Learner::Stalled => ("has stopped making progress", note.headroom),
+        Learner::Loading | Learner::Loaded => ("did not catch up in time", note.headroom),
+    };
+    let text = format!("the new replica of group {id} on node {} {what} and is removed", note.add);
+    draft.warn("ReplicaDidNotCatchUp", text);
+    if !is_outage(draft, note) {
+        back_off(draft, id, note.add, headroom);
     }
 }
 
+/// Whether the learner's node is down for another reason than its memory. A repair then goes on once it is back.
+fn is_outage(draft: &Draft, note: &MoveNote) -> bool {
+    let pod = draft.cluster().nodes.get(&note.add).and_then(|node| node.pod.as_ref());
+    let was_killed = pod.and_then(|pod| pod.oom_killed_at).is_some_and(|at| at >= note.since);
+    !serves(draft, note.add) && !was_killed
+}
+
+fn back_off(draft: &mut Draft, id: GroupId, node: NodeId, headroom: Headroom) {
+    let retry_at = draft.cluster().now + draft.cluster().policy.rebalance.back_off;
+    draft.memory.failed_learners.record(id, node, headroom, retry_at);
+}
+
+/// More disk space does not help a replica that lacks memory.
+fn only_memory(headroom: Headroom) -> Headroom {
+    Headroom { disk_bytes: None, ..headroom }
+}
+
+fn serves(draft: &Draft, node: NodeId) -> bool {
+    draft.facts.nodes.get(&node).is_some_and(|facts| facts.serving)
+}
+
 /// Adds the learner again: the call failed, or a user has undone it.
-fn add_again(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader: &Leader, note: &MoveNote) {
-    let now = draft.cluster().now;
-    let too_late = now >= note.since + draft.cluster().policy.rebalance.catch_up;
-    let reachable = draft.facts.nodes.get(&note.add).is_some_and(|node| node.serving);
-    let has_majority = group.healthy_of(&leader.config.voters) >= majority(leader.config.voters.len());
-    if too_late || !reachable || !has_majority || !is_wanted(draft, leader, note) || !group.is_at_rest() {
-        draft.memory.moves.remove(&id);
-        return;
-    }
-    let (leader, config_index) = (leader.node, leader.config.index);
-    if !draft.take(Step::AddLearner { group: id, leader, node: note.add, config_index }) {
+fn add_again(draft: &mut Draft, id: GroupId, group: &GroupFacts, node: NodeId, next: Next) {
+    if !(serves(draft, node) && group.is_at_rest() && members::take(draft, id, group, next)) {
         draft.memory.moves.remove(&id);
     }
 }

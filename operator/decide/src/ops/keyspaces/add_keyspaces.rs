@@ -29,7 +29,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     // A revived catalog may have forgotten numbers.
     let last = cluster.shards().filter_map(|(id, _)| cluster.keyspace_number(id)).fold(last, u32::max);
     let (mut picture, mut added, mut tries) = (picture(draft), Vec::new(), 0);
-    let lacking = lacking_majority(draft.facts);
+    let (lacking, replicas) = (lacking_majority(draft.facts), cluster.policy.replicas as usize);
     for mut entry in entries {
         entry.number = last + 1 + added.len() as u32;
         if let Err(why) = check(draft, &entry, &added) {
@@ -45,11 +45,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
         if tries > CHANGES_AT_ONCE {
             continue;
         }
-        let Some(first_members) = place_shards(&picture, &entry) else {
-            let nodes = format!(
-                "{} nodes that can take replicas, in the zones that spec.placement demands",
-                picture.replicas
-            );
+        let Ok(first_members) = place_shards(&picture, &entry, replicas) else {
+            let nodes =
+                format!("{replicas} nodes that can take replicas, in the zones that spec.placement demands");
             draft.keyspace_waits(&entry.name, &nodes);
             continue;
         };
@@ -57,7 +55,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
         entry.first_index = first_index::choose(stores.map(|store| store.next_first_index));
         if change(draft, cluster.catalog.entry(&entry.name), Some(entry.clone())) {
-            picture.expect(&entry);
+            picture.expect(&entry, replicas);
             added.push(entry);
         }
     }
@@ -84,7 +82,8 @@ fn is_stranded(draft: &Draft, entry: &Keyspace) -> bool {
 fn picture(draft: &Draft) -> Picture {
     let mut picture = draft.facts.settled(&draft.memory);
     picture.sites.iter_mut().for_each(|(id, site)| site.open &= keeps(draft.facts, *id));
-    draft.cluster().catalog.in_state(State::Creating).for_each(|entry| picture.expect(entry));
+    let replicas = draft.cluster().policy.replicas as usize;
+    draft.cluster().catalog.in_state(State::Creating).for_each(|entry| picture.expect(entry, replicas));
     picture
 }
 

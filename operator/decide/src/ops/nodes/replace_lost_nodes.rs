@@ -8,6 +8,7 @@ use crate::facts::NodeFacts;
 use crate::observed::{NodeId, Process};
 use crate::ops::OperationState;
 use crate::ops::shared::nodes::is_gone;
+use crate::ops::shared::repairs;
 use crate::step::Step;
 
 pub fn run(draft: &mut Draft) -> OperationState {
@@ -67,7 +68,7 @@ fn candidates(draft: &Draft) -> Vec<NodeId> {
 
 /// Whether the replicas of the nodes that are being replaced have nowhere to go, so that another node is needed.
 fn lacks_targets(draft: &Draft) -> bool {
-    let board = draft.board();
+    let board = repairs::board(draft);
     let nowhere = |(id, _): (&NodeId, &NodeFacts)| {
         let mut hosted = draft.facts.hosted.get(id).into_iter().flatten();
         hosted.all(|group| board.repair_target(*group, Some(*id), |_| false).is_none())

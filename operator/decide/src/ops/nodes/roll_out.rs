@@ -8,7 +8,7 @@ use crate::facts::majority;
 use crate::observed::{GroupId, NodeId, Pod, Process, Seconds};
 use crate::ops::OperationState;
 use crate::ops::shared::members::successor;
-use crate::ops::shared::pods::{is_outdated, pod, restart};
+use crate::ops::shared::pods::{awaiting_restart, is_outdated, outdated, pod, restart};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
 
@@ -22,12 +22,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     if let Some(node) = current(draft) {
         return resume(draft, node);
     }
-    let outdated = outdated(draft);
-    let upgrade = &draft.cluster().policy.upgrade;
-    let updated = draft.facts.staying().count() - outdated.len();
-    if !upgrade.automatic || upgrade.max_nodes.is_some_and(|most| updated >= most as usize) {
-        return OperationState::Idle;
-    }
+    let outdated = awaiting_restart(draft);
     let Some(node) = next(draft, &outdated) else { return OperationState::Idle };
     if let Some(why) = unfit(draft, node) {
         report_deadlock(draft, &outdated);
@@ -35,12 +30,6 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
     let text = format!("move the leaderships off node {node}");
     draft.begin(RollOut, text, Step::SetEvictLeaders { node, evict: true })
-}
-
-/// Nodes that stay and whose pod is of another revision.
-fn outdated(draft: &Draft) -> Vec<NodeId> {
-    let old = |id: &NodeId| pod(draft, *id).is_some_and(|pod| is_outdated(draft, pod));
-    draft.facts.staying().filter(old).collect()
 }
 
 /// The node whose restart has begun.
@@ -56,6 +45,7 @@ fn next(draft: &Draft, outdated: &[NodeId]) -> Option<NodeId> {
     let rank = |&id: &NodeId| {
         let is_well = (
             draft.facts.nodes[&id].serving,
+            shares_group_with_lost_node(draft, id),
             !is_starved(draft, id),
             !was_killed(draft, id),
             !is_full(draft, id),
@@ -65,6 +55,14 @@ fn next(draft: &Draft, outdated: &[NodeId]) -> Option<NodeId> {
         (is_well, waits, draft.facts.zone_of(id), led(draft, id).len(), id)
     };
     outdated.iter().copied().min_by_key(rank)
+}
+
+/// Such a node cannot restart before the repair, which may need more memory on another node. So it comes after those.
+fn shares_group_with_lost_node(draft: &Draft, node: NodeId) -> bool {
+    let facts = draft.facts;
+    let Some(own) = facts.hosted.get(&node) else { return false };
+    let mut lost = facts.hosted.iter().filter(|(id, _)| facts.nodes.get(id).is_none_or(|node| node.lost));
+    lost.any(|(_, groups)| !groups.is_disjoint(own))
 }
 
 fn is_full(draft: &Draft, node: NodeId) -> bool {
@@ -169,7 +167,10 @@ fn resume(draft: &mut Draft, node: NodeId) -> OperationState {
 
 /// Moves the leaderships away, and then deletes the pod.
 fn take_down(draft: &mut Draft, node: NodeId) -> OperationState {
-    let is_short = |id: NodeId| is_starved(draft, id) || was_killed(draft, id);
+    let is_short = |id: NodeId| {
+        let may_repair = shares_group_with_lost_node(draft, node) && !shares_group_with_lost_node(draft, id);
+        is_starved(draft, id) || was_killed(draft, id) || may_repair
+    };
     // Waiting for a node that needs the new revision to recover would never end.
     let gives_way = unfit(draft, node).is_some()
         && next(draft, &outdated(draft)).is_some_and(|first| first != node && is_short(first));
@@ -359,7 +360,7 @@ mod tests {
             events(&mut world, &mut operator, 1);
         }
         (1..=6).for_each(|group| world.unload(4, group));
-        events(&mut world, &mut operator, 40);
+        settle(&mut world, &mut operator);
         assert!(world.groups.values().all(|group| !group.config.names(4)), "{:?}", world.groups);
     }
 

@@ -1,4 +1,5 @@
-//! Moves the replicas off nodes that are drained or removed, and replaces members that do not exist any more.
+//! Moves the replicas off nodes that are drained or removed. For a node that does not serve, `repair_groups` begins the
+//! moves, and this operation only reports on them.
 
 use crate::decide::progress::STALLED_AFTER;
 use crate::decision::{OperationKind, ProblemKind};
@@ -7,9 +8,10 @@ use crate::memory::MoveReason;
 use crate::observed::{GroupId, NodeId};
 use crate::ops::OperationState;
 use crate::ops::groups::resize_groups;
-use crate::ops::shared::capacity::{remaining, too_little_memory};
+use crate::ops::shared::capacity::{self, remaining, too_little_headroom};
 use crate::ops::shared::moves::{self, Budget, must_go};
-use crate::placement::Board;
+use crate::ops::shared::repairs;
+use crate::placement::{Board, Margin};
 use crate::step::Step;
 
 pub fn run(draft: &mut Draft) -> OperationState {
@@ -41,10 +43,17 @@ pub fn run(draft: &mut Draft) -> OperationState {
         MoveReason::Repair => OperationKind::Replace,
         _ => OperationKind::Drain,
     };
-    // The data has grown since the drain began. The restart with more memory must not wait for the drain.
+    // The restart with more memory must not wait for a repair that needs it ...
+    if kind == OperationKind::Replace
+        && draft.memory.moves.is_empty()
+        && draft.problems.contains_key(&ProblemKind::ReplicaFitsNowhere)
+    {
+        return OperationState::Idle;
+    }
+    // ... nor for a drain whose data has grown since it began.
     if kind == OperationKind::Drain
         && draft.memory.moves.is_empty()
-        && let Some(why) = too_little_memory(draft, &remaining(draft).collect())
+        && let Some(why) = too_little_headroom(draft, &remaining(draft).collect())
     {
         return OperationState::NeedsUser(
             ProblemKind::ScaleInBlocked,
@@ -92,18 +101,13 @@ fn empty(draft: &mut Draft, budget: &mut Budget, board: &mut Board, group: Group
     if leader.config.voters.len() > draft.cluster().policy.replicas as usize {
         let changes = draft.steps.iter().any(|step| matches!(step, Step::ChangeMembership { .. }));
         if !changes && draft.facts.groups[&group].is_at_rest() {
-            resize_groups::shrink(draft, group);
+            resize_groups::shrink(draft, board, group);
         }
         return;
     }
-    let refused = |to: NodeId| budget.is_full(to) || draft.memory.back_off.contains_key(&(group, to));
-    let reason = moves::reason_to_leave(draft, node);
-    let target = match reason {
-        MoveReason::Repair => board.repair_target(group, Some(node), refused),
-        _ => board.best_target(group, Some(node), refused),
-    };
-    if let Some(add) = target
-        && moves::begin(draft, budget, group, add, Some(node), reason)
+    if moves::reason_to_leave(draft, node) == MoveReason::Drain
+        && let Some(add) = board.best_target(group, Some(node), |to| budget.is_full(to))
+        && moves::begin(draft, budget, group, add, Some(node), MoveReason::Drain)
     {
         board.apply(group, Some(node), Some(add));
     }
@@ -130,13 +134,24 @@ fn explain(draft: &Draft, stalled: &[NodeId]) -> String {
     format!("draining has stalled: {}", reasons.join("; "))
 }
 
-fn why(draft: &Draft, id: GroupId, node: NodeId) -> &'static str {
-    let group = &draft.facts.groups[&id];
-    let nowhere = draft.board().best_target(id, Some(node), |_| false).is_none();
+fn why(draft: &Draft, id: GroupId, node: NodeId) -> String {
     if draft.memory.moves.contains_key(&id) {
-        return "its new replica does not catch up";
+        return "its new replica does not catch up".to_owned();
     }
     let reason = moves::reason_to_leave(draft, node);
-    let obstacle = moves::obstacle(draft, id, group, Some(node), reason);
-    obstacle.unwrap_or(if nowhere { "no other node can take it" } else { "other moves come first" })
+    if let Some(obstacle) = moves::obstacle(draft, id, &draft.facts.groups[&id], Some(node), reason) {
+        return obstacle.to_owned();
+    }
+    let (board, margin) = match reason {
+        MoveReason::Repair => (repairs::board(draft), Margin::Use),
+        _ => (draft.board(), Margin::Keep),
+    };
+    let target = match margin {
+        Margin::Use => board.repair_target(id, Some(node), |_| false),
+        Margin::Keep => board.best_target(id, Some(node), |_| false),
+    };
+    match target {
+        Some(_) => "other moves come first".to_owned(),
+        None => capacity::explain(board.shortfall(id, Some(node), margin)),
+    }
 }

@@ -33,10 +33,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
 }
 
-/// Adds one node at a time, and only while all others serve.
+/// Adds one node at a time, while all that stay serve and none is drained for a scale-in.
 fn add_for_room(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
     let may_add = draft.cluster().policy.max_nodes.is_some_and(|most| staying.len() < most as usize)
-        && draft.facts.nodes.values().all(|node| node.serving && !node.departing);
+        && draft.facts.nodes.values().all(|node| node.serving != node.departing);
     let Some(why) = draft.lacks_node.clone().filter(|_| may_add) else { return OperationState::Idle };
     let state = make(draft, staying, 1);
     if matches!(state, OperationState::Working(_)) {

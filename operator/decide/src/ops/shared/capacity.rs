@@ -1,13 +1,10 @@
-//! Whether the groups fit on fewer nodes.
+//! Whether the groups fit on fewer nodes, and what is missing if a replica fits on none.
 
 use super::zones;
 use crate::draft::Draft;
 use crate::observed::NodeId;
-use crate::placement::Board;
+use crate::placement::{Board, Margin, Shortfall};
 use std::collections::BTreeSet;
-
-/// The disks must hold 1.2 times the stored data.
-const SPARE_DISK: f64 = 1.2;
 
 /// Nodes that have replicas and keep them.
 pub fn remaining<'a>(draft: &Draft<'a>) -> impl Iterator<Item = NodeId> + use<'a> {
@@ -20,42 +17,43 @@ pub fn shortage(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
     if rest.len() < replicas {
         return Some(format!("only {} nodes would remain, and a group has {replicas} replicas", rest.len()));
     }
-    zones::too_few(draft, rest).or_else(|| too_full(draft, rest)).or_else(|| too_little_memory(draft, rest))
-}
-
-/// The text has no figure that changes with every write.
-fn too_full(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
-    let sites = &draft.facts.picture.sites;
-    let used: u64 = sites.values().map(|site| site.used).sum();
-    let room: u64 = rest.iter().filter_map(|id| sites.get(id)).map(|site| site.capacity).sum();
-    let known = rest.iter().filter_map(|id| sites.get(id)).all(|site| site.capacity > 0 && site.used > 0);
-    (known && used as f64 * SPARE_DISK > room as f64).then(|| {
-        let room = room as f64 / f64::from(1 << 30);
-        format!("the data would not fit on {room:.1} GiB of disk with a reserve of 20 %; enlarge the volumes")
-    })
+    zones::too_few(draft, rest).or_else(|| too_little_headroom(draft, rest))
 }
 
 /// Tries the moves in the planner, because a sum would miss that replicas cannot be split and must keep to their zones.
-pub fn too_little_memory(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
+pub fn too_little_headroom(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
     let mut picture = draft.facts.settled(&draft.memory);
-    for (id, site) in &mut picture.sites {
-        // Disks, cordons and restarts are no matter of memory.
-        (site.keeps, site.open, site.capacity) = (rest.contains(id), rest.contains(id), 0);
-    }
+    // Cordons, restarts and failed learners are no matter of headroom.
+    picture
+        .sites
+        .iter_mut()
+        .for_each(|(id, site)| (site.keeps, site.open) = (rest.contains(id), rest.contains(id)));
+    picture.groups.values_mut().for_each(|group| group.excluded.clear());
     let mut board = Board::new(&picture);
     for (&id, group) in &picture.groups {
-        let surplus = group.voters.len().saturating_sub(picture.replicas);
+        let surplus = group.voters.len().saturating_sub(group.replicas);
         for &from in group.voters.difference(rest).skip(surplus) {
-            match board.best_target(id, Some(from), |_| false) {
-                Some(to) => board.apply(id, Some(from), Some(to)),
-                None if board.repair_target(id, Some(from), |_| false).is_some() => {
-                    let text = "the data would not fit into the memory of the remaining nodes; raise \
-                                spec.resources.limits.memory, or remove keys";
-                    return Some(text.to_owned());
-                }
-                None => {}
+            if let Some(to) = board.best_target(id, Some(from), |_| false) {
+                board.apply(id, Some(from), Some(to));
+                continue;
+            }
+            let shortfall = board.shortfall(id, Some(from), Margin::Keep);
+            if matches!(shortfall, Shortfall::Memory { .. } | Shortfall::Disk { .. }) {
+                return Some(format!(
+                    "group {id} would not fit on the remaining nodes: {}",
+                    explain(shortfall)
+                ));
             }
         }
     }
     None
+}
+
+/// The planner's text, with the field that sets the size of the nodes.
+pub fn explain(shortfall: Shortfall) -> String {
+    match shortfall {
+        Shortfall::Memory { .. } => format!("{shortfall}; see spec.resources.limits.memory"),
+        Shortfall::Disk { .. } => format!("{shortfall}; see spec.storage.size"),
+        _ => shortfall.to_string(),
+    }
 }

@@ -1,8 +1,9 @@
 //! What the planner makes of the keyspaces that may get more shards.
 
 use crate::draft::Draft;
+use crate::facts::Facts;
 use crate::keyspace::Wanted;
-use crate::observed::Cluster;
+use crate::observed::{Cluster, GroupId};
 use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::keyspace::State;
 use dtkv_planner::growth::{Situation, Verdict};
@@ -38,6 +39,20 @@ pub fn situation(draft: &Draft) -> Situation {
         rule: cluster.policy.splits,
         now_ms: cluster.now * 1_000,
     }
+}
+
+/// The shards whose leaders must be asked with confirmation before a decision, because only then they send their samples.
+pub fn shards_to_confirm(cluster: &Cluster) -> Vec<GroupId> {
+    if candidates(cluster).next().is_none() {
+        return Vec::new();
+    }
+    let facts = Facts::of(cluster);
+    let situation = situation(&Draft::new(&facts));
+    let shards = |(entry, wanted): (&Keyspace, &Wanted)| {
+        situation
+            .shards_to_confirm(&Keyspace { max_shards: wanted.max_shards, ..entry.clone() }, wanted.shards)
+    };
+    candidates(cluster).flat_map(shards).collect()
 }
 
 /// The planner's verdict, within the allowance. That has been checked for the least number of shards.

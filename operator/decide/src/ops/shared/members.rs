@@ -1,27 +1,62 @@
-//! Changes of the voters of one group.
+//! Changes of the members of one group. The planner gives each step; this module shows it the group as the operator
+//! sees it, and turns its answer into a step of the decision.
 
 use crate::draft::Draft;
-use crate::facts::{GroupFacts, keeps_up, majority};
-use crate::observed::{GroupId, Leader, NodeId};
+use crate::facts::GroupFacts;
+use crate::observed::{Doubt, GroupId, Leader, NodeId, Peer, Replica, Seconds};
+use crate::placement::membership::{Goal, Learner, Next, Progress, next_step};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
+use dtkv_client::v1::{GroupStatus, Integrity, PeerProgress};
 use std::collections::BTreeSet;
 
-/// Changes the voters so that one leaves. If that one leads, another one has to take over first.
-pub fn replace(
-    draft: &mut Draft,
-    id: GroupId,
+/// The next step toward a goal.
+pub fn next(draft: &Draft, group: &GroupFacts, leader: &Leader, goal: Goal, learner: Learner) -> Next {
+    next_step(goal, &leader_status(group, leader), learner, successor(draft, group, leader, leader.node))
+}
+
+/// Takes the next step toward a goal that adds no voter. Returns whether there was one.
+pub fn advance(draft: &mut Draft, id: GroupId, group: &GroupFacts, goal: Goal) -> bool {
+    let Some(leader) = group.leader else { return false };
+    let step = next(draft, group, leader, goal, Learner::Loading);
+    take(draft, id, group, step)
+}
+
+/// The state of the new replica on a node.
+pub fn learner(
+    progress: &mut Progress,
+    now: Seconds,
     group: &GroupFacts,
     leader: &Leader,
-    remove: NodeId,
-    voters: BTreeSet<NodeId>,
-    learners: BTreeSet<NodeId>,
-) -> bool {
-    if leader.node != remove {
-        return change(draft, id, group, voters, learners);
+    node: NodeId,
+) -> Learner {
+    if has(Mistake::LoadingIgnored) {
+        return Learner::Loaded;
     }
-    let Some(to) = successor(draft, group, leader, remove) else { return false };
-    draft.take(Step::TransferLeader { group: id, leader: remove, to })
+    let own = replica(group, node).map(replica_status);
+    progress.observe(now * 1_000, &leader_status(group, leader), node, own.as_ref())
+}
+
+/// Adds a step to the decision, if the group has the majorities for it. Returns whether it has.
+pub fn take(draft: &mut Draft, id: GroupId, group: &GroupFacts, next: Next) -> bool {
+    let Some(leader) = group.leader else { return false };
+    let config = &leader.config;
+    let present = if config.outgoing.is_empty() { &config.voters } else { &config.outgoing };
+    let (leader, config_index) = (leader.node, config.index);
+    match next {
+        Next::TransferLeader { to } => draft.take(Step::TransferLeader { group: id, leader, to }),
+        _ if !group.has_majority(present) => false,
+        Next::AddLearner { node } => draft.take(Step::AddLearner { group: id, leader, node, config_index }),
+        Next::ChangeMembership { voters, learners } => {
+            let (voters, learners) = (BTreeSet::from_iter(voters), BTreeSet::from_iter(learners));
+            // The planner has checked a learner that it promotes, but takes the leader for healthy.
+            let counts = |node: &&NodeId| group.counts(**node) || config.learners.contains(node);
+            let config_index = config_index + u64::from(has(Mistake::GuardMissing));
+            2 * voters.iter().filter(counts).count() > voters.len()
+                && draft.take(Step::ChangeMembership { group: id, leader, config_index, voters, learners })
+        }
+        Next::Wait(_) | Next::Done | Next::Abort(_) => false,
+    }
 }
 
 /// The healthy voter that should lead next: if possible one that may lead groups, then by priority, and then the one
@@ -40,29 +75,54 @@ pub fn successor(draft: &Draft, group: &GroupFacts, leader: &Leader, not: NodeId
         .max_by_key(|node| (rank(node), matched(node), std::cmp::Reverse(*node)))
 }
 
-/// Begins a joint change, if majorities of the old and the new voters are healthy.
-pub fn change(
-    draft: &mut Draft,
-    id: GroupId,
-    group: &GroupFacts,
-    voters: BTreeSet<NodeId>,
-    learners: BTreeSet<NodeId>,
-) -> bool {
-    let Some(leader) = group.leader else { return false };
-    let comes =
-        |node: &&NodeId| group.healthy.contains(node) || keeps_up(leader, **node) && !group.doubts(**node);
-    let new = voters.iter().filter(comes).count();
-    let old = if leader.config.outgoing.is_empty() { &leader.config.voters } else { &leader.config.outgoing };
-    if new < majority(voters.len())
-        || old.iter().filter(|node| group.counts(**node)).count() < majority(old.len())
-    {
-        return false;
+/// The leader's status. A voter that does not help to commit counts as not heard, even if the leader hears its node.
+fn leader_status(group: &GroupFacts, leader: &Leader) -> GroupStatus {
+    let config = &leader.config;
+    let peer = |(&node_id, peer): (&NodeId, &Peer)| {
+        let is_trusted = config.learners.contains(&node_id) || group.counts(node_id);
+        PeerProgress {
+            node_id,
+            match_index: peer.matched,
+            last_contact_ms: if is_trusted { peer.contact_ms } else { u64::MAX },
+            snapshot_in_flight: peer.gets_snapshot,
+            snapshot_sent_bytes: peer.snapshot_sent,
+        }
+    };
+    let integrity = if group.is_disputed() { Integrity::Disputed } else { Integrity::Sound };
+    GroupStatus {
+        node_id: leader.node,
+        term: leader.term,
+        generation: replica(group, leader.node).map_or(0, |replica| replica.end.generation),
+        voters: config.voters.iter().copied().collect(),
+        learners: config.learners.iter().copied().collect(),
+        outgoing_voters: config.outgoing.iter().copied().collect(),
+        config_index: config.index,
+        config_committed: config.committed,
+        commit_index: leader.commit,
+        tree_bytes: leader.tree_bytes,
+        peers: leader.peers.iter().map(peer).collect(),
+        integrity: integrity.into(),
+        ..GroupStatus::default()
     }
-    draft.take(Step::ChangeMembership {
-        group: id,
-        leader: leader.node,
-        config_index: leader.config.index + u64::from(has(Mistake::GuardMissing)),
-        voters,
-        learners,
-    })
+}
+
+/// What the planner reads of a learner's own status.
+fn replica_status(replica: &Replica) -> GroupStatus {
+    let integrity = match replica.doubt {
+        None => Integrity::Sound,
+        Some(Doubt::Damaged(_)) => Integrity::Damaged,
+        Some(Doubt::Disputed) => Integrity::Disputed,
+    };
+    GroupStatus {
+        generation: replica.end.generation,
+        applied_index: replica.applied,
+        failure: replica.failure.clone().unwrap_or_default(),
+        unloaded_bytes: replica.is_unloaded.into(),
+        integrity: integrity.into(),
+        ..GroupStatus::default()
+    }
+}
+
+fn replica<'a>(group: &GroupFacts<'a>, node: NodeId) -> Option<&'a Replica> {
+    group.group?.replicas.get(&node)
 }

@@ -1,11 +1,12 @@
 //! Moves of replicas: which ones may begin, and how the status shows them.
 
-use crate::decision::{MovePhase, MoveStatus};
+use super::members;
+use crate::decision::{MovePhase, MoveStatus, OperationKind};
 use crate::draft::Draft;
-use crate::facts::{GroupFacts, Health, majority};
+use crate::facts::{GroupFacts, Health};
 use crate::memory::{MoveNote, MoveReason};
-use crate::observed::{GroupId, NodeId};
-use crate::step::Step;
+use crate::observed::{GroupId, Leader, NodeId};
+use crate::placement::membership::{Goal, Learner, Next, Progress};
 use std::collections::BTreeMap;
 
 /// Whether a node is to have no replicas: it is drained or removed, or does not exist any more.
@@ -18,6 +19,18 @@ pub fn reason_to_leave(draft: &Draft, node: NodeId) -> MoveReason {
     match draft.facts.nodes.get(&node) {
         Some(facts) if facts.serving => MoveReason::Drain,
         _ => MoveReason::Repair,
+    }
+}
+
+/// The operation that the status shows for a move.
+pub fn kind_of(reason: MoveReason) -> OperationKind {
+    match reason {
+        MoveReason::Repair | MoveReason::Unloaded => OperationKind::Repair,
+        MoveReason::Drain => OperationKind::Drain,
+        MoveReason::Zones => OperationKind::Zones,
+        MoveReason::Balance => OperationKind::Balance,
+        MoveReason::Resize => OperationKind::Resize,
+        MoveReason::Found => OperationKind::Move,
     }
 }
 
@@ -100,14 +113,39 @@ pub fn begin(
         return false;
     }
     let Some(leader) = known.leader else { return false };
-    let config_index = leader.config.index;
-    if !draft.take(Step::AddLearner { group, leader: leader.node, node: add, config_index }) {
+    let note = new_move(draft, leader, add, remove, reason);
+    let first = members::next(draft, known, leader, goal(&note), Learner::Loading);
+    if !matches!(first, Next::AddLearner { .. }) || !members::take(draft, group, known, first) {
         return false;
     }
-    let since = draft.cluster().now;
-    draft.memory.moves.insert(group, MoveNote { add, remove, reason, since, caught_up: 0, sampled: 0 });
+    draft.memory.moves.insert(group, note);
     budget.spend(add, remove);
     true
+}
+
+/// The record of a move that begins now.
+pub fn new_move(
+    draft: &Draft,
+    leader: &Leader,
+    add: NodeId,
+    remove: Option<NodeId>,
+    reason: MoveReason,
+) -> MoveNote {
+    let since = draft.cluster().now;
+    MoveNote {
+        add,
+        remove,
+        reason,
+        since,
+        voters: leader.config.voters.len() + usize::from(remove.is_none()),
+        headroom: draft.memory.headroom.get(&add).copied().unwrap_or_default(),
+        progress: Progress::new(since * 1_000),
+    }
+}
+
+/// The goal of a move, for the planner.
+pub fn goal(note: &MoveNote) -> Goal {
+    Goal { add: Some(note.add), remove: note.remove, voters: note.voters }
 }
 
 /// The reason why a replica of a group cannot move now, if there is one.
@@ -130,7 +168,7 @@ pub fn obstacle(
         others.remove(&remove);
     }
     let fine = match reason {
-        MoveReason::Repair => group.healthy_of(&leader.config.voters) >= majority(leader.config.voters.len()),
+        MoveReason::Repair | MoveReason::Unloaded => group.has_majority(&leader.config.voters),
         MoveReason::Drain => group.healthy_of(&others) == others.len(),
         _ => group.health == Health::Healthy,
     };

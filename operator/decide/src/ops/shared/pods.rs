@@ -16,6 +16,20 @@ pub fn is_outdated(draft: &Draft, pod: &Pod) -> bool {
     pod.revision != draft.cluster().policy.revision
 }
 
+/// Nodes that stay and whose pod is of another revision.
+pub fn outdated(draft: &Draft) -> Vec<NodeId> {
+    let old = |id: &NodeId| pod(draft, *id).is_some_and(|pod| is_outdated(draft, pod));
+    draft.facts.staying().filter(old).collect()
+}
+
+/// The outdated nodes, if the specification lets the operator restart another one.
+pub fn awaiting_restart(draft: &Draft) -> Vec<NodeId> {
+    let (outdated, upgrade) = (outdated(draft), &draft.cluster().policy.upgrade);
+    let updated = draft.facts.staying().count() - outdated.len();
+    let may_restart = upgrade.automatic && upgrade.max_nodes.is_none_or(|most| updated < most as usize);
+    if may_restart { outdated } else { Vec::new() }
+}
+
 /// Deletes the pod of a node; `maintain_nodes` creates the new one.
 pub fn restart(draft: &mut Draft, node: NodeId, text: String) -> OperationState {
     let Some(pod) = pod(draft, node) else { return OperationState::Idle };

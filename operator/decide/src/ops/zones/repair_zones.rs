@@ -26,7 +26,7 @@ pub fn repair(draft: &mut Draft, moves: u32) -> OperationState {
             continue;
         }
         let Some((from, to)) = board.zone_repair(group) else { continue };
-        if draft.memory.back_off.contains_key(&(group, to)) || !draft.facts.groups[&group].is_at_rest() {
+        if !draft.facts.groups[&group].is_at_rest() {
             continue;
         }
         possible = true;

@@ -5,7 +5,7 @@ use crate::draft::Draft;
 use crate::facts::GroupFacts;
 use crate::memory::{MoveNote, MoveReason};
 use crate::observed::{GroupId, NodeId};
-use crate::ops::shared::moves::{must_go, reason_to_leave};
+use crate::ops::shared::moves::{must_go, new_move, reason_to_leave};
 
 /// Notes such a learner, and decides on it after a while.
 pub fn note_learner(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
@@ -15,8 +15,7 @@ pub fn note_learner(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
     let noted = known.filter(|note| leader.config.learners.contains(&note.add));
     let Some(&add) = noted.map(|note| &note.add).or(leader.config.learners.first()) else { return };
     if noted.is_none() {
-        let since = now;
-        let note = MoveNote { add, remove: None, reason: MoveReason::Found, since, caught_up: 0, sampled: 0 };
+        let note = new_move(draft, leader, add, None, MoveReason::Found);
         draft.memory.moves.insert(id, note);
     }
     let found = draft.memory.moves.get(&id).filter(|note| note.reason == MoveReason::Found);
@@ -25,8 +24,8 @@ pub fn note_learner(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
     }
 }
 
-/// The learner replaces a voter that must leave its node, or one on a fuller node. If there is none, the move keeps its
-/// reason `Found`, and the learner is removed.
+/// The learner replaces a voter that must leave its node, is unloaded, or is on a fuller node. If there is none, the move
+/// keeps its reason `Found`, and the learner is removed.
 fn settle_found(draft: &mut Draft, id: GroupId, group: &GroupFacts, add: NodeId) {
     let Some(leader) = group.leader else { return };
     draft.memory.moves.remove(&id);
@@ -34,15 +33,18 @@ fn settle_found(draft: &mut Draft, id: GroupId, group: &GroupFacts, add: NodeId)
     board.apply(id, Some(add), None);
     let fits = |from: Option<NodeId>| board.may_replace(id, from, add);
     let gone = leader.config.voters.iter().copied().find(|voter| must_go(draft, *voter));
+    let unloaded = board.least_wanted(id, |voter| group.is_unloaded(voter) && fits(Some(voter)));
     let fullest =
         board.least_wanted(id, |voter| board.load(voter) >= board.load(add) + 2 && fits(Some(voter)));
     let grows = leader.config.voters.len() < draft.cluster().policy.replicas as usize;
     let (remove, reason) = match (gone, fullest) {
         (Some(gone), _) => (Some(gone), reason_to_leave(draft, gone)),
         (None, _) if grows => (None, MoveReason::Resize),
+        (None, _) if unloaded.is_some() => (unloaded, MoveReason::Unloaded),
         (None, Some(full)) => (Some(full), MoveReason::Balance),
         (None, None) => (None, MoveReason::Found),
     };
     let since = draft.cluster().now.saturating_sub(draft.cluster().policy.grace(FOUND_GRACE));
-    draft.memory.moves.insert(id, MoveNote { add, remove, reason, since, caught_up: 0, sampled: 0 });
+    let note = MoveNote { since, ..new_move(draft, leader, add, remove, reason) };
+    draft.memory.moves.insert(id, note);
 }

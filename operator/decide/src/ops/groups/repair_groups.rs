@@ -1,0 +1,101 @@
+//! Begins the moves that restore redundancy, before any other: it replaces voters that are lost or unloaded, and adds
+//! missing ones. A repair may use the planner's margin, but never the reserve of a node.
+
+use crate::decision::{OperationKind, ProblemKind};
+use crate::draft::{Draft, list};
+use crate::memory::MoveReason;
+use crate::observed::{GroupId, Origin};
+use crate::ops::OperationState;
+use crate::ops::shared::capacity::explain;
+use crate::ops::shared::moves::{self, Budget};
+use crate::ops::shared::repairs::{self, Repair};
+use crate::placement::{Board, Margin, Shortfall};
+use std::collections::BTreeSet;
+
+pub fn run(draft: &mut Draft) -> OperationState {
+    let due = repairs::due(draft);
+    if due.is_empty() {
+        return OperationState::Idle;
+    }
+    let mut board = repairs::board(draft);
+    let mut budget = Budget::of(draft, draft.cluster().policy.rebalance.moves);
+    let (mut working, mut blocked, mut unplaced) = (OperationState::Idle, OperationState::Idle, Vec::new());
+    for repair in due {
+        let (kind, text) = describe(draft, repair);
+        if let Some(why) = repair.obstacle(draft) {
+            blocked = blocked.or(OperationState::blocked(kind, text, format!("the group, because {why}")));
+        } else if board.repair_target(repair.group, repair.from, |_| false).is_some() {
+            // Even if it has to wait for other moves, no less urgent operation may begin more.
+            working = working.or(OperationState::waiting(kind, text, "its new replica"));
+            begin(draft, &mut budget, &mut board, repair);
+        } else {
+            let shortfall = board.shortfall(repair.group, repair.from, Margin::Use);
+            if needs_user(draft, repair, shortfall) {
+                unplaced.push((repair, shortfall));
+            } else {
+                let waiting_for = format!("a node that can take a replica: {}", explain(shortfall));
+                blocked = blocked.or(OperationState::blocked(kind, text, waiting_for));
+            }
+        }
+    }
+    // Moves change the figures, and may free what is missing.
+    if draft.memory.moves.is_empty() {
+        report(draft, &unplaced);
+    }
+    working.or(blocked)
+}
+
+fn begin(draft: &mut Draft, budget: &mut Budget, board: &mut Board, repair: Repair) {
+    let Repair { group, from, reason } = repair;
+    let is_another_growing = draft.memory.moves.values().any(|note| note.reason == MoveReason::Resize);
+    if budget.is_spent() || reason == MoveReason::Resize && is_another_growing && !was_seeded(draft, group) {
+        return;
+    }
+    if let Some(add) = board.repair_target(group, from, |node| budget.is_full(node))
+        && moves::begin(draft, budget, group, add, from, reason)
+    {
+        board.apply(group, from, Some(add));
+    }
+}
+
+/// Restored and revived groups begin with a single copy of their data, so several of them may grow at a time.
+fn was_seeded(draft: &Draft, id: GroupId) -> bool {
+    let mut replicas = draft.facts.groups[&id].group.into_iter().flat_map(|group| group.replicas.values());
+    replicas.any(|replica| replica.origin != Origin::Empty)
+}
+
+fn describe(draft: &Draft, Repair { group, from, reason }: Repair) -> (OperationKind, String) {
+    let voters = draft.facts.groups[&group].leader.map_or(0, |leader| leader.config.voters.len());
+    let wanted = draft.cluster().policy.replicas;
+    match from {
+        None => (OperationKind::Resize, format!("change group {group} from {voters} to {wanted} voters")),
+        Some(node) if reason == MoveReason::Unloaded => {
+            (OperationKind::Repair, format!("move the unloaded voter of group {group} off node {node}"))
+        }
+        Some(node) => (OperationKind::Replace, format!("replace the voter of group {group} on node {node}")),
+    }
+}
+
+/// Whether the specified nodes cannot help. Other operations bring the missing ones, in the zones that groups need.
+fn needs_user(draft: &Draft, repair: Repair, shortfall: Shortfall) -> bool {
+    let is_lasting = match shortfall {
+        Shortfall::Memory { .. } | Shortfall::Disk { .. } | Shortfall::Failed { .. } => true,
+        Shortfall::Nodes | Shortfall::Zones => repair.reason == MoveReason::Unloaded,
+        Shortfall::Unavailable { .. } | Shortfall::Unhealthy { .. } => false,
+    };
+    is_lasting && draft.facts.staying().count() >= draft.facts.wanted_nodes()
+}
+
+fn report(draft: &mut Draft, unplaced: &[(Repair, Shortfall)]) {
+    let Some(&(first, shortfall)) = unplaced.first() else { return };
+    let mut text = format!("cannot {}: {}", describe(draft, first).1, explain(shortfall));
+    if first.reason == MoveReason::Unloaded && !matches!(shortfall, Shortfall::Memory { .. }) {
+        text += "; or raise spec.resources.limits.memory";
+    }
+    let groups = unplaced.iter().map(|(repair, _)| repair.group);
+    let others: BTreeSet<GroupId> = groups.filter(|group| *group != first.group).collect();
+    if !others.is_empty() {
+        text = format!("{text}; no node can take groups {} either", list(others));
+    }
+    draft.raise(ProblemKind::ReplicaFitsNowhere, text);
+}
