@@ -1,4 +1,7 @@
 //! Plans where to place replicas and leaders. Deterministic: the order of the nodes does not matter.
+//!
+//! These layouts count only replicas and leaders. DtKV uses them only to initialize a cluster. Later groups and keyspaces
+//! are placed by zones and headroom too, as in [`Admin::group_create`](crate::admin::Admin::group_create).
 
 use crate::keyspace::catalog::LAYOUT_PREFIX;
 use std::collections::{BTreeMap, VecDeque};
@@ -73,7 +76,7 @@ pub fn initial_layout(nodes: &[u64], groups: &[u32], replicas: usize) -> Result<
     place_groups(&loads, groups, replicas)
 }
 
-/// Places new groups on the least loaded nodes.
+/// Places new groups on the least loaded nodes, whatever their zones and headroom. DtKV uses it only for [`initial_layout`].
 ///
 /// # Errors
 /// See [`PlacementError`].
@@ -98,6 +101,8 @@ pub fn place_groups(
 
 /// Places the shards of one keyspace. They are spread evenly whatever else the nodes have, because they are busy at the
 /// same time. What does not divide evenly goes to the least loaded nodes.
+///
+/// DtKV does not use it: [`Admin::keyspace_create`](crate::admin::Admin::keyspace_create) also respects zones and headroom.
 ///
 /// # Errors
 /// See [`PlacementError`].

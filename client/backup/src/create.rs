@@ -14,6 +14,7 @@ use dtkv_client::v1::backup_chunk::Part as Sent;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, GroupStatus, IdentityResponse, PeerProgress, RecordsSum};
 use dtkv_contract::records::Hasher;
+use dtkv_planner::{REPLICAS_DEFAULT, ReplicaCount};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
@@ -205,10 +206,10 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn copy_with_retries(&self, id: u32) -> Result<Group> {
+    async fn copy_with_retries(&self, id: u32, count: ReplicaCount) -> Result<Group> {
         let (mut attempt, began) = (0, Instant::now());
         loop {
-            let error = match self.copy(id, attempt).await {
+            let error = match self.copy(id, count, attempt).await {
                 Err(Error::Cluster(error)) => error,
                 ended => return ended.inspect(|_| self.progress.add_group()),
             };
@@ -221,7 +222,7 @@ impl Run<'_> {
         }
     }
 
-    async fn copy(&self, id: u32, attempt: usize) -> Result<Group> {
+    async fn copy(&self, id: u32, count: ReplicaCount, attempt: usize) -> Result<Group> {
         let leader = self.admin.group_status(id, true).await?;
         let (header, stream) = self.open(&leader, attempt).await?;
         // A late write of an earlier attempt must not replace a part.
@@ -234,7 +235,6 @@ impl Run<'_> {
             ReceiverStream::new(received).enumerate().map(write).buffered(PARTS_AT_ONCE).try_collect();
         let (RecordsSum { records, bytes, digest }, parts) =
             futures::try_join!(self.receive(stream, sender), parts)?;
-        let voters = voters_to_restore(self.nodes, &leader);
         let origin = leader.origin.unwrap_or_default();
         Ok(Group {
             id,
@@ -244,7 +244,8 @@ impl Run<'_> {
             revived_from: Some(origin.replaced_generation).filter(|it| *it != 0).map(generation_text),
             term: header.term,
             index: header.index,
-            voters,
+            voters: voters_to_restore(count, leader.voters.len(), origin.voters),
+            requested_replicas: count.is_requested.then_some(count.count as u32),
             data_format: header.data_format,
             memory_bytes: header.memory_bytes,
             records,
@@ -317,14 +318,11 @@ impl Run<'_> {
     }
 }
 
-/// The number of voters that a restore gives the group. A restored or revived group may not have its voters yet.
-pub(crate) fn voters_to_restore(nodes: &[IdentityResponse], leader: &GroupStatus) -> u32 {
-    let records =
-        nodes.iter().flat_map(|node| &node.known_groups).filter(|it| it.group_id == leader.group_id);
-    let newest = records.map(|record| (record.revision, record.voters)).max();
-    let asked_for = newest.map(|(_, voters)| voters).filter(|voters| *voters > 0);
-    let of_origin = leader.origin.as_ref().map_or(0, |origin| origin.voters);
-    asked_for.unwrap_or(of_origin).max(leader.voters.len() as u32)
+/// The number of voters that a restore gives a group that has `voters`. A restored or revived one may not have its
+/// `former` number yet. A mere default adds none, so that a restore needs no more nodes than the group had.
+pub(crate) fn voters_to_restore(count: ReplicaCount, voters: usize, former: u32) -> u32 {
+    let is_default = !count.is_requested && count.count == REPLICAS_DEFAULT;
+    (if is_default { former } else { count.count as u32 }).max(voters as u32)
 }
 
 /// The replicas to ask: followers that are up to date, then the leader, then the rest. Each attempt begins with another.

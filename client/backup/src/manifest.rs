@@ -182,6 +182,9 @@ pub struct Group {
     pub index: u64,
     /// Number of voters.
     pub voters: u32,
+    /// The replica count of the group or of its keyspace, if one was requested. Releases up to 0.25.0 write and read none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested_replicas: Option<u32>,
     /// The data format of the records.
     pub data_format: u32,
     /// About how much memory a replica takes.
@@ -260,6 +263,12 @@ impl Keyspace {
             shards,
             ..Default::default()
         }
+    }
+
+    /// Its replica count, if one was requested.
+    pub fn requested_replicas(&self) -> Option<u32> {
+        let count = self.shards.first()?.requested_replicas;
+        count.filter(|_| self.shards.iter().all(|shard| shard.requested_replicas == count))
     }
 
     /// Whether the shards, by their own levels, have every partition exactly once.

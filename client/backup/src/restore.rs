@@ -14,12 +14,15 @@ pub use voters::Voters;
 use crate::catalog::Catalog;
 use crate::manifest::{Group, Manifest};
 use crate::{Backup, Error, GROUPS_AT_ONCE, Location, Progress, Result};
+use dtkv_client::admin::placing::{Seeded, place_seeded};
 use dtkv_client::admin::{Admin, ClusterInit, GiveUp, GroupInfo, NodeInfo, backup_history, restore_state};
-use dtkv_client::keyspace::{CATALOG_GROUP, numbers_of};
+use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, IdentityResponse};
 use dtkv_client::{Client, text};
+use dtkv_contract::known_groups;
 use dtkv_contract::records::DATA_FORMAT;
+use dtkv_planner::ReplicaCount;
 use futures::{StreamExt, TryStreamExt, stream};
 use rename::Rename;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +49,7 @@ pub struct Options {
     pub lost: BTreeSet<u64>,
     /// What may be lost with them, besides the named groups and keyspaces that are restored under their own ids.
     pub given_up: Vec<GiveUp>,
-    /// Voters of each group. None: as many as it had, if there are enough nodes.
+    /// Voters of each group. None: its requested count, or else as many as it had, if there are enough nodes.
     pub replicas: Option<usize>,
     /// Whether each group gets only its first voter.
     pub seeds_only: bool,
@@ -77,6 +80,12 @@ impl Options {
     /// An operator refuses changes of members by others, and adds the voters itself.
     fn leaves_voters(&self, nodes: &[IdentityResponse]) -> bool {
         self.seeds_only || nodes.iter().any(|node| node.operator_epoch > 0)
+    }
+
+    /// The option `replicas`, if it is a request to record.
+    fn requested_replicas(&self, nodes: &[IdentityResponse]) -> Option<usize> {
+        let takers = nodes.iter().filter(|node| !node.draining).count();
+        self.replicas.filter(|replicas| ReplicaCount::is_deliberate(*replicas, takers))
     }
 
     fn takers<'a>(&self, nodes: &'a [IdentityResponse]) -> Vec<&'a IdentityResponse> {
@@ -113,16 +122,26 @@ struct Task<'a> {
     nodes: Vec<&'a IdentityResponse>,
     /// Whether an earlier run has created the group.
     exists: bool,
-    /// Number of voters that it has before this run.
-    voters: usize,
     /// Number of voters that it should have.
     wanted: usize,
+    /// The replica count to record, unless it is a shard.
+    requested: Option<usize>,
     rename: Option<Rename>,
     /// The shard that it becomes, if that may have split since the backup.
     heir: Option<v1::Shard>,
 }
 
 impl Task<'_> {
+    fn seeded(&self, leaves_voters: bool) -> Seeded {
+        Seeded {
+            group_id: self.id,
+            is_shard: self.source.shard.is_some(),
+            replicas: if leaves_voters { 1 } else { self.wanted },
+            memory_bytes: self.share_of(self.source.memory_bytes),
+            disk_bytes: self.share_of(self.source.bytes),
+        }
+    }
+
     /// About how much of its source it keeps.
     fn share_of(&self, bytes: u64) -> u64 {
         bytes
@@ -230,13 +249,13 @@ pub async fn restore(
     stream::iter(seeds).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
     // Refuses if another run has created one of the groups on another node meanwhile.
     let (current, existing) = survey(admin, &options.lost).await?;
-    plan(backup, options, &keyspaces, &nodes, &existing)?;
+    tasks.iter().try_for_each(|task| check_origin(&backup.manifest, options, task, &existing))?;
 
-    let ids = Vec::from_iter(tasks.iter().map(|task| task.id));
-    overruling(admin, &current).record_groups(&ids, options.replicas).await;
+    let counts = Vec::from_iter(tasks.iter().map(|task| (task.id, task.requested)));
+    overruling(admin, &current).record_restored(&counts).await;
     progress.begin("adding voters", tasks.len());
     let growths: Vec<_> = tasks.iter().map(|task| voters::grow(admin, task, progress)).collect();
-    stream::iter(growths).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
+    let grown: Vec<Voters> = stream::iter(growths).buffer_unordered(GROUPS_AT_ONCE).try_collect().await?;
     keyspaces.finish(&overruling(admin, &current)).await?;
 
     let is_whole = options.is_whole() && backup.manifest.is_of_cluster();
@@ -257,7 +276,7 @@ pub async fn restore(
         groups: new(false),
         shards: new(true),
         earlier: tasks.iter().filter(|task| task.exists).count(),
-        voters: voters::count(&tasks),
+        voters: voters::sum(&grown),
         nodes: options.takers(&nodes).iter().map(|node| node.node_id).collect(),
         leaves_voters,
         standing,
@@ -323,7 +342,7 @@ fn plan<'a>(
     nodes: &'a [IdentityResponse],
     existing: &[GroupInfo],
 ) -> Result<Vec<Task<'a>>> {
-    let (takers, leaves_voters) = (options.takers(nodes), options.leaves_voters(nodes));
+    let takers = options.takers(nodes);
     let needed = options.nodes.len().max(options.replicas.filter(|_| !options.seeds_only).unwrap_or(1));
     if takers.len() < needed {
         let found = text::nodes(&takers.iter().map(|node| node.node_id).collect::<Vec<_>>());
@@ -340,48 +359,74 @@ fn plan<'a>(
     // Nodes up to 0.24.0 report none.
     let first_index = nodes.iter().map(|node| node.next_first_index).max().filter(|index| *index > 0);
     let first_index = first_index.unwrap_or_else(|| record::now_ms() * 1_000);
+    let records = known_groups::newest(nodes.iter().flat_map(|node| &node.known_groups).copied());
     let mut tasks = Vec::new();
     for &(source, id) in groups.iter().chain(&keyspaces.shards) {
-        let (from, found) = (source.id, existing.iter().find(|group| group.group_id == id));
         check_format(source, &backup.manifest)?;
-        if found.is_some_and(|group| !has_origin(group, &origin(&backup.manifest, from))) {
-            let advice = match &source.shard {
-                Some(shard) => {
-                    format!("destroy keyspace {}, and restore it again", options.name_for(&shard.keyspace))
-                }
-                None => format!(
-                    "restore it under a new id (--groups {from} --as ID), use put-back, or destroy it first"
-                ),
-            };
-            return Err(Error::Refused(format!("the cluster has another g{id}; {advice}")));
-        }
-        let voters = found.map_or(&[][..], |group| &group.voters);
-        let wanted = options.replicas.unwrap_or(source.voters as usize).max(1);
-        let lacking = if leaves_voters { 1 } else { wanted }.saturating_sub(voters.len());
+        let in_cluster = match source.shard {
+            Some(_) => keyspaces.recorded_counts.get(&id).copied(),
+            None => records.get(&id).map(|record| record.voters as usize).filter(|voters| *voters > 0),
+        };
+        let recorded = in_cluster.or(source.requested_replicas.map(|count| count as usize));
         let rename = source.shard.as_ref().zip(options.new_name.as_ref());
-        let rename = rename.map(|(shard, name)| Rename::new(shard, name, first_index.max(source.index + 1)));
-        // By the id alone, so that a second run meets the first one at the same node.
-        let turn = source.shard.as_ref().and(numbers_of(id)).map_or(id, |(keyspace, shard)| keyspace + shard);
-        let in_turn = takers
-            .iter()
-            .copied()
-            .cycle()
-            .skip(turn.saturating_sub(1) as usize % takers.len())
-            .take(takers.len());
-        let nodes = in_turn.filter(|node| !voters.contains(&node.node_id)).take(lacking).collect();
-        tasks.push(Task {
+        let task = Task {
             source,
             id,
-            nodes,
-            exists: found.is_some(),
-            voters: voters.len(),
-            wanted,
-            rename,
+            nodes: Vec::new(),
+            exists: existing.iter().any(|group| group.group_id == id),
+            wanted: options.replicas.or(recorded).unwrap_or(source.voters as usize).max(1),
+            requested: options.requested_replicas(nodes).or(recorded).filter(|_| source.shard.is_none()),
+            rename: rename.map(|(shard, name)| Rename::new(shard, name, first_index.max(source.index + 1))),
             heir: keyspaces.heirs.get(&id).cloned(),
-        });
+        };
+        check_origin(&backup.manifest, options, &task, existing)?;
+        tasks.push(task);
     }
-    takers.iter().try_for_each(|node| check_room(node, &tasks))?;
+    place(&mut tasks, options, nodes, existing)?;
     Ok(tasks)
+}
+
+/// Refuses a group with the id of the task that is not from this backup.
+fn check_origin(
+    manifest: &Manifest,
+    options: &Options,
+    task: &Task<'_>,
+    existing: &[GroupInfo],
+) -> Result<()> {
+    let (from, id) = (task.source.id, task.id);
+    let found = existing.iter().find(|group| group.group_id == id);
+    if found.is_none_or(|group| has_origin(group, &origin(manifest, from))) {
+        return Ok(());
+    }
+    let advice = match &task.source.shard {
+        Some(shard) => {
+            format!("destroy keyspace {}, and restore it again", options.name_for(&shard.keyspace))
+        }
+        None => {
+            format!("restore it under a new id (--groups {from} --as ID), use put-back, or destroy it first")
+        }
+    };
+    Err(Error::Refused(format!("the cluster has another g{id}; {advice}")))
+}
+
+/// Gives each task its nodes. A node checks each group again, but not all of them together.
+fn place<'a>(
+    tasks: &mut [Task<'a>],
+    options: &Options,
+    nodes: &'a [IdentityResponse],
+    existing: &[GroupInfo],
+) -> Result<()> {
+    let takers = Vec::from_iter(options.takers(nodes).iter().map(|node| node.node_id));
+    let leaves_voters = options.leaves_voters(nodes);
+    let groups = Vec::from_iter(tasks.iter().map(|task| task.seeded(leaves_voters)));
+    let placed = place_seeded(nodes, &takers, existing, &groups).map_err(|(id, shortfall)| {
+        Error::Refused(format!("g{id} does not fit beside the other groups with all its voters: {shortfall}"))
+    })?;
+    let node = |id: &u64| nodes.iter().find(|node| node.node_id == *id);
+    for task in tasks {
+        task.nodes = placed[&task.id].iter().filter_map(node).collect();
+    }
+    Ok(())
 }
 
 pub(crate) fn check_format(group: &Group, manifest: &Manifest) -> Result<()> {
@@ -392,38 +437,6 @@ pub(crate) fn check_format(group: &Group, manifest: &Manifest) -> Result<()> {
         "g{} in {} has data format {}, but this release knows only those up to {DATA_FORMAT}; use a later one",
         group.id, manifest.id, group.data_format
     )))
-}
-
-/// A node checks each group again, but not all of them together.
-fn check_room(node: &IdentityResponse, tasks: &[Task<'_>]) -> Result<()> {
-    let own =
-        || tasks.iter().filter(|task| !task.exists && task.nodes.iter().any(|it| it.node_id == node.node_id));
-    let needs: [(&str, u64, u64, u64); 2] = [
-        (
-            "memory",
-            own().map(|task| task.share_of(task.source.memory_bytes)).sum(),
-            node.memory_limit_bytes,
-            node.memory_bytes,
-        ),
-        (
-            "disk space",
-            own().map(|task| task.share_of(task.source.bytes)).sum(),
-            node.disk_free_bytes,
-            node.disk_reserve_bytes,
-        ),
-    ];
-    match needs
-        .into_iter()
-        .find(|(_, needed, limit, taken)| *limit > 0 && *needed > limit.saturating_sub(*taken))
-    {
-        None => Ok(()),
-        Some((what, needed, limit, taken)) => Err(Error::Refused(format!(
-            "n{} needs {} of {what} for its replicas, but has {}; use larger nodes, or more",
-            node.node_id,
-            text::size(needed),
-            text::size(limit.saturating_sub(taken))
-        ))),
-    }
 }
 
 /// Creates a group on its first node, and checks that it answers.

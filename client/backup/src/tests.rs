@@ -9,8 +9,9 @@ use crate::*;
 use bytes::Bytes;
 use dtkv_client::admin::{GroupInfo, GroupsReport};
 use dtkv_client::keyspace::CATALOG_GROUP;
-use dtkv_client::v1::{GroupStatus, IdentityResponse, KnownGroup, PeerProgress, RecordsSum};
+use dtkv_client::v1::{GroupStatus, IdentityResponse, PeerProgress, RecordsSum};
 use dtkv_contract::records::{Hasher, head};
+use dtkv_planner::ReplicaCount;
 use jiff::{Timestamp, ToSpan};
 use std::fs;
 
@@ -314,21 +315,15 @@ fn current_followers_are_asked_first_and_each_attempt_begins_elsewhere() {
 
 #[test]
 fn a_backup_records_the_voters_that_a_group_should_have() {
-    // Each node has one record: group, revision and voters.
-    let recorded = |has: u64, of_origin: u32, records: &[(u32, u32, u32)]| {
-        let mut leader = GroupStatus { group_id: 1, voters: (1..=has).collect(), ..Default::default() };
-        leader.origin.get_or_insert_default().voters = of_origin;
-        let node = |&(group_id, revision, voters): &(u32, u32, u32)| IdentityResponse {
-            known_groups: vec![KnownGroup { group_id, revision, voters, ..Default::default() }],
-            ..Default::default()
-        };
-        create::voters_to_restore(&Vec::from_iter(records.iter().map(node)), &leader)
-    };
-    assert_eq!(recorded(3, 0, &[]), 3, "nodes of earlier releases have no records");
-    assert_eq!(recorded(1, 3, &[(1, 1, 0), (2, 9, 5)]), 3, "it is restored, and has not grown yet");
-    assert_eq!(recorded(2, 0, &[(1, 1, 3)]), 3, "it has lost a voter");
-    assert_eq!(recorded(1, 3, &[(1, 1, 3), (1, 2, 1), (1, 1, 3)]), 1, "it was shrunk on purpose");
-    assert_eq!(recorded(5, 3, &[(1, 1, 3)]), 5, "it has grown");
+    let (default, requested) = (ReplicaCount::default(), ReplicaCount::requested);
+    let derived = ReplicaCount { count: 5, is_requested: false };
+    assert_eq!(create::voters_to_restore(default, 3, 0), 3, "nodes of earlier releases have no records");
+    assert_eq!(create::voters_to_restore(default, 1, 0), 1, "the cluster has one node");
+    assert_eq!(create::voters_to_restore(default, 1, 3), 3, "it is restored, and has not grown yet");
+    assert_eq!(create::voters_to_restore(requested(3), 2, 0), 3, "it has lost a voter");
+    assert_eq!(create::voters_to_restore(derived, 4, 0), 5, "the child of a split has lost a voter");
+    assert_eq!(create::voters_to_restore(requested(1), 1, 3), 1, "it was shrunk on purpose");
+    assert_eq!(create::voters_to_restore(requested(3), 5, 3), 5, "it has grown");
 }
 
 #[test]

@@ -6,6 +6,7 @@ pub mod catalog;
 pub mod cursor;
 pub mod partition;
 mod rate_limits;
+mod replicas;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -146,6 +147,9 @@ impl Keyspace {
 }
 
 impl Shard {
+    /// The number of values of [`Shard::hash_bucket`].
+    pub const HASH_BUCKETS: usize = 8;
+
     /// Whether some keyspace can have such a shard. The other methods rely on that.
     pub fn is_valid(&self) -> bool {
         let slots = 1_u32.checked_shl(self.level).unwrap_or(0);
@@ -158,6 +162,12 @@ impl Shard {
     #[inline]
     pub fn has(&self, partition: &[u8]) -> bool {
         self.level == 0 || xxh3_64(partition) as u32 & ((1 << self.level) - 1) == self.number
+    }
+
+    /// Where the next three splits put a partition of this shard, from 0 to 7: the next three bits of its hash. The next
+    /// split moves the odd buckets. It is the index in `GroupStatus.bytes_by_hash`.
+    pub fn hash_bucket(&self, partition: &[u8]) -> usize {
+        (xxh3_64(partition) as u32 >> self.level) as usize % Shard::HASH_BUCKETS
     }
 
     /// The stamp of requests that take the shard for what it is.

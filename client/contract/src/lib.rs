@@ -15,6 +15,8 @@ pub mod history;
 #[doc(hidden)]
 pub mod key;
 pub mod keyspace;
+#[doc(hidden)]
+pub mod known_groups;
 pub mod leaders;
 pub mod limits;
 pub mod metadata;

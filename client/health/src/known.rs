@@ -1,33 +1,39 @@
-//! Compares the reported groups with those that the nodes have recorded: some may be missing, or have too few voters.
+//! Compares the reported groups with those that the nodes have recorded: some may be missing, or have another number of
+//! voters than they should.
+
+mod counts;
 
 use super::FindingKind::*;
 use super::finding::Fault;
+use super::survey::newest_config;
 use super::{GroupInfo, NodeReport, Reports};
-use dtkv_contract::keyspace::CATALOG_GROUP;
+use counts::KnownKeyspace;
+use dtkv_contract::keyspace::{CATALOG_GROUP, numbers_of};
+use dtkv_contract::known_groups;
 use dtkv_contract::v1::{IdentityResponse, KnownGroup};
+use dtkv_planner::ReplicaCount;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A group has so many voters by default, if the cluster has enough nodes.
-const VOTERS_DEFAULT: usize = 3;
-
-/// The groups that a cluster should have, and their voters.
+/// The groups that a cluster should have, and their replica counts.
 #[doc(hidden)]
 pub struct KnownGroups {
     /// The newest record of each group, by id.
     pub records: BTreeMap<u32, KnownGroup>,
+    /// By number.
+    keyspaces: BTreeMap<u32, KnownKeyspace>,
     /// The nodes that could have a replica. Silent ones count, so that an outage hides no lack of voters.
     takers: BTreeSet<u64>,
 }
 
 impl KnownGroups {
-    /// From the reports of the nodes.
+    /// From the reports of the nodes. Without the catalog, the counts of keyspaces follow from the records of their shards.
     pub fn new(reports: &Reports) -> KnownGroups {
-        let mut all: Vec<&KnownGroup> = identities(reports).flat_map(|node| &node.known_groups).collect();
-        all.sort_by_key(|group| (group.revision, group.voters));
+        let records = known_groups::newest(identities(reports).flat_map(|node| &node.known_groups).copied());
         let takes = |node: &IdentityResponse| !node.draining && !node.cluster_id.is_empty();
         let takers = reports.nodes.iter().filter(|(_, report)| report.identity().is_none_or(takes));
         KnownGroups {
-            records: all.into_iter().map(|group| (group.group_id, *group)).collect(),
+            keyspaces: counts::keyspaces(reports, &records),
+            records,
             takers: takers.map(|(id, _)| *id).collect(),
         }
     }
@@ -48,6 +54,15 @@ impl KnownGroups {
         KnownGroup { group_id, voters, revision, destroyed: false }
     }
 
+    /// A record of a request for this many voters, which overrules all earlier ones.
+    pub fn request_record(&self, group_id: u32, voters: u32) -> KnownGroup {
+        let revision = match self.records.get(&group_id) {
+            Some(same) if same.voters == voters => same.revision,
+            last => last.map_or(0, |last| last.revision).saturating_add(1),
+        };
+        KnownGroup { group_id, voters, revision, destroyed: false }
+    }
+
     /// The numbered groups that exist, but are not among these.
     pub fn missing(&self, groups: &[GroupInfo]) -> Vec<u32> {
         let reported: BTreeSet<u32> = groups.iter().map(|group| group.group_id).collect();
@@ -55,22 +70,37 @@ impl KnownGroups {
         numbered.filter(|id| self.exists(*id) && !reported.contains(id)).collect()
     }
 
-    /// The number that was asked for. A shard that a split has created has that of the first shard.
-    pub fn asked_voters(&self, group: &GroupInfo) -> Option<usize> {
-        let first_shard = group.shard().map(|shard| group.group_id - shard.number);
-        let records =
-            std::iter::once(group.group_id).chain(first_shard).filter_map(|id| self.records.get(&id));
-        records.map(|record| record.voters as usize).find(|voters| *voters > 0)
+    /// The number of voters that a group should have, even if there are fewer nodes. All shards of a keyspace have the
+    /// same. Without a request it is the default, or more if the group had more before a restore or a revival.
+    pub fn replica_count(&self, group: &GroupInfo) -> ReplicaCount {
+        match self.replica_count_by_id(group.group_id) {
+            count if count.is_requested || self.keyspace_of(group.group_id).is_some() => count,
+            count => ReplicaCount { count: count.count.max(counts::former_voters(group)), ..count },
+        }
     }
 
-    /// As many as were asked for. Otherwise the default, or more if the group had more before a restore or a revival.
-    pub fn wanted_voters(&self, group: &GroupInfo) -> usize {
-        if let Some(voters) = self.asked_voters(group) {
-            return voters;
+    /// As [`KnownGroups::replica_count`], for a group that no node may have reported.
+    pub fn replica_count_by_id(&self, id: u32) -> ReplicaCount {
+        match (self.keyspace_of(id), self.records.get(&id)) {
+            (Some(keyspace), _) => keyspace.count,
+            (None, Some(record)) if record.voters > 0 => ReplicaCount::requested(record.voters as usize),
+            (None, _) => ReplicaCount::default(),
         }
-        let before = group.replicas.iter().filter_map(|it| Some(it.origin.as_ref()?.voters as usize)).max();
-        let possible = self.takers.len() + group.voters.iter().filter(|id| !self.takers.contains(id)).count();
-        possible.min(VOTERS_DEFAULT).max(before.unwrap_or(0))
+    }
+
+    /// The ids of the shards of all keyspaces, also of those that no node reports.
+    pub fn shard_ids(&self) -> impl Iterator<Item = u32> {
+        self.keyspaces.values().flat_map(|keyspace| keyspace.shards.clone())
+    }
+
+    /// The numbers of the keyspaces of which all shards are among these ids.
+    pub fn whole_keyspaces(&self, ids: &BTreeSet<u32>) -> BTreeSet<u32> {
+        let is_whole = |keyspace: &KnownKeyspace| keyspace.shards.clone().all(|id| ids.contains(&id));
+        self.keyspaces.iter().filter(|(_, keyspace)| is_whole(keyspace)).map(|(number, _)| *number).collect()
+    }
+
+    fn keyspace_of(&self, id: u32) -> Option<&KnownKeyspace> {
+        self.keyspaces.get(&numbers_of(id)?.0)
     }
 }
 
@@ -83,10 +113,25 @@ pub(super) fn missing_groups(known: &KnownGroups, reports: &Reports) -> Vec<Faul
     known.missing(&reports.groups).into_iter().map(fault).collect()
 }
 
+/// Fewer nodes than the count are no fault.
 pub(super) fn too_few_voters(known: &KnownGroups, group: &GroupInfo, reports: &Reports) -> Option<Fault> {
-    let (voters, wanted) = (group.voters.len(), known.wanted_voters(group));
-    // An operator takes the number from its specification, and reports a lack in a condition.
-    let is_judged = || identities(reports).map(|node| node.operator_epoch).max() == Some(0);
-    ((1..wanted).contains(&voters) && is_judged())
+    let possible = known.takers.len() + group.voters.iter().filter(|id| !known.takers.contains(id)).count();
+    let (voters, wanted) = (group.voters.len(), known.replica_count(group).count.min(possible));
+    ((1..wanted).contains(&voters) && has_no_operator(reports))
         .then(|| Fault::new(TooFewVoters, [], format!("{voters} of {wanted} voters")))
+}
+
+/// A move may add the new voter before it removes the old one, so a group in a move has no fault.
+pub(super) fn too_many_voters(known: &KnownGroups, group: &GroupInfo, reports: &Reports) -> Option<Fault> {
+    let (voters, wanted) = (group.voters.len(), known.replica_count(group).count);
+    let is_joint = newest_config(&group.replicas).is_some_and(|status| !status.outgoing_voters.is_empty());
+    let is_draining = |id: &u64| reports.identity(*id).is_some_and(|node| node.draining);
+    let is_moving = is_joint || group.voters.iter().any(is_draining);
+    (voters > wanted && !is_moving && has_no_operator(reports))
+        .then(|| Fault::new(TooManyVoters, [], format!("{voters} of {wanted} voters")))
+}
+
+/// An operator takes the count from its specification, and reports a difference in a condition.
+pub(super) fn has_no_operator(reports: &Reports) -> bool {
+    identities(reports).map(|node| node.operator_epoch).max() == Some(0)
 }

@@ -2,12 +2,13 @@
 
 use super::beginning::Beginning;
 use super::known::{Census, members_fell_silent};
-use super::{Admin, NodeAdmin};
+use super::placing::place_group;
+use super::{Admin, NodeAdmin, situation};
 use crate::channel::{Address, parse_address};
 use crate::error::Error;
 use crate::keyspace::CATALOG_GROUP;
 use crate::placement::first_index::beginning_at;
-use crate::placement::{self, GroupPlacement, Layout, NodeLoad, PlacementError};
+use crate::placement::{self, GroupPlacement, Layout, PlacementError};
 use crate::v1::failure::Reason;
 use crate::v1::{IdentityResponse, NodeAddress};
 use futures::future::{join_all, try_join_all};
@@ -128,14 +129,12 @@ pub(super) fn address_of(asked: &str, identity: &IdentityResponse) -> NodeAddres
     NodeAddress { node_id: identity.node_id, client_address, peer_address }
 }
 
-/// The id of the cluster, and the nodes that can take replicas.
-fn takers(census: &Census) -> Result<(String, BTreeMap<u64, NodeLoad>), Error> {
+fn cluster_id_of(census: &Census) -> Result<String, Error> {
     let Some(cluster_id) = census.nodes.iter().map(|node| &node.cluster_id).min() else {
         let message = "no node belongs to a cluster yet; initialize the cluster first";
         return Err(Error::did_not_happen(Reason::Precondition, message));
     };
-    let takers = census.nodes.iter().filter(|node| !node.draining);
-    Ok((cluster_id.clone(), takers.map(|node| (node.node_id, NodeLoad::default())).collect()))
+    Ok(cluster_id.clone())
 }
 
 impl Admin {
@@ -382,39 +381,30 @@ impl Admin {
         join_all(calls).await
     }
 
-    /// Creates a group on the least loaded nodes that are not draining, and waits until it has a leader.
+    /// Creates a group on the least loaded nodes that are neither draining nor full, in different zones where that is
+    /// possible, and waits until it has a leader.
     ///
     /// # Errors
     /// - `InvalidArgument`: too few nodes can take a replica.
     /// - `Precondition`: the group may exist on nodes that do not answer, or no node belongs to a cluster. Or the group is
     ///   new, and the nodes that answer and have replicas do not outnumber the silent and empty ones: a later majority
-    ///   might not know of it.
+    ///   might not know of it. Or too many nodes are full.
     /// - `GroupNotReady`: the group has no leader in time.
     pub async fn group_create(&self, group_id: u32, replicas: usize) -> Result<GroupPlacement, Error> {
         let census = self.census().await?;
-        let (cluster_id, mut loads) = takers(&census)?;
+        let cluster_id = cluster_id_of(&census)?;
         if census.group(group_id).is_none() {
             // Before the placement, which would only report too few nodes.
             census.check_new(group_id)?;
         }
         let existing = census.group(group_id).filter(|group| group.is_numbered());
-        for group in &census.report.groups {
-            for status in &group.replicas {
-                loads.entry(status.node_id).and_modify(|load| load.replicas += 1);
-            }
-            let leader = group.leader.and_then(|leader| loads.get_mut(&leader));
-            leader.into_iter().for_each(|load| load.leaders += 1);
-        }
         let placement = match existing {
             Some(group) if !group.voters.is_empty() => GroupPlacement {
                 group_id,
                 members: group.voters.clone(),
                 preferred_leader: group.leader.unwrap_or(group.voters[0]),
             },
-            _ => {
-                let layout = placement::place_groups(&loads, &[group_id], replicas).map_err(refused_plan)?;
-                layout.groups.into_iter().next().ok_or_else(|| Error::invalid("no group requested"))?
-            }
+            _ => place_group(situation::picture(&census), group_id, replicas)?,
         };
         if existing.is_none_or(|group| group.leader.is_none()) {
             self.bootstrap_group(&cluster_id, &placement).await?;
@@ -430,6 +420,7 @@ impl Admin {
     /// The refusals of that call.
     #[doc(hidden)]
     pub async fn check_group_destroy(&self, group_id: u32) -> Result<(), Error> {
+        self.check_generations(|group| group.group_id == group_id).await?;
         if group_id < CATALOG_GROUP {
             return Ok(());
         }
@@ -450,6 +441,7 @@ impl Admin {
     /// `OutcomeUnknown` if a node does not answer: only its replica remains. Repeat the call when the node is back.
     /// `InvalidArgument` for the catalog or a shard with an intact replica, unless the shard has outlived its keyspace or
     /// its majority; and for one that has a part of its data, without [`Admin::with_given_up`].
+    /// `Precondition` if the id has rival generations; see [`Admin::give_up_generation`].
     pub async fn group_destroy(&self, group_id: u32) -> Result<usize, Error> {
         self.check_group_destroy(group_id).await?;
         let nodes: Vec<_> = self.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();

@@ -9,10 +9,12 @@ mod give_up;
 mod history;
 mod rate_limits;
 mod repair;
+mod replicas;
 mod split;
 
 pub use catalog::Catalog;
 pub use create::NewKeyspace;
+pub use give_up::ReplacedShard;
 pub use rate_limits::RateLimitChange;
 
 use super::{Admin, GiveUp, NodeInfo};
@@ -42,9 +44,9 @@ impl Admin {
         Ok(self.keyspaces_at(&nodes, fresh).await?.1)
     }
 
-    /// Also returns the node that has answered; 0 if none knows of a catalog. Nodes up to 0.25.0 list no rate limits, so
-    /// those come from a later one if any answers.
-    async fn keyspaces_at(
+    /// Also returns the node that has answered; 0 if none knows of a catalog. Nodes up to 0.25.0 list no rate limits and
+    /// no replica counts, so those come from a later one if any answers.
+    pub(super) async fn keyspaces_at(
         &self,
         nodes: &[IdentityResponse],
         fresh: bool,
@@ -121,6 +123,8 @@ impl Admin {
         let catalog = if catalog.group().is_some() { catalog.found(false).await? } else { catalog };
         let catalog = catalog.read().await?;
         let Some(before) = run.entry(&catalog, name) else { return Ok(()) };
+        // Two catalogs can have given one number to different keyspaces.
+        super::generations::check_generations(shards_of(before, &catalog.groups))?;
         let marked = Keyspace { state: State::Destroying.into(), ..before.clone() };
         run.swap(&catalog, Some(before), Some(&marked)).await?;
         catalog.publish().await;
@@ -209,13 +213,19 @@ fn enforces_rate_limits(node: &IdentityResponse) -> bool {
     node.health.as_ref().is_some_and(|health| health.enforces_rate_limits)
 }
 
-/// The newest of the nodes' copies of the catalog, with the rate limits of the newest one from an `upgraded` node.
+/// The newest of the nodes' copies of the catalog, with the rate limits of the newest one from an `upgraded` node, and
+/// the latest replica counts of any.
 fn newest_copy(
     mut copies: Vec<(u64, ListKeyspacesResponse)>,
     upgraded: &BTreeSet<u64>,
 ) -> Option<(u64, ListKeyspacesResponse)> {
     copies.sort_by_key(|(id, copy)| (copy.last_number, upgraded.contains(id), *id));
     let (id, mut newest) = copies.pop()?;
+    let latest_count = |entry: &Keyspace| {
+        let counts = copies.iter().map(|(_, copy)| copy).chain([&newest]);
+        counts.filter_map(|copy| copy.replica_count_of(entry.number)).max_by_key(|count| count.revision)
+    };
+    newest.replica_counts = newest.keyspaces.iter().filter_map(latest_count).collect();
     if !upgraded.contains(&id)
         && let Some((_, older)) = copies.into_iter().rfind(|(other, _)| upgraded.contains(other))
     {
@@ -313,7 +323,8 @@ impl Run {
             tokio::time::sleep(retry::delay(self.attempts)).await;
             return Ok(());
         }
-        Err(match self.has_written {
+        // A destroy has left nothing to finish.
+        Err(match self.has_written && error.reason() != Reason::KeyspaceNotFound {
             true => {
                 Error::outcome_unknown(error.reason(), format!("{}: {}", self.unfinished, error.message()))
             }
@@ -358,6 +369,7 @@ const _: fn(&Admin, &NewKeyspace) = |admin, new| {
     is_send(admin.keyspace_set_history("", Default::default()));
     is_send(admin.rate_limits(""));
     is_send(admin.set_rate_limits("", RateLimitChange::default()));
+    is_send(admin.keyspace_set_replicas("", 3));
     is_send(admin.keyspace_destroy(""));
     is_send(admin.catalog_repair());
     is_send(admin.keyspace_set_shards("", 2, |_| ()));
@@ -368,7 +380,7 @@ const _: fn(&Admin, &NewKeyspace) = |admin, new| {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::v1::RateLimits;
+    use crate::v1::{KeyspaceReplicas, RateLimits};
 
     #[test]
     fn the_newest_copy_keeps_the_rate_limits_that_an_older_node_omits() {
@@ -376,8 +388,8 @@ mod tests {
         let copy = |numbers: [u32; 2], rate_limits| ListKeyspacesResponse {
             keyspaces: numbers.map(|number| Keyspace { number, ..Keyspace::default() }).to_vec(),
             last_number: numbers[1],
-            hidden: 0,
             rate_limits,
+            ..ListKeyspacesResponse::default()
         };
         let upgraded = BTreeSet::from([1]);
         let limited = (1, copy([1, 2], vec![limits(1), limits(2)]));
@@ -385,5 +397,17 @@ mod tests {
         assert_eq!(newest_copy(same, &upgraded).as_ref(), Some(&limited));
         let newer = vec![limited, (2, copy([1, 3], Vec::new()))];
         assert_eq!(newest_copy(newer, &upgraded), Some((2, copy([1, 3], vec![limits(1)]))));
+    }
+
+    #[test]
+    fn the_newest_copy_has_the_latest_replica_count_of_any_node() {
+        let count = |replicas, revision| KeyspaceReplicas { number: 1, replicas, revision };
+        let copy = |replica_counts| ListKeyspacesResponse {
+            keyspaces: vec![Keyspace { number: 1, ..Keyspace::default() }],
+            replica_counts,
+            ..ListKeyspacesResponse::default()
+        };
+        let copies = vec![(1, copy(vec![count(3, 2)])), (2, copy(vec![count(5, 1)])), (3, copy(Vec::new()))];
+        assert_eq!(newest_copy(copies, &BTreeSet::from([1, 2])), Some((2, copy(vec![count(3, 2)]))));
     }
 }

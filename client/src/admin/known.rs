@@ -4,12 +4,13 @@
 use super::health::Reports;
 use super::{Admin, GroupInfo, GroupsReport, NodeInfo};
 use crate::error::Error;
-use crate::keyspace::CATALOG_GROUP;
+use crate::keyspace::{CATALOG_GROUP, numbers_of};
 use crate::placement::GroupPlacement;
 use crate::text;
 use crate::v1::failure::Reason;
 use crate::v1::{self, IdentityResponse, KnownGroup};
 use dtkv_health::KnownGroups;
+use dtkv_planner::ReplicaCount;
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,6 +25,8 @@ pub(super) struct Census {
     pub empty: Vec<u64>,
     pub report: GroupsReport,
     pub known: KnownGroups,
+    /// The entries of the catalog, from the copies of the nodes.
+    pub keyspaces: Vec<v1::Keyspace>,
 }
 
 impl Census {
@@ -83,6 +86,11 @@ impl Census {
         !self.attendance().is_majority() || self.report.is_partial && self.lacks_records()
     }
 
+    /// The number of nodes that answer and have replicas.
+    pub fn witnesses(&self) -> usize {
+        self.attendance().witnesses()
+    }
+
     fn attendance(&self) -> Attendance<'_> {
         Attendance {
             nodes: &self.nodes,
@@ -126,11 +134,14 @@ impl Attendance<'_> {
     /// Whether the nodes that answer outnumber the silent and the empty ones. A node without a replica counts on neither
     /// side: it may have just been added or wiped, and then knows only what a minority knows.
     fn is_majority(&self) -> bool {
+        let absent = self.silent.len() + self.empty.len();
+        absent == 0 || self.witnesses() > absent
+    }
+
+    fn witnesses(&self) -> usize {
         let replicas = self.groups.iter().flat_map(|group| &group.replicas);
         let hosts: BTreeSet<u64> = replicas.filter(|it| !it.voters.is_empty()).map(|it| it.node_id).collect();
-        let witnesses = self.nodes.iter().filter(|node| hosts.contains(&node.node_id)).count();
-        let absent = self.silent.len() + self.empty.len();
-        absent == 0 || witnesses > absent
+        self.nodes.iter().filter(|node| hosts.contains(&node.node_id)).count()
     }
 
     /// Checks that a later majority will know of something that is created now. Without a cluster, the create itself has
@@ -174,7 +185,7 @@ impl Admin {
     pub(super) async fn census(&self) -> Result<Census, Error> {
         let admin = self.clone().with_shards();
         let (nodes, (report, hosts)) = tokio::try_join!(admin.nodes(), admin.groups_and_hosts())?;
-        let known = KnownGroups::new(&Reports::new(&nodes, &report));
+        let mut reports = Reports::new(&nodes, &report);
         let silent = nodes.iter().filter(|node| !node.tombstone && node.identity.is_err());
         let silent = silent.map(|node| node.address.node_id).collect();
         let answers = nodes.iter().filter(|node| !node.tombstone).flat_map(|node| &node.identity);
@@ -183,23 +194,76 @@ impl Admin {
         if !nodes.is_empty() && !nodes.iter().any(|node| hosts.contains(&node.node_id)) {
             return Err(members_fell_silent());
         }
-        Ok(Census { nodes, silent, empty, report, known })
+        if report.groups.iter().any(|group| !group.is_numbered()) {
+            // The copies have the replica counts, and need no quorum.
+            reports = reports.with_keyspaces(Box::pin(admin.keyspaces_at(&nodes, false)).await?.1);
+        }
+        let known = KnownGroups::new(&reports);
+        let keyspaces = reports.keyspaces.map(|listed| listed.keyspaces).unwrap_or_default();
+        Ok(Census { nodes, silent, empty, report, known, keyspaces })
     }
 
-    /// Records groups that have just been created or restored, with the number of voters that was asked for. Nodes that
-    /// fail are left out, because the groups work without a record.
+    /// Records groups that have just been created, with their number of voters if that is deliberate. Nodes that fail are
+    /// left out, because the groups work without a record.
     #[doc(hidden)]
     pub async fn record_groups(&self, ids: &[u32], voters: Option<usize>) {
         if ids.is_empty() {
             return;
         }
-        let Ok(nodes) = self.nodes().await else { return };
-        let known = KnownGroups::new(&Reports::new(&nodes, &GroupsReport::default()));
-        let nodes = members(nodes);
-        // One or two voters on all nodes that there are do not show that more are unwanted.
-        let voters = voters.filter(|voters| *voters > 2 || *voters < nodes.len()).unwrap_or(0) as u32;
+        let Ok((nodes, known)) = self.records().await else { return };
+        let takers = nodes.iter().filter(|node| !node.draining).count();
+        let is_request =
+            |voters: &usize| !self.has_default_count && ReplicaCount::is_deliberate(*voters, takers);
+        let voters = voters.filter(is_request).unwrap_or(0) as u32;
         let records = ids.iter().map(|id| known.first_record(*id, voters));
         let _ = self.send_records(&nodes, records.collect()).await;
+    }
+
+    /// As [`Admin::record_groups`] for restored groups, each with its requested count. That replaces any earlier request.
+    #[doc(hidden)]
+    pub async fn record_restored(&self, groups: &[(u32, Option<usize>)]) {
+        let Ok((nodes, known)) = self.records().await else { return };
+        let records = groups.iter().map(|&(id, count)| match count {
+            Some(count) => known.request_record(id, count as u32),
+            None => known.first_record(id, 0),
+        });
+        let _ = self.send_records(&nodes, records.collect()).await;
+    }
+
+    /// The nodes of the cluster that answer, and their records.
+    async fn records(&self) -> Result<(Vec<IdentityResponse>, KnownGroups), Error> {
+        let nodes = self.nodes().await?;
+        let known = KnownGroups::new(&Reports::new(&nodes, &GroupsReport::default()));
+        Ok((members(nodes), known))
+    }
+
+    /// Records a request for this many replicas: for each of these numbered groups and the catalog, and for each keyspace
+    /// of which all shards are among them.
+    pub(super) async fn record_replica_count(
+        &self,
+        census: &Census,
+        groups: &[&GroupInfo],
+        count: usize,
+    ) -> Result<(), Error> {
+        let mut ids: BTreeSet<u32> = groups.iter().map(|group| group.group_id).collect();
+        if census.report.groups.iter().all(|group| ids.contains(&group.group_id)) {
+            // A request for the whole cluster includes the shards whose nodes are away.
+            ids.extend(census.known.shard_ids());
+        }
+        let keyspaces = census.known.whole_keyspaces(&ids);
+        if !keyspaces.is_empty() {
+            Box::pin(self.record_keyspace_counts(&keyspaces, count)).await?;
+        }
+        let others =
+            groups.iter().filter(|group| group.is_numbered() || numbers_of(group.group_id).is_none());
+        let records = Vec::from_iter(others.map(|it| census.known.request_record(it.group_id, count as u32)));
+        if records.is_empty() {
+            return Ok(());
+        }
+        let sent = self.send_records(&census.nodes, records).await;
+        sent.map_err(|error| {
+            error.context("no node has recorded the replica count; upgrade those up to 0.24.0")
+        })
     }
 
     /// Gives every node that answers a record of all groups, also of those that earlier releases have created, and a

@@ -8,6 +8,8 @@ use dtkv_client::keyspace::{CATALOG_GROUP, SHARDS_MAX};
 use dtkv_client::v1;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::keyspace::State;
+use dtkv_health::{KnownGroups, NodeReport, Reports};
+use dtkv_planner::ReplicaCount;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -67,9 +69,10 @@ impl Run<'_> {
             tasks.extend(entry.group_ids().map(|id| (id, Some(entry.number))));
         }
         self.progress.begin("copying", tasks.len());
+        let known = self.known_groups(selection);
         let copy = async |(id, keyspace)| match keyspace {
-            Some(number) => self.copy_shard(id, number, &failures).await,
-            None => self.copy_numbered(id, selection.groups[&id]).await,
+            Some(number) => self.copy_shard(id, known.replica_count_by_id(id), number, &failures).await,
+            None => self.copy_numbered(id, known.replica_count_by_id(id), selection.groups[&id]).await,
         };
         let mut groups = BTreeMap::new();
         // Each further round is for a split.
@@ -93,9 +96,22 @@ impl Run<'_> {
         Ok((groups, failures.into_inner()))
     }
 
+    /// The source of the replica counts.
+    fn known_groups(&self, selection: &Selection) -> KnownGroups {
+        let answer =
+            |node: &v1::IdentityResponse| (node.node_id, NodeReport::Answered(Box::new(node.clone())));
+        let reports = Reports::from_replicas(self.nodes.iter().map(answer).collect(), Vec::new());
+        KnownGroups::new(&reports.with_keyspaces(selection.listed.clone()))
+    }
+
     /// None if this generation has been destroyed meanwhile.
-    async fn copy_numbered(&self, id: u32, generation: Option<u64>) -> Result<Option<Group>> {
-        match (self.copy_with_retries(id).await, generation) {
+    async fn copy_numbered(
+        &self,
+        id: u32,
+        count: ReplicaCount,
+        generation: Option<u64>,
+    ) -> Result<Option<Group>> {
+        match (self.copy_with_retries(id, count).await, generation) {
             (Err(Error::Cluster(_)), Some(generation))
                 if self.destroyed([id]).await.contains(&generation) =>
             {
@@ -106,11 +122,17 @@ impl Run<'_> {
     }
 
     /// None if its keyspace is left out. One that was named never is.
-    async fn copy_shard(&self, id: u32, keyspace: u32, failures: &Mutex<Failures>) -> Result<Option<Group>> {
+    async fn copy_shard(
+        &self,
+        id: u32,
+        count: ReplicaCount,
+        keyspace: u32,
+        failures: &Mutex<Failures>,
+    ) -> Result<Option<Group>> {
         if failures.lock().contains_key(&keyspace) {
             return Ok(None);
         }
-        match self.copy_with_retries(id).await {
+        match self.copy_with_retries(id, count).await {
             Err(Error::Cluster(error)) if self.options.is_whole() && error.reason() != Reason::Forbidden => {
                 failures.lock().entry(keyspace).or_insert(error);
                 Ok(None)

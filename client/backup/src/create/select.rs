@@ -10,6 +10,7 @@ use dtkv_client::keyspace::{CATALOG_GROUP, check_name};
 use dtkv_client::text::count;
 use dtkv_client::v1::keyspace::State;
 use dtkv_client::v1::{IdentityResponse, Keyspace, ListKeyspacesResponse};
+use dtkv_contract::known_groups;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,9 +130,7 @@ impl Run<'_> {
             let has_ended = |backup: &Listed| backup.manifest.ended.iter().any(|end| end.group == *id);
             earlier.iter().any(|backup| backup.groups.contains(id) || has_ended(backup))
         };
-        let mut records = Vec::from_iter(self.nodes.iter().flat_map(|node| &node.known_groups));
-        records.sort_by_key(|record| record.revision);
-        let newest: BTreeMap<_, _> = records.into_iter().map(|record| (record.group_id, record)).collect();
+        let newest = known_groups::newest(self.nodes.iter().flat_map(|node| &node.known_groups).copied());
         let existing = newest.values().filter(|record| !record.destroyed).map(|record| record.group_id);
         let absent: Vec<u32> =
             existing.filter(|id| *id < CATALOG_GROUP && !groups.contains_key(id)).collect();

@@ -16,6 +16,10 @@ pub(super) struct Plan<'a> {
     pub shards: Vec<(&'a Group, u32)>,
     /// What lost shards are by now, by their ids. Their records may be those of an ancestor.
     pub heirs: BTreeMap<u32, Shard>,
+    /// The replica counts that the cluster has recorded for these shards, by their ids.
+    pub recorded_counts: BTreeMap<u32, usize>,
+    /// The replica counts to record.
+    new_counts: Vec<(Keyspace, usize)>,
     /// The entries to add, by number.
     new: Vec<Keyspace>,
     /// Those and the ones that an earlier run has added.
@@ -51,8 +55,10 @@ impl<'a> Plan<'a> {
         };
         let is_same_cluster = nodes.iter().any(|node| node.cluster_id == manifest.cluster_id);
         let mut number = catalog.last_number();
+        let request = options.requested_replicas(nodes);
         for source in sources {
             let new_name = options.name_for(&source.name);
+            let recorded = catalog.entry(new_name).and_then(|entry| plan.keep_count(&catalog, entry));
             let entry = match catalog.entry(new_name) {
                 None => {
                     number = source.number.max(number.saturating_add(1));
@@ -73,7 +79,11 @@ impl<'a> Plan<'a> {
                     begun.clone()
                 }
                 Some(other) => {
-                    plan.shards.extend(lost_shards(other, source, manifest, is_same_cluster, existing)?);
+                    let lost = lost_shards(other, source, manifest, is_same_cluster, existing)?;
+                    // A request for some shards does not change the count of their keyspace.
+                    let request = request.filter(|_| lost.len() == other.shards as usize);
+                    plan.new_counts.extend(request.map(|count| (other.clone(), count)));
+                    plan.shards.extend(lost);
                     plan.heirs
                         .extend((0..other.shards).map(|shard| (other.group_id(shard), other.shard(shard))));
                     continue;
@@ -81,6 +91,8 @@ impl<'a> Plan<'a> {
             };
             plan.shards.extend(source.shards.iter().zip(entry.group_ids()));
             plan.rate_limits.extend(source.rate_limits.map(|limits| (entry.number, limits)));
+            let count = request.or(recorded).or(source.requested_replicas().map(|count| count as usize));
+            plan.new_counts.extend(count.map(|count| (entry.clone(), count)));
             plan.unfinished.push(entry);
         }
         catalog.check_new(&plan.new)?;
@@ -88,15 +100,24 @@ impl<'a> Plan<'a> {
         Ok(plan)
     }
 
-    /// Takes the names.
+    /// Remembers the count of a keyspace that exists for its shards, and returns it, if one was requested.
+    fn keep_count(&mut self, catalog: &Catalog, entry: &Keyspace) -> Option<usize> {
+        let count = Some(catalog.replica_count(entry)).filter(|count| count.is_requested)?.count;
+        self.recorded_counts.extend(entry.group_ids().map(|id| (id, count)));
+        Some(count)
+    }
+
+    /// Takes the names, and records the replica counts before a rebalance can see any shard.
     pub async fn begin(&self, admin: &Admin, progress: &Progress) -> Result<()> {
-        if !self.unfinished.is_empty() {
+        if !self.unfinished.is_empty() || !self.new_counts.is_empty() {
             let catalog = Catalog::open_or_create(admin).await?;
             for entry in &self.new {
                 catalog.swap(None, Some(entry)).await?;
                 progress.note_change();
             }
             catalog.skip_numbers(self.last_number).await?;
+            let counts = Vec::from_iter(self.new_counts.iter().map(|(entry, count)| (entry, *count)));
+            catalog.set_replica_counts(&counts).await?;
         }
         Ok(())
     }

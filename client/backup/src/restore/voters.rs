@@ -17,25 +17,26 @@ pub struct Voters {
     pub wanted: usize,
 }
 
-/// What the groups have once they have grown.
-pub(super) fn count(tasks: &[Task<'_>]) -> Vec<Voters> {
+/// Adds up the groups that have the same numbers.
+pub(super) fn sum(all: &[Voters]) -> Vec<Voters> {
     let mut counts = BTreeMap::<_, usize>::new();
-    for task in tasks {
-        *counts.entry((task.voters + task.nodes.len(), task.wanted)).or_default() += 1;
+    for Voters { groups, voters, wanted } in all {
+        *counts.entry((*voters, *wanted)).or_default() += groups;
     }
     counts.into_iter().map(|((voters, wanted), groups)| Voters { groups, voters, wanted }).collect()
 }
 
-pub(super) async fn grow(admin: &Admin, task: &Task<'_>, progress: &Progress) -> Result<()> {
-    let new = task.nodes.iter().skip(usize::from(!task.exists)).filter_map(|node| node.address.clone());
-    let new: Vec<NodeAddress> = new.collect();
-    if !new.is_empty() {
+/// Adds the planned voters, and returns how many the group has then. A rebalance may have added others since the plan.
+pub(super) async fn grow(admin: &Admin, task: &Task<'_>, progress: &Progress) -> Result<Voters> {
+    let mut voters = admin.group_status(task.id, true).await?.voters;
+    let planned = task.nodes.iter().filter(|node| !voters.contains(&node.node_id));
+    let new: Vec<NodeAddress> = planned.filter_map(|node| node.address.clone()).collect();
+    if !new.is_empty() && voters.len() < task.wanted {
         progress.note_change();
-        admin
-            .add_voters(task.id, &new)
-            .await
-            .map_err(|error| error.context(format!("g{} lacks voters", task.id)))?;
+        let added = admin.add_voters_up_to(task.id, &new, task.wanted).await;
+        added.map_err(|error| error.context(format!("g{} lacks voters", task.id)))?;
+        voters = admin.group_status(task.id, true).await?.voters;
     }
     progress.add_group();
-    Ok(())
+    Ok(Voters { groups: 1, voters: voters.len(), wanted: task.wanted })
 }

@@ -59,7 +59,7 @@ Examples:
         /// Name of the keyspace; default: that of -K
         name: Option<String>,
     },
-    /// Change the quota, the rate limits or the history of a keyspace, or give it more shards
+    /// Change the quota, rate limits, history or replica count of a keyspace, or give it more shards
     #[command(after_help = "\
 At its quota, a keyspace refuses writes that grow; no key is deleted.
 
@@ -69,6 +69,9 @@ temporary nodes never are. dtkv status shows the rates of the keyspaces.
 
 A history records from the moment the command returns. Turning it off or lowering a limit erases
 changes for good, so the command asks first. So it does if a lower quota leaves too little room.
+
+--replicas only records how many voters each shard should have; dtkv cluster rebalance adds or
+removes them. Under an operator, set spec.groups.replicas instead.
 
 Shards split one at a time, while they serve, and never merge. If the command is interrupted, the
 nodes finish the current split; run it again for the rest. The partition depth is fixed.
@@ -80,13 +83,14 @@ Examples:
   dtkv keyspace set carts --operations-per-second none
   dtkv keyspace set config --history 90d --history-size 256MiB
   dtkv keyspace set config --history off
+  dtkv keyspace set carts --replicas 5
   dtkv keyspace set carts --shards 8
   dtkv keyspace set carts --max-shards 64")]
     Set {
         /// Name of the keyspace
         name: String,
         /// Limit for the size of all shards together, like 8GiB, 8Gi or 1G (which is 1000 MB), or none
-        #[arg(long, value_parser = parse_size_limit, value_name = "SIZE", required_unless_present_any = ["shards", "max_shards", "partition_depth", "history", "history_size", "operations_per_second", "bytes_per_second"])]
+        #[arg(long, value_parser = parse_size_limit, value_name = "SIZE", required_unless_present_any = ["shards", "max_shards", "partition_depth", "history", "history_size", "operations_per_second", "bytes_per_second", "replicas"])]
         quota: Option<u64>,
         /// Keep who has changed what, and the earlier values, for this long, like 90d or 12h; or off
         #[arg(long, value_parser = parse_history_age, value_name = "AGE")]
@@ -96,6 +100,9 @@ Examples:
         history_size: Option<u64>,
         #[command(flatten)]
         rate_limits: RateLimitArgs,
+        /// Number of voters that each shard should have
+        #[arg(short, long, value_parser = value_parser!(u8).range(1..=9), value_name = "N")]
+        replicas: Option<u8>,
         /// Split shards until there are this many, up to 64
         #[arg(long, value_name = "N")]
         shards: Option<u32>,
@@ -136,7 +143,8 @@ an operator.
 
 With --accept-loss, the shards of that keyspace that have no replica left start again without keys,
 and its other shards stay as they are. If a backup has them, use dtkv backup restore --keyspaces
-instead: a restore does not replace the empty shards.
+instead: a restore does not replace the empty shards. If a shard was revived from before a split and
+still has the keys of a lost one, that one gets them back instead of starting empty.
 
 With --lost, it refuses while those nodes may have the last copy of anything else, and names it.
 

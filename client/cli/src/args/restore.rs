@@ -26,7 +26,7 @@ pub struct RestoreArgs {
     /// Ids of other groups that may be lost with these nodes; unknown: those that no other node has a record of
     #[arg(long, value_delimiter = ',', value_name = "GROUP", requires = "lost")]
     pub give_up: Vec<GiveUp>,
-    /// Number of voters of each group, unless an operator manages the nodes; default: as many as it had, or all nodes if there are fewer
+    /// Number of voters of each group, unless an operator manages the nodes; default: its replica count or as many as it had, or all nodes if there are fewer
     #[arg(long, value_parser = value_parser!(u8).range(1..=9))]
     pub replicas: Option<u8>,
     /// Give each group one voter, and leave the others to the operator

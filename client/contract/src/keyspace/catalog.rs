@@ -11,6 +11,10 @@ pub const ENTRIES: &str = "names";
 /// 0.25.0 compare the whole entry with what they understand of it.
 pub const RATE_LIMITS: &str = "rate-limits";
 
+/// The directory with an encoded `KeyspaceReplicas` for each name whose replica count was requested. It is beside the entry
+/// for the same reason as [`RATE_LIMITS`].
+pub const REPLICA_COUNTS: &str = "replicas";
+
 /// The highest number that a keyspace has had, in decimal.
 pub const LAST_NUMBER: &str = "last-number";
 
@@ -22,4 +26,9 @@ pub fn entry_key(name: &str) -> String {
 /// The key of the rate limits of a keyspace.
 pub fn rate_limits_key(name: &str) -> String {
     format!("{RATE_LIMITS}.{}", name.replace('.', "/"))
+}
+
+/// The key of the replica count of a keyspace.
+pub fn replica_count_key(name: &str) -> String {
+    format!("{REPLICA_COUNTS}.{}", name.replace('.', "/"))
 }

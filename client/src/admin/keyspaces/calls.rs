@@ -3,12 +3,16 @@
 use super::refused;
 use crate::admin::NodeAdmin;
 use crate::error::Error;
-use crate::keyspace::catalog::{LAST_NUMBER, entry_key, rate_limits_key};
+use crate::keyspace::catalog::{LAST_NUMBER, entry_key, rate_limits_key, replica_count_key};
 use crate::keyspace::{CATALOG_GROUP, CLUSTER_SHARDS_MAX, KEYSPACES_MAX, NUMBER_MAX};
 use crate::metadata::{FORWARD, FORWARD_ON};
 use crate::v1::compare::Target;
+use crate::v1::failure::Reason;
 use crate::v1::txn_op::Op;
-use crate::v1::{self, Code, Compare, IdentityResponse, Keyspace, ListKeyspacesResponse, RateLimits, TxnOp};
+use crate::v1::{
+    self, Code, Compare, IdentityResponse, Keyspace, KeyspaceReplicas, ListKeyspacesResponse, RateLimits,
+    TxnOp,
+};
 use prost::Message;
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
@@ -79,7 +83,7 @@ impl NodeAdmin {
         let Keyspace { name, .. } = after.or(before).ok_or_else(|| Error::invalid("no entry was given"))?;
         let mut change = Change::default().if_entry(name, before).set_entry(name, after);
         if after.is_none() {
-            change = change.set_rate_limits(name, RateLimits::default());
+            change = change.set_rate_limits(name, RateLimits::default()).set_replica_count(name, None);
         }
         if let Some(new) = after.filter(|after| before.is_none_or(|before| before.number != after.number)) {
             let listed = self.list_keyspaces(true).await?;
@@ -111,9 +115,19 @@ impl NodeAdmin {
                 async move { kv.txn(request).await }
             },
         );
-        let answer = answer.await?;
+        let answer = answer.await.map_err(name_missing_right)?;
         if answer.code() == Code::Success { Ok(answer) } else { Err(Error::refused(answer.code())) }
     }
+}
+
+/// A node names the call that it has refused, but the user has not asked for a transaction.
+fn name_missing_right(error: Error) -> Error {
+    const CALL: &str = "call Txn, which operates the cluster";
+    if error.reason() != Reason::Forbidden || !error.is_definite() {
+        return error;
+    }
+    let message = error.message().replace(CALL, "change keyspaces, which needs the right to operate");
+    Error::did_not_happen(Reason::Forbidden, message)
 }
 
 /// A transaction on the catalog.
@@ -135,8 +149,12 @@ impl Change {
         self.when(rate_limits_key(name), record)
     }
 
-    pub fn get_rate_limits(mut self, name: &str) -> Change {
-        let get = v1::GetRequest { key: rate_limits_key(name).into(), ..Default::default() };
+    pub fn if_replica_count(self, name: &str, record: Option<Vec<u8>>) -> Change {
+        self.when(replica_count_key(name), record)
+    }
+
+    pub fn get(mut self, key: String) -> Change {
+        let get = v1::GetRequest { key: key.into(), ..Default::default() };
         self.0.then_ops.push(TxnOp { op: Some(Op::Get(get)) });
         self
     }
@@ -145,6 +163,10 @@ impl Change {
     pub fn set_rate_limits(self, name: &str, limits: RateLimits) -> Change {
         let record = (!limits.is_unlimited()).then(|| limits.encode_to_vec());
         self.set(rate_limits_key(name), record)
+    }
+
+    pub fn set_replica_count(self, name: &str, count: Option<KeyspaceReplicas>) -> Change {
+        self.set(replica_count_key(name), count.map(|count| count.encode_to_vec()))
     }
 
     pub fn set_entry(self, name: &str, entry: Option<&Keyspace>) -> Change {

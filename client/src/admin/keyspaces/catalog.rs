@@ -152,6 +152,13 @@ impl Catalog {
         if self.try_write(change).await? { Ok(()) } else { Err(overtaken()) }
     }
 
+    /// Reads a key beside an entry, because listings omit a record that an earlier keyspace of the same name has left.
+    pub(super) async fn read_record(&self, key: String) -> Result<Option<Vec<u8>>, Error> {
+        let answer = self.transact(Change::default().get(key)).await.map_err(Error::of_read)?;
+        let node = answer.results.into_iter().next().and_then(|result| result.node);
+        Ok(node.and_then(|node| node.value).map(|value| value.to_vec()))
+    }
+
     /// Returns whether the conditions held.
     pub(super) async fn try_write(&self, change: Change) -> Result<bool, Error> {
         Ok(self.transact(change).await?.succeeded)

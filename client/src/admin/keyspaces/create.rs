@@ -2,14 +2,15 @@
 
 use super::catalog::{Catalog, run_all};
 use super::{Run, not_yet, refused, shards_of};
-use crate::admin::{Admin, HistoryView};
+use crate::admin::placing::place_keyspace;
+use crate::admin::{Admin, HistoryView, situation};
 use crate::error::Error;
 use crate::keyspace::{check_name, check_shape};
-use crate::placement::{GroupPlacement, NodeLoad, first_index, place_shards};
+use crate::placement::{GroupPlacement, first_index};
 use crate::text;
 use crate::v1::keyspace::State;
 use crate::v1::{DefineShardRequest, FirstMembers, HistoryLimits, Keyspace, NodeAddress};
-use std::collections::BTreeMap;
+use dtkv_planner::{Picture, REPLICAS_DEFAULT, ReplicaCount};
 
 /// Options of [`Admin::keyspace_create`].
 #[derive(Clone, Debug)]
@@ -60,7 +61,8 @@ impl NewKeyspace {
     }
 
     /// Sets the number of voters of each shard. The default is 3, or all nodes if there are fewer. A keyspace that
-    /// exists grows to that number, and is refused if it has more.
+    /// exists grows to that number, and is refused if it has more. The number stays its replica count, unless it is 1 or 2
+    /// and the cluster has no other nodes; see [`Admin::keyspace_set_replicas`].
     pub fn replicas(mut self, replicas: usize) -> NewKeyspace {
         self.replicas = Some(replicas);
         self
@@ -108,9 +110,9 @@ impl Admin {
     ///
     /// # Errors
     /// - `InvalidArgument`: name, depth, shards or history break their rules, or too few nodes can take a replica.
-    /// - `Precondition`: the name is taken, a shard of it is missing, the cluster is at a limit, or an operator manages it. Without a catalog,
-    ///   every node must also answer. All must run 0.22.0 or later, and for a history 0.25.0. A keyspace that is not ready yet needs
-    ///   a majority of the nodes, as in [`Admin::group_create`].
+    /// - `Precondition`: the name is taken, a shard of it is missing, the cluster is at a limit, too many nodes are full, or an
+    ///   operator manages it. Without a catalog, every node must also answer. All must run 0.22.0 or later, and for a history
+    ///   0.25.0. A keyspace that is not ready yet needs a majority of the nodes, as in [`Admin::group_create`].
     pub async fn keyspace_create(&self, new: &NewKeyspace) -> Result<(Keyspace, bool), Error> {
         let Keyspace { name, partition_depth, shards, max_shards, .. } = &new.entry;
         check_name(name).and(check_shape(*partition_depth, *shards)).map_err(Error::invalid)?;
@@ -125,7 +127,7 @@ impl Admin {
         loop {
             match Box::pin(self.try_create(new, &mut run, &mut is_new)).await {
                 Ok(keyspace) => {
-                    let grown = Box::pin(self.grow_keyspace(&keyspace, new.replicas, is_new)).await;
+                    let grown = Box::pin(self.apply_count(&keyspace, new.replicas)).await;
                     let is_ready = |error: Error| error.after(format!("keyspace {name} is ready"));
                     grown.map_err(|error| if run.has_written { is_ready(error) } else { error })?;
                     if new.entry.keeps_history() {
@@ -184,6 +186,7 @@ impl Admin {
             }
         };
         (run.number, run.has_written) = (Some(entry.number), true);
+        catalog.record_first_count(&entry, new.replicas).await?;
         let started = catalog.start_shards(&entry).await;
         // A destroy that begins after this sees all replicas. After an earlier one, the next attempt sweeps them.
         catalog.swap(Some(&entry), Some(&entry)).await?;
@@ -192,6 +195,15 @@ impl Admin {
         let ready = catalog.mark_ready(&entry).await?;
         catalog.publish().await;
         Ok(ready)
+    }
+
+    /// Grows a keyspace that had another count, and the catalog.
+    async fn apply_count(&self, entry: &Keyspace, replicas: Option<usize>) -> Result<(), Error> {
+        let changed = match replicas {
+            Some(replicas) if !Catalog::open(self).await?.has_count(entry, replicas) => Some(replicas),
+            _ => None,
+        };
+        self.grow_keyspace(entry, changed).await
     }
 
     async fn define_shard(&self, entry: &Keyspace, shard: u32) -> Result<(), Error> {
@@ -224,42 +236,53 @@ impl Catalog {
         self.check_new(std::slice::from_ref(&entry))?;
         self.check_history_format(&entry)?;
         // Silent nodes count, so that a shard does not get too few replicas.
-        let replicas = new.replicas.unwrap_or((self.nodes.len() + self.silent.len()).min(3));
-        let loads = self.loads();
-        if loads.len() < replicas {
+        let replicas = new.replicas.unwrap_or((self.nodes.len() + self.silent.len()).min(REPLICAS_DEFAULT));
+        let takers = self.takers().len();
+        if takers < replicas {
             // Fewer voters tolerate fewer failures, so only the caller may choose them.
-            let possible = loads.len().max(1);
+            let possible = takers.max(1);
             let way_out = format!(
                 "begin with --replicas {possible}, and repeat the command with --replicas {replicas} later"
             );
             let checked = self.check_all_answer(&format!("each shard needs {replicas} nodes"));
             checked.map_err(|error| refused(format!("{}, or {way_out}", error.message())))?;
         }
-        let layout = place_shards(&loads, &Vec::from_iter(entry.group_ids()), replicas)
-            .map_err(|error| Error::invalid(error.to_string()))?;
-        let leader_first = |GroupPlacement { members: mut nodes, preferred_leader, .. }| {
-            nodes.sort_by_key(|node| *node != preferred_leader);
-            FirstMembers { nodes }
-        };
-        let first_members = layout.groups.into_iter().map(leader_first).collect();
+        let first_members = place_keyspace(&self.picture(), &entry, replicas)?;
         let first_index = first_index::choose(self.nodes.iter().map(|node| node.next_first_index));
         Ok(Keyspace { first_members, first_index, ..entry })
     }
 
     /// Includes the shards that other callers are about to create.
-    fn loads(&self) -> BTreeMap<u64, NodeLoad> {
-        let mut groups: BTreeMap<u32, (&[u64], Option<u64>)> =
-            self.groups.iter().map(|group| (group.group_id, (&group.voters[..], group.leader))).collect();
+    fn picture(&self) -> Picture {
+        let absent = [&self.silent[..], &self.empty].concat();
+        let mut picture = situation::picture_of(&self.nodes, &absent, &self.groups);
         for entry in &self.listed.keyspaces {
-            groups.extend(entry.group_ids().zip(
-                entry.first_members.iter().map(|first| (&first.nodes[..], first.nodes.first().copied())),
-            ));
+            if let Some(first) = entry.first_members.first() {
+                picture.expect(entry, first.nodes.len());
+            }
         }
-        let load = |node: u64| NodeLoad {
-            replicas: groups.values().filter(|(voters, _)| voters.contains(&node)).count(),
-            leaders: groups.values().filter(|(_, leader)| *leader == Some(node)).count(),
-        };
-        self.takers().into_iter().map(|node| (node, load(node))).collect()
+        picture
+    }
+
+    fn is_deliberate(&self, replicas: usize) -> bool {
+        ReplicaCount::is_deliberate(replicas, self.takers().len())
+    }
+
+    /// Comes before the shards, so that no rebalance gives them the default. A call that finishes a keyspace which was
+    /// begun with another number leaves the count to [`Admin::apply_count`].
+    async fn record_first_count(&self, entry: &Keyspace, replicas: Option<usize>) -> Result<(), Error> {
+        let was_placed = |replicas: usize| entry.first_members.iter().all(|it| it.nodes.len() == replicas);
+        match replicas.filter(|replicas| was_placed(*replicas) && self.is_deliberate(*replicas)) {
+            Some(replicas) => self.set_replica_counts(&[(entry, replicas)]).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Whether all shards have this many voters, and the count needs no further record.
+    fn has_count(&self, entry: &Keyspace, replicas: usize) -> bool {
+        let is_recorded = self.replica_count(entry) == ReplicaCount::requested(replicas);
+        let has_voters = shards_of(entry, &self.groups).iter().all(|shard| shard.voters.len() == replicas);
+        has_voters && (is_recorded || !self.is_deliberate(replicas))
     }
 
     /// Then all shards have existed, and may have keys: a revived catalog can have forgotten that the keyspace was ready.

@@ -8,6 +8,7 @@ use super::catalog::{Catalog, is_empty};
 use super::{Run, not_yet, refused};
 use crate::admin::Admin;
 use crate::admin::init::LIVES_MAX;
+use crate::admin::placing::catalog_members;
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, DATA_FORMAT};
 use crate::placement::first_index::beginning_at;
@@ -15,7 +16,6 @@ use crate::placement::{GroupPlacement, keyspace_layout_hash};
 use crate::v1::IdentityResponse;
 use crate::v1::failure::Reason;
 
-const REPLICAS: usize = 3;
 const MAY_HAVE_IT: &str = "may have the catalog of keyspaces";
 
 impl Catalog {
@@ -53,7 +53,7 @@ impl Catalog {
         // A replica has no voters for a moment, or after a crash in that moment.
         if self.group().is_none_or(|group| group.voters.is_empty() && group.replicas.iter().all(is_empty)) {
             self.check_all_answer(MAY_HAVE_IT)?;
-            let members: Vec<u64> = self.takers().into_iter().take(REPLICAS).collect();
+            let members = catalog_members(&self.nodes);
             let first = *members.first().ok_or_else(|| refused("all nodes are draining; undrain one"))?;
             self.announce(&GroupPlacement { group_id: CATALOG_GROUP, members, preferred_leader: first })
                 .await?;

@@ -4,6 +4,7 @@ use super::calls::Change;
 use super::{Catalog, Run, enforces_rate_limits, not_found, refused};
 use crate::admin::Admin;
 use crate::error::Error;
+use crate::keyspace::catalog::rate_limits_key;
 use crate::keyspace::check_name;
 use crate::v1::keyspace::State;
 use crate::v1::{Keyspace, RateLimits};
@@ -64,7 +65,7 @@ impl Admin {
     ) -> Result<RateLimits, Error> {
         let catalog = Catalog::open(self).await?;
         let entry = run.living_entry(&catalog, name)?;
-        let record = catalog.rate_limits_record(name).await?;
+        let record = catalog.read_record(rate_limits_key(name)).await?;
         let after = change.applied_to(limits_in(record.as_deref(), entry)?);
         if !after.is_unlimited() && !catalog.nodes.iter().any(enforces_rate_limits) {
             return Err(refused("no node that answers enforces rate limits; upgrade to 0.26.0 or later"));
@@ -86,13 +87,6 @@ impl Catalog {
         let limits = RateLimits { number: entry.number, ..limits };
         let unchanged = Change::default().if_entry(&entry.name, Some(entry));
         self.write(unchanged.set_rate_limits(&entry.name, limits)).await
-    }
-
-    /// Reads the key itself, because listings omit a record that an earlier keyspace of this name has left.
-    async fn rate_limits_record(&self, name: &str) -> Result<Option<Vec<u8>>, Error> {
-        let answer = self.transact(Change::default().get_rate_limits(name)).await.map_err(Error::of_read)?;
-        let node = answer.results.into_iter().next().and_then(|result| result.node);
-        Ok(node.and_then(|node| node.value).map(|value| value.to_vec()))
     }
 }
 

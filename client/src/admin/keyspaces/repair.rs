@@ -131,6 +131,7 @@ impl Catalog {
             for entry in entries {
                 change = change.set_entry(&entry.name, Some(entry));
                 change = change.set_rate_limits(&entry.name, copy.rate_limits_of(entry.number));
+                change = change.set_replica_count(&entry.name, copy.replica_count_of(entry.number));
             }
             self.try_write(change).await?;
         }

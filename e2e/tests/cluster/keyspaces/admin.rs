@@ -183,6 +183,7 @@ async fn commands_show_keyspaces_and_explain_what_they_refuse() -> Result<()> {
         ("create carts", 1, "exists already, with 2 shards"),
         ("set carts --partition-depth 4", 2, "is fixed"),
         ("set a --quota 1MiB", 1, "does not exist"),
+        ("set a --replicas 3", 1, "does not exist"),
         ("show a", 1, "not found"),
         ("destroy a --yes", 1, "not found"),
         ("destroy carts", 2, "add --yes"),
@@ -207,7 +208,7 @@ async fn commands_show_keyspaces_and_explain_what_they_refuse() -> Result<()> {
     let operator = admin(&cluster).with_epoch(7);
     operator.keyspace_create(&NewKeyspace::new("managed")).await?;
     let before = operator.keyspaces(true).await?;
-    for line in ["create a", "set carts --quota 1MiB", "destroy carts --yes"] {
+    for line in ["create a", "set carts --quota 1MiB", "set carts --replicas 3", "destroy carts --yes"] {
         shell.fails(&format!("dtkv keyspace {line}"), 1, "an operator manages").await?;
     }
     promise!(operator.keyspaces(true).await? == before, "a refused command has changed the catalog");

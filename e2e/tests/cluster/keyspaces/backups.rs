@@ -155,10 +155,10 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
     shell.run("dtkv keyspace repair").await?;
     promise!(admin(&new).keyspaces(true).await?.keyspaces.contains(&begun), "a repair has ended the restore");
     ensure!(shell.json("dtkv backup restore b/latest").await?["restored_earlier"] == 6);
-    promise!(
-        shell.run(READ).await? == keys && admin(&new).keyspaces(true).await? == catalog,
-        "the restore differs"
-    );
+    let mut restored = admin(&new).keyspaces(true).await?;
+    let counts = std::mem::take(&mut restored.replica_counts);
+    ensure!(counts.iter().map(|count| count.replicas).eq([3, 3]), "--replicas is not recorded: {counts:?}");
+    promise!(shell.run(READ).await? == keys && restored == catalog, "the restore differs");
     ensure!(shards(&new, carts).await?.iter().all(|shard| shard.voters.len() == 3));
     wait_healthy(&shell).await?;
     new.finish()

@@ -18,7 +18,7 @@ async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_cop
     begin_group(&cluster, CATALOG_GROUP, &[1, 2, 3]).await?;
     begin_group(&cluster, CATALOG_GROUP, &[2, 3]).await?;
     shell.fails("dtkv keyspace create a", 1, "begun twice").await?;
-    shell.run("dtkv keyspace repair; dtkv keyspace create a --quota 1GiB; dtkv -K a put key 1").await?;
+    shell.run("dtkv keyspace repair; dtkv keyspace create a --quota 1GiB -r 3; dtkv -K a put key 1").await?;
     shell.run("dtkv keyspace create gone; dtkv keyspace destroy gone --yes").await?;
 
     let before = admin.keyspaces(true).await?;
@@ -73,7 +73,8 @@ async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_cop
     shell.fails(&destroy(new.group_id(0)), 2, "dtkv keyspace destroy").await?;
     shell.run(&destroy(1_000_004_000)).await?;
     shell.run("dtkv keyspace repair").await?;
-    shell.fails("dtkv status", 1, "1 of 3 voters").await?;
+    // Fewer nodes than the replica count are no finding.
+    wait_healthy(&shell).await?;
     shell.fails("dtkv group grow", 1, "too few nodes take replicas").await?;
     let ids: String = admin.groups().await?.groups.iter().map(|it| format!(" {}", it.group_id)).collect();
     shell.run(&format!("dtkv group grow{ids} --replicas 1")).await?;

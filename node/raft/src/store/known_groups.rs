@@ -8,6 +8,7 @@ use super::identity::NodeIdentity;
 use super::{Inner, Store};
 use bytes::Bytes;
 use dtkv_contract::keyspace::{CATALOG_GROUP, numbers_of};
+use dtkv_contract::known_groups::{self, rank};
 use dtkv_contract::v1;
 use dtkv_node_base::disk_format::FORMAT_INHERITED_TTLS;
 use dtkv_node_base::failure::Failure;
@@ -17,7 +18,6 @@ use dtkv_node_base::supervisor::Task;
 use dtkv_node_base::{peer_v1 as peer, storage_v1 as pb};
 use futures::future::join_all;
 use prost::Message;
-use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
@@ -38,11 +38,6 @@ pub(super) fn public(
 
 fn stored(v1::KnownGroup { group_id, voters, revision, destroyed }: v1::KnownGroup) -> pb::KnownGroup {
     pb::KnownGroup { group_id, voters, revision, destroyed }
-}
-
-/// Of two records of a group, the higher one counts. No two differ and rank the same, so all nodes end with the same one.
-fn rank(group: &pb::KnownGroup) -> (u32, u32, bool) {
-    (group.revision, group.voters, !group.destroyed)
 }
 
 /// Passes the records on to peers that have others, until the store is dropped.
@@ -84,7 +79,7 @@ impl Store {
 
     async fn record_bootstrapped(&self) -> Result<(), Failure> {
         let mut groups = self.0.bootstrapped.lock().await;
-        groups.retain(|group| self.is_news(&stored(*group)));
+        groups.retain(|group| self.is_news(group));
         if groups.is_empty() {
             return Ok(());
         }
@@ -99,16 +94,14 @@ impl Store {
             let mut all = std::mem::take(&mut identity.known_groups);
             // Only the nodes with replicas hear that a shard is destroyed.
             all.retain(|group| !self.is_former_shard(group.group_id));
-            all.extend(groups.into_iter().map(stored));
-            all.sort_by_key(rank);
-            let mut newest: BTreeMap<u32, _> = all.into_iter().map(|group| (group.group_id, group)).collect();
+            let mut newest = known_groups::newest(all.iter().map(public).chain(groups));
             if newest.len() > GROUPS_MAX {
                 newest.retain(|_, group| !group.destroyed);
             }
             if newest.len() > GROUPS_MAX {
                 return Err(Failure::invalid(format!("a node records at most {GROUPS_MAX} groups")));
             }
-            identity.known_groups = newest.into_values().collect();
+            identity.known_groups = newest.into_values().map(stored).collect();
             Ok(())
         };
         self.update_identity(merge).await
@@ -153,7 +146,7 @@ impl Store {
     /// Takes the records of a peer. It writes only if one of them is news.
     pub(super) async fn learn_records(self, records: Bytes) {
         let Ok(v1::RecordGroupsRequest { mut groups, .. }) = Message::decode(records) else { return };
-        groups.retain(|group| self.is_news(&stored(*group)));
+        groups.retain(|group| self.is_news(group));
         if groups.is_empty() || self.is_disk_stalled() {
             return;
         }
@@ -162,10 +155,10 @@ impl Store {
         }
     }
 
-    fn is_news(&self, group: &pb::KnownGroup) -> bool {
+    fn is_news(&self, group: &v1::KnownGroup) -> bool {
         let known = &self.0.identity.read().known_groups;
         match known.binary_search_by_key(&group.group_id, |own| own.group_id) {
-            Ok(at) => rank(group) > rank(&known[at]),
+            Ok(at) => rank(group) > rank(&public(&known[at])),
             Err(_) => true,
         }
     }

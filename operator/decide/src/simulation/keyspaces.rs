@@ -101,6 +101,7 @@ impl World {
                 last_number: self.keyspaces.last_number,
                 hidden: 0,
                 rate_limits: self.listed_rate_limits(),
+                replica_counts: Vec::new(),
             }
         });
         Catalog::new(is_known, read)

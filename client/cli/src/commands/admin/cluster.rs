@@ -39,6 +39,7 @@ async fn init(
     replicas: Option<u32>,
     cluster_id: Option<String>,
 ) -> Result<Exit, CommandError> {
+    let admin = patient(context).with_default_count(replicas.is_none());
     let replicas = replicas.map_or(context.settings.endpoints.len().min(3), |replicas| replicas as usize);
     let plan = ClusterInit {
         endpoints: context.settings.endpoints.clone(),
@@ -47,7 +48,7 @@ async fn init(
         ..ClusterInit::new(groups, replicas)
     };
     let mut ready = 0;
-    let mut report = patient(context)
+    let mut report = admin
         .cluster_init(plan, |step| {
             // Print only changes.
             match &step {

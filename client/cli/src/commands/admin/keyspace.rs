@@ -66,6 +66,7 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
             history,
             history_size,
             rate_limits,
+            replicas,
             shards,
             max_shards,
             yes,
@@ -73,7 +74,8 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
         } => {
             let options = history::Options { age_ms: history, size_bytes: history_size };
             let history = confirmed_history(context, &name, quota, shards, options, yes).await?;
-            set(context, &name, quota, rate_limits, history, shards, max_shards).await?
+            let changes = Changes { quota, rates: rate_limits, history, replicas, shards, max_shards };
+            set(context, &name, changes).await?
         }
         KeyspaceCommand::Set { .. } => return Err(CommandError::usage(FIXED)),
         KeyspaceCommand::Destroy { name, yes, despite_operator } => {
@@ -142,15 +144,18 @@ async fn confirmed_history(
     Ok(limits)
 }
 
-async fn set(
-    context: &Context,
-    name: &str,
+/// The settings that `keyspace set` changes.
+struct Changes {
     quota: Option<u64>,
     rates: RateLimitArgs,
     history: Option<HistoryLimits>,
+    replicas: Option<u8>,
     shards: Option<u32>,
     max_shards: Option<u32>,
-) -> Outcome {
+}
+
+async fn set(context: &Context, name: &str, changes: Changes) -> Outcome {
+    let Changes { quota, rates, history, replicas, shards, max_shards } = changes;
     let (admin, mut entry) = (patient(context), Keyspace::default());
     // `entry` has a name once a step has succeeded.
     let failed = |error: Error, entry: &Keyspace| match entry.name.is_empty() {
@@ -159,6 +164,9 @@ async fn set(
     };
     if let Some(max_shards) = max_shards {
         entry = admin.keyspace_set_max_shards(name, max_shards).await.map_err(explained)?;
+    }
+    if let Some(replicas) = replicas.map(usize::from) {
+        entry = admin.keyspace_set_replicas(name, replicas).await.map_err(|error| failed(error, &entry))?;
     }
     if let Some(quota) = quota {
         entry = admin.keyspace_set_quota(name, quota).await.map_err(|error| failed(error, &entry))?;
@@ -178,9 +186,20 @@ async fn set(
         entry =
             admin.keyspace_set_shards(name, shards, progress).await.map_err(|error| failed(error, &entry))?;
     }
-    let details = [rate_limits::line(limits), history_line(&entry), growth(&entry)].concat();
-    let text = format!("keyspace {name} has {}{details}", summary(&entry));
-    Ok(Confirmation::new(text, json_with_limits(&entry, limits)))
+    let details = [rate_limits::line(limits), history_line(&entry), growth(&entry), replicas_line(replicas)];
+    let text = format!("keyspace {name} has {}{}", summary(&entry), details.concat());
+    let mut json = json_with_limits(&entry, limits);
+    if let Some(replicas) = replicas {
+        json["replicas"] = replicas.into();
+    }
+    Ok(Confirmation::new(text, json))
+}
+
+fn replicas_line(replicas: Option<u8>) -> String {
+    replicas.map_or(String::new(), |replicas| {
+        let voters = count(usize::from(replicas), "voter");
+        format!("\neach shard should have {voters}; dtkv cluster rebalance adds or removes voters to match")
+    })
 }
 
 fn warn_of_small_quota(Keyspace { name, quota_bytes, .. }: &Keyspace) {
@@ -266,16 +285,28 @@ async fn repair(
     lines.push("the catalog lists every keyspace that the nodes have".into());
     let mut json = json!({ "repaired": written.iter().map(json_of).collect::<Value>() });
     if let Some(name) = accept_loss {
-        let given_up = admin.keyspace_give_up_shards(name, shards).await;
-        let given_up = given_up.map_err(|error| match written.is_empty() {
+        let replaced = admin.keyspace_replace_lost_shards(name, shards).await;
+        let replaced = replaced.map_err(|error| match written.is_empty() {
             true => failed(error),
             false => explained(error.after("the catalog is repaired")),
         })?;
-        lines.extend(
-            given_up.iter().map(|shard| format!("shard {shard} of {name} starts again without keys")),
-        );
-        lines.extend(given_up.is_empty().then(|| format!("no shard of {name} had to be given up")));
-        json["given_up_shards"] = given_up.into();
+        lines.extend(replaced.iter().map(|it| match it.recovered_from {
+            Some(ancestor) => format!(
+                "shard {} of {name} was recovered from shard {ancestor}, with its keys as they were before their split",
+                it.shard
+            ),
+            None => format!("shard {} of {name} starts again without keys", it.shard),
+        }));
+        lines.extend(replaced.is_empty().then(|| format!("no shard of {name} had to be given up")));
+        let numbers = |is_recovered: bool| -> Value {
+            replaced
+                .iter()
+                .filter(|it| it.recovered_from.is_some() == is_recovered)
+                .map(|it| it.shard)
+                .collect()
+        };
+        json["given_up_shards"] = numbers(false);
+        json["recovered_shards"] = numbers(true);
     }
     note_lost_shards(context).await;
     Ok(Confirmation::new(lines.join("\n"), json))

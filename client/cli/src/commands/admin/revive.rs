@@ -3,7 +3,7 @@
 mod compare;
 
 use super::report::Confirmation;
-use super::{belongs, keyspace, overruling, patient};
+use super::{keyspace, overruling, patient};
 use crate::args::ReviveArgs;
 use crate::commands::backup::open_backup;
 use crate::context::Context;
@@ -12,11 +12,12 @@ use compare::Comparison;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
+use dtkv_client::admin::placing::{NewVoters, Shortfall};
 use dtkv_client::admin::revival::{Proposal, Revival};
 use dtkv_client::admin::{Admin, Endangered, GroupInfo};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::digest;
-use dtkv_client::v1::{GroupOrigin, GroupStatus, Keyspace, NodeAddress};
+use dtkv_client::v1::{GroupStatus, Keyspace};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -141,11 +142,10 @@ async fn check_approval(
 /// Returns false if the catalog still needs a repair.
 async fn carry_out(context: &Context, proposal: &Proposal, lines: &mut Vec<String>) -> Result<bool, Error> {
     let admin = patient(context);
-    let (lost, mut left) = (&proposal.lost_nodes, admin.nodes().await?);
-    left.retain(|node| belongs(node) && !lost.contains(&node.address.node_id));
+    let lost = &proposal.lost_nodes;
     admin.revive(proposal).await?;
     let groups = admin.groups().await?.groups;
-    let revived = groups.iter().filter(|group| !group.is_numbered() && revived_by(proposal, group).is_some());
+    let revived = groups.iter().filter(|group| !group.is_numbered() && is_revived_by(proposal, group));
     let revived: Vec<u32> = revived.map(|group| group.group_id).collect();
     let mut is_repaired = true;
     if revived.contains(&CATALOG_GROUP) {
@@ -163,35 +163,57 @@ async fn carry_out(context: &Context, proposal: &Proposal, lines: &mut Vec<Strin
             }
         }
     }
-    left.retain(|node| node.identity.as_ref().is_ok_and(|identity| !identity.draining));
+    let all_revived = groups.iter().filter(|group| is_revived_by(proposal, group));
+    let ids: Vec<u32> = all_revived.map(|group| group.group_id).collect();
+    let placed = admin.place_missing_voters(&ids).await?;
     for group in &groups {
         let (id, GroupInfo { voters, learners, leader, .. }) = (group.group_id, group);
-        if let Some(origin) = revived_by(proposal, group) {
-            let lacking = (origin.voters as usize).saturating_sub(voters.len());
-            let in_turn = left.iter().cycle().skip(id as usize % left.len().max(1)).take(left.len());
-            let new = in_turn.map(|node| node.address.clone()).filter(|node| !voters.contains(&node.node_id));
-            let new: Vec<NodeAddress> = new.take(lacking).collect();
+        if ids.contains(&id) {
             let is_closed = !group.is_numbered() && id != CATALOG_GROUP && group.shard().is_none();
-            tokio::select! {
-                added = admin.add_voters(id, &new) => added?,
-                () = dropped(&admin, &group.replicas[0]), if is_closed => {
-                    lines.push(format!("g{id} was dropped: its split is undone, and its parent has the keys."));
-                    continue;
-                }
-            }
-            let advice = if new.len() < lacking { "; add nodes, and repeat the command" } else { "" };
-            lines.push(format!(
-                "g{id} serves with {} of {} voters{advice}.",
-                voters.len() + new.len(),
-                origin.voters
-            ));
+            let was_dropped = format!("g{id} was dropped: its split is undone, and its parent has the keys.");
+            let line = match placed.get(&id) {
+                Some(new) => tokio::select! {
+                    grown = grow(&admin, id, new) => grown?,
+                    () = dropped(&admin, &group.replicas[0]), if is_closed => was_dropped,
+                },
+                None if is_closed => was_dropped,
+                None => format!("g{id} is revived, but its node does not answer; see dtkv status."),
+            };
+            lines.push(line);
         } else if leader.is_some() && voters.iter().chain(learners).any(|node| lost.contains(node)) {
-            lines.push(format!(
-                "g{id} still has lost members; replace them with dtkv group add-learner and change."
-            ));
+            lines.push(format!("g{id} still has lost members; replace them with dtkv cluster rebalance."));
         }
     }
     Ok(is_repaired)
+}
+
+/// Adds the voters of a revived group, and says how many it has then.
+async fn grow(admin: &Admin, id: u32, new: &NewVoters) -> Result<String, Error> {
+    admin.add_voters_up_to(id, &new.nodes, new.wanted).await?;
+    let status = admin.group_status(id, true).await?;
+    let voters = status.voters.len();
+    let advice = match new.shortfall.filter(|_| voters < new.wanted) {
+        None => String::new(),
+        Some(Shortfall::Nodes) => "; add nodes, and repeat the command".to_owned(),
+        Some(shortfall) => format!(": {shortfall}. Then run dtkv cluster rebalance"),
+    };
+    if let Some(name) = keyspace_that_has_split(admin, &status).await {
+        return Ok(format!(
+            "g{id} has {voters} of {} voters{advice}. It is from before a split, and refuses calls until the shards that \
+             have split from it are back. Restore them, or recover their keys from it with dtkv keyspace repair \
+             --accept-loss {name}.",
+            new.wanted
+        ));
+    }
+    Ok(format!("g{id} serves with {voters} of {} voters{advice}.", new.wanted))
+}
+
+/// The name of a shard's keyspace, if the catalog has a split that the shard has missed.
+async fn keyspace_that_has_split(admin: &Admin, status: &GroupStatus) -> Option<String> {
+    let shard = status.shard.as_ref()?;
+    let entries = admin.keyspaces(false).await.ok()?.keyspaces;
+    let entry = entries.into_iter().find(|entry| entry.group_ids().contains(&status.group_id))?;
+    (shard.level < entry.level(shard.number)).then_some(entry.name)
 }
 
 /// Waits until the nodes have destroyed a revived child, because its parent has never switched to it.
@@ -204,10 +226,10 @@ async fn dropped(admin: &Admin, replica: &GroupStatus) {
     }
 }
 
-/// The origin of a group that this run or an earlier one has revived after the same loss.
-fn revived_by<'a>(proposal: &Proposal, group: &'a GroupInfo) -> Option<&'a GroupOrigin> {
+/// Whether this run or an earlier one has revived a group after the same loss.
+fn is_revived_by(proposal: &Proposal, group: &GroupInfo) -> bool {
     let mut origins = group.replicas.iter().filter_map(|replica| replica.origin.as_ref());
-    origins.find(|origin| origin.proposal.starts_with(&proposal.loss_id()))
+    origins.any(|origin| origin.proposal.starts_with(&proposal.loss_id()))
 }
 
 /// Until then, a create could give the name and the group ids of a forgotten keyspace to a new one.

@@ -4,7 +4,7 @@ use crate::store::admin::io_failure;
 use crate::store::{Store, records};
 use dtkv_contract::keyspace::SHARDS_MAX;
 use dtkv_contract::keyspace::numbers_of;
-use dtkv_contract::v1::{Keyspace, RateLimits};
+use dtkv_contract::v1::{Keyspace, KeyspaceReplicas, RateLimits};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::storage_v1::CatalogCopy;
 use prost::Message;
@@ -21,19 +21,20 @@ pub struct Catalog {
     pub index: u64,
     /// The highest number that a keyspace has had.
     pub last_number: u32,
-    /// False if the copy was made by 0.25.0 or earlier. Its rate limits are then the last ones that this node has known.
+    /// False if the copy was made by 0.25.0 or earlier. Its rate limits and replica counts are then the last ones that this
+    /// node has known.
     pub has_rate_limits: bool,
     rate_limits: BTreeMap<u32, RateLimits>,
+    replica_counts: BTreeMap<u32, KeyspaceReplicas>,
     by_name: BTreeMap<String, Arc<Keyspace>>,
     by_number: FxHashMap<u32, Arc<Keyspace>>,
 }
 
 impl Catalog {
-    pub(in crate::store) fn read(
-        CatalogCopy { generation, index, last_number, entries, rate_limits, has_rate_limits }: CatalogCopy,
-    ) -> Catalog {
+    pub(in crate::store) fn read(copy: CatalogCopy) -> Catalog {
+        let CatalogCopy { generation, index, last_number, has_rate_limits, .. } = copy;
         let mut catalog = Catalog { generation, index, last_number, has_rate_limits, ..Catalog::default() };
-        for entry in entries {
+        for entry in copy.entries {
             let Some(keyspace) = Keyspace::decode(&entry[..]).ok().filter(Keyspace::is_valid).map(Arc::new)
             else {
                 tracing::error!(index, "ignoring an entry of the catalog that is not a valid keyspace");
@@ -42,8 +43,10 @@ impl Catalog {
             catalog.by_number.insert(keyspace.number, keyspace.clone());
             catalog.by_name.insert(keyspace.name.clone(), keyspace);
         }
-        let limits = rate_limits.iter().filter_map(|limits| RateLimits::decode(&limits[..]).ok());
+        let limits = copy.rate_limits.iter().filter_map(|limits| RateLimits::decode(&limits[..]).ok());
         catalog.rate_limits = limits.map(|limits| (limits.number, limits)).collect();
+        let counts = copy.replica_counts.iter().filter_map(|count| KeyspaceReplicas::decode(&count[..]).ok());
+        catalog.replica_counts = counts.map(|count| (count.number, count)).collect();
         catalog
     }
 
@@ -52,22 +55,28 @@ impl Catalog {
         let Catalog { generation, index, last_number, has_rate_limits, .. } = *self;
         let entries = self.all().map(|keyspace| keyspace.encode_to_vec()).collect();
         let rate_limits = self.all_rate_limits().map(|limits| limits.encode_to_vec()).collect();
-        CatalogCopy { generation, index, last_number, entries, rate_limits, has_rate_limits }
+        let replica_counts = self.replica_counts().map(|count| count.encode_to_vec()).collect();
+        CatalogCopy { generation, index, last_number, entries, rate_limits, has_rate_limits, replica_counts }
     }
 
-    /// Gives a copy without rate limits those that are known, so that a node of 0.25.0 cannot lift them.
+    /// Gives a copy without rate limits and replica counts the known ones, so that a node of 0.25.0 cannot erase them.
     fn completed(&self, copy: CatalogCopy) -> CatalogCopy {
         if copy.has_rate_limits {
             return copy;
         }
-        let known_limits = |entry: &Vec<u8>| {
+        let known_number = |entry: &Vec<u8>| {
             let keyspace = Keyspace::decode(&entry[..]).ok()?;
             // After a restore, a number may belong to another keyspace.
-            self.named(&keyspace.name).filter(|known| known.number == keyspace.number)?;
-            self.rate_limits.get(&keyspace.number).map(|limits| limits.encode_to_vec())
+            (self.named(&keyspace.name)?.number == keyspace.number).then_some(keyspace.number)
         };
-        let rate_limits = copy.entries.iter().filter_map(known_limits).collect();
-        CatalogCopy { rate_limits, ..copy }
+        let numbers: Vec<u32> = copy.entries.iter().filter_map(known_number).collect();
+        let limits = numbers.iter().filter_map(|number| self.rate_limits.get(number));
+        let counts = numbers.iter().filter_map(|number| self.replica_counts.get(number));
+        CatalogCopy {
+            rate_limits: limits.map(RateLimits::encode_to_vec).collect(),
+            replica_counts: counts.map(KeyspaceReplicas::encode_to_vec).collect(),
+            ..copy
+        }
     }
 
     /// The rate limits of the keyspace with this number; zeros if it has none.
@@ -78,6 +87,16 @@ impl Catalog {
     /// The rate limits of the keyspaces that have any.
     pub fn all_rate_limits(&self) -> impl Iterator<Item = RateLimits> {
         self.rate_limits.values().copied()
+    }
+
+    /// The replica count of the keyspace with this number, if one was requested.
+    pub fn replica_count(&self, number: u32) -> Option<KeyspaceReplicas> {
+        self.replica_counts.get(&number).copied()
+    }
+
+    /// The replica counts that were requested.
+    pub fn replica_counts(&self) -> impl Iterator<Item = KeyspaceReplicas> {
+        self.replica_counts.values().copied()
     }
 
     /// Whether this node has ever read the catalog.
@@ -143,11 +162,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_copy_with_rate_limits_changes_those_of_a_keyspace() {
+    fn only_a_complete_copy_changes_the_rate_limits_and_the_replica_count() {
+        let count = KeyspaceReplicas { number: 1, replicas: 5, revision: 0 };
         let limits = RateLimits { number: 1, operations_per_second: 10, bytes_per_second: 0 };
         let entry = |name: &str| Keyspace { name: name.to_owned(), number: 1, ..Keyspace::default() };
         let known = Catalog {
             rate_limits: [(1, limits)].into(),
+            replica_counts: [(1, count)].into(),
             by_name: [("carts".to_owned(), Arc::new(entry("carts")))].into(),
             ..Catalog::default()
         };
@@ -155,10 +176,10 @@ mod tests {
             let entries = vec![entry(name).encode_to_vec()];
             let copy = known.completed(CatalogCopy { entries, has_rate_limits, ..CatalogCopy::default() });
             let saved = Catalog::read(Catalog::read(copy).to_copy());
-            (saved.rate_limits(1), saved.has_rate_limits)
+            (saved.rate_limits(1), saved.replica_count(1), saved.has_rate_limits)
         };
-        assert_eq!(after("carts", false), (limits, false));
-        assert_eq!(after("carts", true), (RateLimits::default(), true));
-        assert_eq!(after("other", false), (RateLimits::default(), false));
+        assert_eq!(after("carts", false), (limits, Some(count), false));
+        assert_eq!(after("carts", true), (RateLimits::default(), None, true));
+        assert_eq!(after("other", false), (RateLimits::default(), None, false));
     }
 }
