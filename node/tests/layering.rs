@@ -32,7 +32,7 @@ const CRATES: [(&str, Layers<'static>); 5] = [
         Layers(&[
             &["access", "errors"],
             &["admission", "caller"],
-            &["metrics", "rate_limits"],
+            &["metrics", "quota", "rate_limits"],
             &["calls"],
             &["control", "watch", "monitoring"],
             &["keyspace"],

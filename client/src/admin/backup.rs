@@ -59,9 +59,14 @@ impl NodeAdmin {
         generation: u64,
         min_index: u64,
     ) -> Result<BackupStream, Error> {
+        self.stream_state(v1::BackupGroupRequest { group_id, min_index, generation, as_ancestor: false })
+            .await
+    }
+
+    pub(super) async fn stream_state(&self, request: v1::BackupGroupRequest) -> Result<BackupStream, Error> {
         let address = self.address(Instant::now() + self.admin.timeout).await?;
         let mut admin = self.admin.shared().channels.admin(&address)?;
-        let call = admin.backup_group(v1::BackupGroupRequest { group_id, min_index, generation });
+        let call = admin.backup_group(request);
         let chunks = answer_of(self, &address, call).await?.into_inner();
         Ok(BackupStream { node: self.clone(), address, chunks })
     }

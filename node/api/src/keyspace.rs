@@ -1,12 +1,12 @@
 //! Calls that name a keyspace. They become calls for its shards, which take the same way as those for any group.
 //!
-//! The name is looked up in this node's copy of the `catalog`. Then `routes` says for each call where it goes: to the
-//! shard of its partition, or to many shards, whose answers `batch`, `list`, `history` and `watch` merge. The leaders of
-//! the shards enforce the `quota`, and tend their `journals`.
+//! `lookup` finds the name in this node's copy of the catalog. Then `routes` says for each call where it goes: to the
+//! shard of its partition, or to many shards, whose answers `batch`, `list`, `history` and `watch` merge.
 
 mod batch;
 mod history;
 mod list;
+mod lookup;
 mod merge;
 mod router;
 mod routes;
@@ -28,13 +28,8 @@ use dtkv_contract::keyspace::check_name;
 use dtkv_contract::metadata::{KEYSPACE, PARTITION};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_base::supervisor::Task;
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use percent_encoding::percent_decode;
 use prost::Message;
-use std::convert::Infallible;
-use tokio::task::JoinSet;
 use tonic::metadata::MetadataMap;
 
 /// The keyspace that a call names.
@@ -66,38 +61,6 @@ impl Address {
 }
 
 impl Service {
-    /// Starts the loops of the service, which run until the result is dropped. They keep the copy of the catalog and the
-    /// usage of keyspaces up to date, trim remembered answers and journals, carry out splits, and sample the load.
-    pub fn spawn_loops(&self) -> JoinSet<()> {
-        let mut loops = JoinSet::new();
-        loops.spawn(self.supervised("catalog-copy", |service, task| service.follow_catalog(task).boxed()));
-        loops.spawn(
-            self.supervised("catalog-comparison", |service, task| service.compare_copies(task).boxed()),
-        );
-        loops.spawn(
-            self.supervised("catalog-announcement", |service, task| service.announce_catalog(task).boxed()),
-        );
-        loops
-            .spawn(self.supervised("answer-trim", |service, task| service.trim_excess_answers(task).boxed()));
-        loops.spawn(
-            self.supervised("idle-sessions", |service, task| service.drop_idle_sessions(task).boxed()),
-        );
-        loops.spawn(self.supervised("journals", |service, task| service.follow_journals(task).boxed()));
-        loops.spawn(self.supervised("keyspace-usage", |service, task| service.follow_usage(task).boxed()));
-        loops.spawn(self.supervised("splits", |service, task| service.follow_splits(task).boxed()));
-        loops.spawn(self.supervised("load-history", |service, task| service.keep_history(task).boxed()));
-        loops
-    }
-
-    fn supervised(
-        &self,
-        name: &'static str,
-        run: fn(&Service, Task) -> BoxFuture<'_, Infallible>,
-    ) -> impl Future<Output = ()> + use<> {
-        let service = self.clone();
-        self.0.store.supervisor().run(name, move |task| async move { run(&service, task).await })
-    }
-
     /// Answers a client's call for a keyspace or, without one, for the group in its request.
     pub(crate) async fn answer_at<C: Routed>(
         &self,

@@ -2,7 +2,8 @@
 //!
 //! A request arrives at a [`port`], and [`grpc`] or `http` decodes it. Both use the same `calls` and [`watch`]es, which
 //! check [`access`] and [`admission`] before they reach a group. If it names a `keyspace`, that module first turns
-//! it into requests for shards. `rate_limits` delays or refuses those of a keyspace that exceeds its limit.
+//! it into requests for shards. `rate_limits` delays or refuses those of a keyspace that exceeds its limit, and `quota` those that
+//! would grow it too much. `control` does the background work for keyspaces.
 
 pub mod access;
 pub mod admission;
@@ -16,6 +17,7 @@ mod keyspace;
 pub mod metrics;
 pub mod monitoring;
 pub mod port;
+mod quota;
 mod rate_limits;
 mod service;
 pub mod watch;

@@ -1,6 +1,7 @@
 //! Metrics of the service. The labels are methods and reasons, which are fixed sets, and keyspaces.
 
 pub(crate) mod latency;
+pub(crate) mod splits;
 pub(crate) mod traffic;
 
 use crate::admission::Access;
@@ -14,6 +15,7 @@ use prometheus::core::Collector;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
 };
+use splits::SplitMetrics;
 use std::sync::Arc;
 use std::time::Instant;
 use traffic::Traffic;
@@ -30,6 +32,7 @@ pub struct ServiceMetrics {
     frames: [FrameMetrics; 2],
     frames_refused: IntCounterVec,
     pub(crate) traffic: Arc<Traffic>,
+    pub(crate) splits: SplitMetrics,
     streams: IntGauge,
     forwarded: IntCounterVec,
     /// Time from forwarding a unary call to its answer.
@@ -138,6 +141,7 @@ impl ServiceMetrics {
                 &["reason"],
             ),
             traffic: Arc::default(),
+            splits: SplitMetrics::register(registry),
             streams: gauge("dtkv_service_streams", "Open frame streams."),
             forwarded: counters(
                 "dtkv_service_forwarded_total",
@@ -296,6 +300,7 @@ mod tests {
             "dtkv_service_operations_total{access=\"write\"} 0",
             "dtkv_service_frames_refused_total{reason=\"overloaded\"} 1",
             "dtkv_service_streams 1",
+            "dtkv_keyspace_split_attempts_total{outcome=\"aborted\"} 0",
         ] {
             assert!(text.contains(line), "no {line:?} in\n{text}");
         }

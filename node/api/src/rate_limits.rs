@@ -16,6 +16,7 @@ use dtkv_contract::v1::KeyspaceActivity;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
+use dtkv_node_raft::store::Store;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -87,6 +88,17 @@ impl Meters {
         let waiting = Budget::new(Limit::RateQueue, inflight_bytes_max / WAITING_MEMORY_DIVISOR, unit);
         Meters { by_number: RwLock::default(), waiting }
     }
+
+    /// Applies a new copy of the catalog, and forgets the keyspaces that are gone.
+    pub fn update_limits(&self, store: &Store) {
+        let mut all = self.by_number.write();
+        let catalog = store.catalog();
+        let kept = catalog.all().filter_map(|keyspace| all.remove_entry(&keyspace.number)).collect();
+        *all = kept;
+        for (number, usage) in all.iter() {
+            usage.lock().set_limits(catalog.rate_limits(*number));
+        }
+    }
 }
 
 /// How long a call with this deadline may wait for tokens.
@@ -120,23 +132,12 @@ impl Service {
     }
 
     fn add_meter(&self, group: GroupId) -> Option<Arc<Mutex<Usage>>> {
-        // Locked first, so that `update_rate_limits` cannot miss a meter that has the limits of an older catalog.
+        // Locked first, so that `update_limits` cannot miss a meter that has the limits of an older catalog.
         let mut all = self.0.meters.by_number.write();
         let catalog = self.0.store.catalog();
         let number = catalog.of_group(group.0)?.number;
         let new = || Arc::new(Mutex::new(Usage::new(catalog.rate_limits(number), clock::now())));
         Some(all.entry(number).or_insert_with(new).clone())
-    }
-
-    /// Applies a new copy of the catalog, and forgets the keyspaces that are gone.
-    pub(crate) fn update_rate_limits(&self) {
-        let mut all = self.0.meters.by_number.write();
-        let catalog = self.0.store.catalog();
-        let kept = catalog.all().filter_map(|keyspace| all.remove_entry(&keyspace.number)).collect();
-        *all = kept;
-        for (number, usage) in all.iter() {
-            usage.lock().set_limits(catalog.rate_limits(*number));
-        }
     }
 
     /// The rates of a keyspace. The other fields are left empty.

@@ -5,14 +5,14 @@ use crate::admission::Budget;
 use crate::admission::account::Ledger;
 use crate::admission::slot::Slot;
 use crate::caller::audience::Audience;
-use crate::calls::forward::Directory;
+use crate::calls::forward::{Directory, PeerClient};
 use crate::calls::history::SEARCHES_MAX;
+use crate::control::{Control, supervised};
 use crate::errors;
-use crate::control::catalog::Follower;
-use crate::control::quota::Quotas;
 use crate::metrics::ServiceMetrics;
 use crate::monitoring::processor::ProcessorWatch;
 use crate::monitoring::{load, overview};
+use crate::quota::Quotas;
 use crate::rate_limits::Meters;
 use crate::watch::budgets::WatchBudgets;
 use crate::watch::packed::WatchLimits;
@@ -25,9 +25,11 @@ use dtkv_node_engine::Engine;
 use dtkv_node_machine::watch::WatchMetrics;
 use dtkv_node_net::transport::Transport;
 use dtkv_node_raft::store::Store;
+use futures::FutureExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// Limits of the service.
@@ -70,10 +72,10 @@ pub(crate) struct Inner {
     pub engine: Engine,
     pub transport: Transport,
     pub access: Arc<AccessControl>,
-    pub directory: Directory,
-    pub catalog: Follower,
-    pub quotas: Quotas,
-    pub meters: Meters,
+    pub peers: Arc<PeerClient>,
+    pub control: Control,
+    pub quotas: Arc<Quotas>,
+    pub meters: Arc<Meters>,
     pub history: load::LoadHistory,
     pub processor: ProcessorWatch,
     pub overview: overview::Cache,
@@ -119,16 +121,28 @@ impl Service {
             Ledger::new(options.inflight_bytes_max, options.request_bytes_max, store.memory().clone());
         let (stopping, stop) = (CancellationToken::new(), CancellationToken::new());
         let memory = MemoryShare::take();
-        let directory = Directory::default();
+        let peers = Arc::new(PeerClient {
+            store: store.clone(),
+            transport: transport.clone(),
+            directory: Directory::default(),
+            budget: budget.clone(),
+            metrics: metrics.clone(),
+            request_timeout: options.request_timeout,
+            stopping: stopping.clone(),
+            stop: stop.clone(),
+        });
+        let quotas = Arc::new(Quotas::new(store.clone(), metrics.quota_refusals.clone()));
+        let meters = Arc::new(Meters::new(options.inflight_bytes_max));
+        let control = Control::new(&peers, &engine, &quotas, &meters, options.queue_bytes_max);
         let inner = Inner {
             store,
             engine,
             transport,
             access,
-            directory,
-            catalog: Follower::default(),
-            quotas: Quotas::default(),
-            meters: Meters::new(options.inflight_bytes_max),
+            peers,
+            control,
+            quotas,
+            meters,
             history: load::LoadHistory::default(),
             processor: ProcessorWatch::default(),
             overview: overview::Cache::default(),
@@ -150,6 +164,17 @@ impl Service {
         service.0.access.find_realms_with(move |id| Some(Realm::find(&inner.upgrade()?.store, id)));
         service.answer_peers();
         service
+    }
+
+    /// Starts the loops of the service, which run until the result is dropped. They keep the copy of the catalog and the
+    /// usage of keyspaces up to date, trim remembered answers and journals, carry out splits, and sample the load.
+    pub fn spawn_loops(&self) -> JoinSet<()> {
+        let store = &self.0.store;
+        let mut loops = self.0.control.spawn_loops(store);
+        loops.spawn(supervised(store, "load-history", self, |service, task| {
+            service.keep_history(task).boxed()
+        }));
+        loops
     }
 
     /// Makes the node report not ready, and sends watches to other nodes. Requests are still answered.

@@ -394,6 +394,13 @@ impl Engine {
         }
     }
 
+    /// Gives the disk space of purged entries back in the background, although the disk is not low yet.
+    pub fn reclaim_log(&self) {
+        if let Some(housekeeping) = &self.0.housekeeping {
+            housekeeping.reclaimer.request_log();
+        }
+    }
+
     /// Bytes that were submitted and are not durable yet.
     pub fn queue_bytes(&self) -> usize {
         self.0.commit.queue_bytes()

@@ -506,6 +506,16 @@ impl Group {
             && (self.no_entries() == Some(NoEntries::LeftOut) || is_alone() || is_unused())
     }
 
+    /// How long ago this replica was started.
+    pub fn age(&self) -> Duration {
+        self.0.contact.age()
+    }
+
+    /// Whether this shard began empty, because the keys of a lost one were given up.
+    pub fn is_empty_replacement(&self) -> bool {
+        self.0.origin.as_ref().is_some_and(|origin| origin.backup == dtkv_contract::keyspace::GIVEN_UP)
+    }
+
     /// Whether the node can be ready although this replica is not.
     pub(crate) fn is_excused(&self) -> bool {
         // A voter that went back counts for no quorum until it has its snapshot, so a rolling restart must wait for it.

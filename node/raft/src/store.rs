@@ -333,13 +333,16 @@ impl Store {
 
     /// Whether the disk responds and every replica is ready. Replicas that their groups have most likely
     /// removed do not count, and neither do damaged ones: their calls are forwarded, and the other groups need the node.
+    /// Nor does the child of a split before it serves.
     pub fn is_ready(&self) -> bool {
         self.is_ready_among(|_| true)
     }
 
     /// The same, if only some of the replicas count.
     pub fn is_ready_among(&self, counts: impl Fn(&Group) -> bool) -> bool {
-        let passes = |group: &Group| group.is_ready() || !counts(group) || group.is_excused();
+        let passes = |group: &Group| {
+            group.is_ready() || !counts(group) || group.is_excused() || self.is_unopened_child(group)
+        };
         !self.is_disk_stalled()
             && self.0.failed.read().is_empty()
             && self.0.groups.read().values().all(passes)

@@ -1,8 +1,11 @@
-//! Replaces shards that have no replica left by empty ones. It is a restore without records: the shard begins on one
-//! node, above all earlier indexes, and then gets its other voters.
+//! Replaces shards that have no replica left: from an `ancestor` that still has their keys, or else by empty ones. It is a
+//! restore: the shard begins on one node, above all earlier indexes, and then gets its other voters.
+
+mod ancestor;
 
 use super::catalog::Catalog;
 use super::{Run, refused};
+use crate::admin::placing::{Seeded, place_seeded};
 use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
 use crate::keyspace::{DATA_FORMAT, GIVEN_UP, check_name};
@@ -10,34 +13,60 @@ use crate::placement::first_index;
 use crate::v1::failure::Reason;
 use crate::v1::keyspace::State;
 use crate::v1::{BackupHeader, GroupOrigin, IdentityResponse, Keyspace, RecordsSum, RestoreHeader};
+use ancestor::Ancestor;
+use std::collections::BTreeMap;
 
-const VOTERS_DEFAULT: usize = 3;
+/// The origin of a recovered shard is this, and the number of its ancestor.
+const RECOVERED_FROM: &str = "recovered-from-shard-";
+
+/// A shard that has replaced a lost one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplacedShard {
+    /// Its number.
+    pub shard: u32,
+    /// The shard from which it has got its keys, as they were before their split. None if it began empty.
+    pub recovered_from: Option<u32>,
+}
 
 impl Admin {
+    /// Like [`Admin::keyspace_replace_lost_shards`], but returns only the numbers of the shards.
+    ///
+    /// # Errors
+    /// See there.
+    pub async fn keyspace_give_up_shards(&self, name: &str, shards: &[u32]) -> Result<Vec<u32>, Error> {
+        let replaced = self.keyspace_replace_lost_shards(name, shards).await?;
+        Ok(replaced.into_iter().map(|replaced| replaced.shard).collect())
+    }
+
     /// Accepts the loss of these shards of a keyspace, or of all that have no replica if none is named, and creates them
-    /// again without keys. Returns those that it has replaced or finished. It never touches a shard that has a replica.
+    /// again. A shard gets its keys from an ancestor that was revived from before their split, and otherwise begins empty.
+    /// Returns those that it has replaced or finished. It never touches a shard that has a replica.
     ///
     /// # Errors
     /// `KeyspaceNotFound`. `Precondition` if a node does not answer or has an empty disk, because it may have the shard,
-    /// or if a named shard has a replica.
-    pub async fn keyspace_give_up_shards(&self, name: &str, shards: &[u32]) -> Result<Vec<u32>, Error> {
+    /// if a named shard has a replica, or if an ancestor has keys that cannot be copied now.
+    pub async fn keyspace_replace_lost_shards(
+        &self,
+        name: &str,
+        shards: &[u32],
+    ) -> Result<Vec<ReplacedShard>, Error> {
         check_name(name).map_err(Error::invalid)?;
         let mut run = Run::new(self, format!("the lost shards of {name} are only partly replaced"));
-        let mut done = Vec::new();
-        while let Err(error) = Box::pin(self.try_give_up(name, shards, &mut run, &mut done)).await {
+        let mut done = BTreeMap::new();
+        while let Err(error) = Box::pin(self.try_replace(name, shards, &mut run, &mut done)).await {
             run.pause_after(error).await?;
         }
-        done.sort_unstable();
-        done.dedup();
-        Ok(done)
+        Ok(done.into_iter().map(|(shard, recovered_from)| ReplacedShard { shard, recovered_from }).collect())
     }
 
-    async fn try_give_up(
+    /// `done` has the number of the ancestor for each shard.
+    async fn try_replace(
         &self,
         name: &str,
         named: &[u32],
         run: &mut Run,
-        done: &mut Vec<u32>,
+        done: &mut BTreeMap<u32, Option<u32>>,
     ) -> Result<(), Error> {
         let catalog = Catalog::open(self).await?;
         let entry = run.entry(&catalog, name).ok_or_else(|| {
@@ -46,35 +75,51 @@ impl Admin {
         })?;
         named.iter().try_for_each(|shard| catalog.check_lost(entry, *shard))?;
         catalog.check_can_give_up(entry)?;
-        let is_wanted = |shard: &u32| named.is_empty() || named.contains(shard);
-        for shard in (0..entry.shards).filter(is_wanted) {
-            let voters = match catalog.shard(entry, shard) {
-                Some(group) if is_given_up(group) => group.voters.clone(),
+        // The highest first: an ancestor of 0.25.0 drops a whole half once the lowest shard in that half serves.
+        let wanted =
+            Vec::from_iter((0..entry.shards).rev().filter(|shard| named.is_empty() || named.contains(shard)));
+        wanted.iter().try_for_each(|shard| catalog.check_ancestors(entry, *shard))?;
+        for shard in wanted {
+            let recovered_from = match catalog.shard(entry, shard) {
+                Some(group) if is_replacement(group) => recovered_from(group),
                 Some(_) => continue,
                 None => {
-                    let seeded = catalog.seed_empty(entry, shard).await;
-                    run.has_written |= !seeded.as_ref().is_err_and(Error::is_definite);
-                    done.extend(seeded.is_ok().then_some(shard));
-                    vec![seeded?]
+                    let ancestor = Ancestor::of(&catalog.groups, entry, shard)?;
+                    run.observe_write(catalog.seed(entry, shard, ancestor.as_ref()).await)?;
+                    *done.entry(shard).or_insert(ancestor.map(|ancestor| ancestor.shard.number))
                 }
             };
-            let lacking = catalog.wanted_voters(entry).saturating_sub(voters.len());
-            let others = catalog.in_turn(entry, shard).filter(|node| !voters.contains(&node.node_id));
-            let others: Vec<_> = others.filter_map(|node| node.address.clone()).take(lacking).collect();
-            catalog.admin.group_status(entry.group_id(shard), true).await?;
+            let id = entry.group_id(shard);
+            catalog.admin.group_status(id, true).await?;
             // An operator adds the voters itself.
-            if !others.is_empty() && catalog.nodes.iter().all(|node| node.operator_epoch == 0) {
+            if catalog.nodes.iter().any(|node| node.operator_epoch != 0) {
+                continue;
+            }
+            let placed = catalog.admin.place_missing_voters(&[id]).await?.remove(&id);
+            if let Some(new) = placed.filter(|new| !new.nodes.is_empty()) {
                 run.has_written = true;
-                catalog.admin.add_voters(entry.group_id(shard), &others).await?;
-                done.push(shard);
+                catalog.admin.add_voters_up_to(id, &new.nodes, new.wanted).await?;
+                done.insert(shard, recovered_from);
             }
         }
         Ok(())
     }
 }
 
+fn origins(group: &GroupInfo) -> impl Iterator<Item = &str> {
+    group.replicas.iter().flat_map(|replica| &replica.origin).map(|origin| origin.backup.as_str())
+}
+
 fn is_given_up(group: &GroupInfo) -> bool {
-    group.replicas.iter().flat_map(|replica| &replica.origin).any(|origin| origin.backup == GIVEN_UP)
+    origins(group).any(|origin| origin == GIVEN_UP)
+}
+
+fn recovered_from(group: &GroupInfo) -> Option<u32> {
+    origins(group).find_map(|origin| origin.strip_prefix(RECOVERED_FROM)?.parse().ok())
+}
+
+fn is_replacement(group: &GroupInfo) -> bool {
+    is_given_up(group) || recovered_from(group).is_some()
 }
 
 impl Catalog {
@@ -103,7 +148,7 @@ impl Catalog {
                 shards - 1
             )));
         }
-        match self.shard(entry, shard).filter(|group| !is_given_up(group)) {
+        match self.shard(entry, shard).filter(|group| !is_replacement(group)) {
             Some(group) => Err(refused(format!(
                 "{} has a replica, so it is not lost; if it has no quorum, see dtkv group revive --help",
                 group.name()
@@ -134,41 +179,71 @@ impl Catalog {
         }
     }
 
-    /// As many as the other shards have.
-    fn wanted_voters(&self, entry: &Keyspace) -> usize {
-        let voters = |group: &GroupInfo| {
-            let origins = group.replicas.iter().flat_map(|replica| &replica.origin);
-            origins.map(|origin| origin.voters as usize).fold(group.voters.len(), usize::max)
+    /// Refuses if an ancestor has keys of a lost or empty shard that this call cannot bring back.
+    fn check_ancestors(&self, entry: &Keyspace, shard: u32) -> Result<(), Error> {
+        let present = self.shard(entry, shard);
+        if present.is_some_and(|group| !is_given_up(group)) {
+            return Ok(());
+        }
+        let Some((empty, ancestor)) = present.zip(Ancestor::of(&self.groups, entry, shard)?) else {
+            return Ok(());
         };
-        let shards = (0..entry.shards).filter_map(|shard| self.shard(entry, shard));
-        shards.map(voters).max().unwrap_or(VOTERS_DEFAULT.min(self.takers().len()))
+        Err(refused(format!(
+            "{} was given up, but {} still has its earlier keys, and serves nothing until they are recovered; save the \
+             keys that were written since, remove it with dtkv group destroy {}, and repeat this command",
+            empty.name(),
+            ancestor.group.name(),
+            empty.group_id
+        )))
     }
 
-    /// The nodes for a shard. They follow from its id alone, as in a restore, so that two callers meet at the first one.
-    fn in_turn(&self, entry: &Keyspace, shard: u32) -> impl Iterator<Item = &IdentityResponse> {
-        let mut takers: Vec<_> = self.nodes.iter().filter(|node| !node.draining).collect();
-        let turn = (entry.number + shard - 1) as usize % takers.len().max(1);
-        takers.rotate_left(turn);
-        takers.into_iter()
-    }
-
-    /// Returns the node that has the new shard.
-    async fn seed_empty(&self, entry: &Keyspace, shard: u32) -> Result<u64, Error> {
-        let node = self.in_turn(entry, shard).next();
-        let node = node.ok_or_else(|| refused("all nodes are draining; undrain one"))?.node_id;
-        let voters = self.wanted_voters(entry) as u32;
+    /// Creates a shard on one node.
+    async fn seed(
+        &self,
+        entry: &Keyspace,
+        number: u32,
+        ancestor: Option<&Ancestor<'_>>,
+    ) -> Result<(), Error> {
+        let (group_id, shard) = (entry.group_id(number), entry.shard(number));
+        let memory_bytes = ancestor.map_or(0, |ancestor| ancestor.memory_bytes_of(&shard));
+        let node = self.first_node(group_id, memory_bytes)?;
+        let backup = match ancestor {
+            Some(ancestor) => format!("{RECOVERED_FROM}{}", ancestor.shard.number),
+            None => GIVEN_UP.to_owned(),
+        };
+        let voters = self.replica_count(entry).count.min(self.takers().len()) as u32;
         let header = RestoreHeader {
             cluster_id: self.cluster_id.clone(),
-            group_id: entry.group_id(shard),
-            origin: Some(GroupOrigin { backup: GIVEN_UP.into(), voters, ..GroupOrigin::default() }),
+            group_id,
+            origin: Some(GroupOrigin { backup, voters, ..GroupOrigin::default() }),
             state: Some(BackupHeader {
                 index: first_index::choose(self.nodes.iter().map(|node| node.next_first_index)),
                 data_format: DATA_FORMAT,
-                shard: Some(entry.shard(shard)),
+                memory_bytes,
+                shard: Some(shard),
                 ..BackupHeader::default()
             }),
             sum: Some(RecordsSum::default()),
         };
-        self.admin.node(node).restore_group(header, futures::stream::empty()).await.map(|_| node)
+        let Some(ancestor) = ancestor else {
+            return self.admin.node(node).restore_group(header, futures::stream::empty()).await.map(drop);
+        };
+        ancestor.copy_to(&self.admin, node, header).await.map_err(|error| {
+            let name = ancestor.group.name();
+            error.context(format!("{name} still has the keys of shard {number}, but they were not copied"))
+        })
+    }
+
+    /// The node follows from the id, as in a restore, so that two callers meet there.
+    fn first_node(&self, group_id: u32, bytes: u64) -> Result<u64, Error> {
+        let takers = self.takers();
+        if takers.is_empty() {
+            return Err(refused("all nodes are draining; undrain one"));
+        }
+        let seeded = Seeded { group_id, is_shard: true, replicas: 1, memory_bytes: bytes, disk_bytes: bytes };
+        let placed = place_seeded(&self.nodes, &takers, &self.groups, &[seeded]);
+        let placed =
+            placed.map_err(|(_, shortfall)| refused(format!("g{group_id} fits on no node: {shortfall}")))?;
+        Ok(placed[&group_id][0])
     }
 }

@@ -1,11 +1,13 @@
 //! Nodes on real small file systems refuse growth instead of dying, start again, and can be emptied.
 
+use crate::cluster::backups::command::{Shell, finish};
 use crate::cluster::plain_client::in_keyspace;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use dtkv_client::RemoveOptions;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{Failure, PutRequest, Role};
+use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use futures::future::join_all;
@@ -27,7 +29,7 @@ struct Volume(TempDir);
 
 impl Volume {
     /// One for each command, which mounts it at `disk`; None if this process may not mount any.
-    fn mount_all(commands: [&str; 3]) -> Option<Vec<Volume>> {
+    fn mount_all<const N: usize>(commands: [&str; N]) -> Option<Vec<Volume>> {
         host::needs("root, to mount file systems");
         let mount = |command: &str| {
             let volume = Volume(tempfile::tempdir()?);
@@ -127,6 +129,41 @@ async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usi
 async fn a_follower_with_a_small_disk_stops_growth_until_keys_are_removed() -> Result<()> {
     let [large, small, medium] = [512, 48, 96].map(|mib| format!("mount -t tmpfs -o size={mib}M none disk"));
     fill_restart_and_empty("small-disks", [&large, &small, &medium], 16).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_split_onto_a_small_disk_slows_down_instead_of_stopping_other_writes() -> Result<()> {
+    let Some(volumes) = Volume::mount_all(["mount -t tmpfs -o size=128M none disk"]) else { return Ok(()) };
+    let options = ClusterOptions::new(1, 1).in_plaintext();
+    let mut cluster = Cluster::start("split-small-disk", "one of its disks is small", options).await?;
+    let shell = Shell::new(&cluster)?;
+    shell.run("dtkv keyspace create large --partition-depth 1").await?;
+    let (large, value) = (cluster.client().keyspace("large").with_timeout(WITHIN), vec![b'v'; VALUE_BYTES]);
+    for number in 0..(80 << 20) / VALUE_BYTES {
+        large.put(format!("k{number}"), &value).await?;
+    }
+    cluster.add_node(2).await?;
+    cluster.node_mut(2).kill()?;
+    volumes[0].run(&format!("cp -a {:?} disk/data", cluster.node(2).data_path()))?;
+    cluster.node(2).set("node.data_dir", volumes[0].0.path().join("disk/data"))?;
+    cluster.restart(2).await?;
+    shell.run("dtkv keyspace create other --replicas 2").await?;
+
+    let (other, mut split) =
+        (cluster.client().keyspace("other"), shell.start("dtkv keyspace set large --shards 2")?);
+    let mut written = 0;
+    while split.try_wait()?.is_none() {
+        other.put(format!("k{written}"), "v").await?;
+        written += 1;
+        sleep(Duration::from_millis(20)).await;
+    }
+    finish(split).await?.success()?;
+    // The library retries refused writes, so only the node knows whether its disk was low.
+    promise!(!cluster.node(2).log().contains("the disk is nearly full"), "the split has filled the disk");
+    ensure!(cluster.metric(1, "dtkv_keyspace_split_throttled_seconds_total").await? > 0.0);
+    ensure!(cluster.metric(1, "dtkv_keyspace_split_copied_bytes_total").await? > f64::from(30 << 20));
+    ensure!(cluster.metric(2, "dtkv_group_tree_bytes").await? > f64::from(30 << 20), "n2 has no new shard");
+    cluster.finish()
 }
 
 mod long {

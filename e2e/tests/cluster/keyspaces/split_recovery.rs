@@ -4,9 +4,13 @@ use super::admin::{admin, wait_healthy};
 use super::splits::{COPY, SWITCH, key_in, logged};
 use crate::cluster::backups::command::{Shell, finish};
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use dtkv_client::v1::backup_chunk::Part;
+use dtkv_client::v1::{GroupOrigin, RestoreHeader};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use std::time::Duration;
 
 const FILL: &str = "dtkv keyspace create carts --partition-depth 2
     seq 3000 | sed 's/.*/put cart.&.book &/' | dtkv -K carts batch -pq";
@@ -92,6 +96,56 @@ async fn a_revived_parent_that_has_missed_its_switch_leaves_the_child_its_keys()
     let (_, hash) = proposal.split_once("--approve ").context("a hash")?;
     shell.run(&format!("dtkv group revive --lost 1,2,4,5 --approve {hash}")).await?;
     shell.run("dtkv keyspace set carts --shards 4").await?;
+    promise!(shell.run("dtkv -K carts ls -r").await? == keys, "the keys differ");
+    cluster.finish()
+}
+
+/// The state of a group on n1, ready to be restored.
+async fn saved_state(cluster: &Cluster, group_id: u32) -> Result<(RestoreHeader, Vec<Bytes>)> {
+    let mut stream = cluster.admin(1).backup_group(group_id, 0, 0).await?;
+    let origin = Some(GroupOrigin { backup: "earlier".into(), voters: 1, ..GroupOrigin::default() });
+    let cluster_id = cluster.cluster_id().to_owned();
+    let mut header = RestoreHeader { cluster_id, group_id, origin, state: None, sum: None };
+    let mut records = Vec::new();
+    while header.sum.is_none() {
+        match stream.next().await? {
+            Part::Header(state) => header.state = Some(state),
+            Part::Records(chunk) => records.push(chunk),
+            Part::End(sum) => header.sum = Some(sum),
+        }
+    }
+    Ok((header, records))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_parent_from_before_its_splits_keeps_the_keys_of_a_lost_shard_and_gives_them_back() -> Result<()> {
+    let cluster =
+        Cluster::start("split-give-up", "the test destroys shards", ClusterOptions::new(1, 1)).await?;
+    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    shell.run(FILL).await?;
+    let keys = shell.run("dtkv -K carts ls -r").await?;
+    let parent = admin.keyspaces(true).await?.keyspaces[0].group_id(0);
+    let (header, records) = saved_state(&cluster, parent).await?;
+    // Shard 3 splits from shard 1, which stays.
+    let lost = admin.keyspace_set_shards("carts", 4, |_| ()).await?.group_id(3);
+    ensure!(cluster.metric(1, "dtkv_keyspace_split_attempts_total{outcome=\"switched\"}").await? >= 3.0);
+
+    let (node, repair) = (cluster.admin(1), "dtkv keyspace repair --accept-loss carts");
+    node.destroy_group(lost, cluster.cluster_id()).await?;
+    ensure!(shell.run(repair).await?.contains("shard 3 of carts starts again without keys"));
+    // Like a revival from a replica that has missed all splits.
+    node.destroy_group(parent, cluster.cluster_id()).await?;
+    node.restore_group(header, futures::stream::iter(records)).await?;
+    admin.group_status(parent, true).await?;
+    // The parent checks every two seconds whether it may drop a half.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let level = cluster.status(1, parent).await?.shard.context("a shard")?.level;
+    promise!(level == 0, "the parent has dropped the keys of an empty shard");
+    shell.fails(repair, 1, "still has its earlier keys").await?;
+
+    node.destroy_group(lost, cluster.cluster_id()).await?;
+    ensure!(shell.run(repair).await?.contains("shard 3 of carts was recovered from shard 0"));
+    wait_healthy(&shell).await?;
     promise!(shell.run("dtkv -K carts ls -r").await? == keys, "the keys differ");
     cluster.finish()
 }

@@ -75,7 +75,7 @@ impl Service {
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
         let ((group, needs), deadline) = (C::destination(request), self.deadline_of(caller));
-        let mut route = Route::new(self, caller, group, needs, deadline, request.encoded_len());
+        let mut route = Route::new(&self.0.peers, caller, group, needs, deadline, request.encoded_len());
         let mut target = route.first().await?;
         let by = Author { pass, once: caller.once, stamp: caller.stamp };
         // The group may have become a shard of another keyspace since the rights were checked.
@@ -111,7 +111,7 @@ impl Service {
                         deadline,
                     };
                     // Boxed, so that calls that are answered here do not carry its state.
-                    Box::pin(self.forward(hop, request)).await
+                    Box::pin(self.0.peers.forward(hop, request)).await
                 }
             };
             match result {

@@ -10,9 +10,11 @@ mod route;
 pub(crate) use directory::Directory;
 pub(crate) use route::{Route, Target, may_retry};
 
+use crate::admission::Budget;
 use crate::caller::{Caller, Forwarding, Once};
 use crate::errors;
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use crate::metrics::ServiceMetrics;
+use crate::service::{REQUEST_OVERHEAD_BYTES, TIMEOUT_MAX};
 use bytes::Bytes;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
@@ -21,9 +23,27 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
-use dtkv_node_net::transport::{ForwardedWrite, Forwarder};
+use dtkv_node_net::transport::{ForwardedWrite, Forwarder, Transport};
+use dtkv_node_raft::store::Store;
 use prost::Message;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
+
+/// Finds groups on other nodes, and sends calls to those nodes.
+pub(crate) struct PeerClient {
+    pub store: Store,
+    pub transport: Transport,
+    pub directory: Directory,
+    pub budget: Arc<Budget>,
+    pub metrics: ServiceMetrics,
+    /// Deadline for requests that do not set one.
+    pub request_timeout: Duration,
+    /// Cancelled when the node begins to stop.
+    pub stopping: CancellationToken,
+    /// Cancelled when the node stops answering.
+    pub stop: CancellationToken,
+}
 
 /// One attempt to have a peer answer a call.
 pub(crate) struct Hop<'a> {
@@ -68,14 +88,17 @@ impl Hop<'_> {
     }
 }
 
-impl Service {
+impl PeerClient {
     /// Forwards a request once.
     pub(crate) async fn forward<A: Message + Default>(
         &self,
         hop: Hop<'_>,
         request: &impl Message,
     ) -> Result<A, Failure> {
-        let _hold = self.0.budget.take(hop.group, request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
+        // A split limits its own bytes in flight. In the budget, they would count against the writes of clients.
+        let bytes = request.encoded_len() + REQUEST_OVERHEAD_BYTES;
+        let _hold =
+            (hop.method != super::SPLIT_COPY).then(|| self.budget.take(hop.group, bytes)).transpose()?;
         let relays = self.relays_to(hop.to);
         self.send(hop, &relays, request).await
     }
@@ -103,7 +126,7 @@ impl Service {
         let write = hop.is_write.then(|| renewal::describe(hop.group, &call));
         let forwarder = self.forwarder_for(next, &call, write);
         let answer = pass_on(forwarder, hop.group, call, hop.is_write, hop.deadline).await;
-        self.0.metrics.forwarded(hop.method, &answer);
+        self.metrics.forwarded(hop.method, &answer);
         match answer? {
             Body::ForwardedResponse(response) => A::decode(response).map_err(|_| garbled(hop.to)),
             _ => Err(garbled(hop.to)),
@@ -117,7 +140,7 @@ impl Service {
         call: &pb::ForwardedCall,
         write: Option<ForwardedWrite>,
     ) -> Forwarder<'_> {
-        let transport = &self.0.transport;
+        let transport = &self.transport;
         if super::is_urgent(call) {
             transport.urgent_forwarder(next)
         } else if call.method == super::SPLIT_COPY {
@@ -135,16 +158,22 @@ impl Service {
         to: NodeId,
         method: &'static str,
     ) -> Result<A, Failure> {
-        let timeout = 2 * self.0.transport.options().connect_timeout;
+        let timeout = 2 * self.transport.options().connect_timeout;
         self.send(Hop::own(to, method, GroupId(0), timeout), &[], &()).await
     }
 
     /// The nodes of the cluster, sorted by id.
     pub(crate) fn nodes(&self) -> Vec<v1::NodeAddress> {
-        let known = self.0.store.list_nodes().nodes.into_iter().filter(|node| !node.tombstone);
+        let known = self.store.list_nodes().nodes.into_iter().filter(|node| !node.tombstone);
         let mut nodes: Vec<_> = known.filter_map(|node| node.address).collect();
         nodes.sort_by_key(|node| node.node_id);
         nodes
+    }
+
+    /// The ids of the other nodes.
+    pub(crate) fn others(&self) -> impl Iterator<Item = NodeId> + use<> {
+        let me = self.store.node_id();
+        self.nodes().into_iter().map(|node| NodeId(node.node_id)).filter(move |node| *node != me)
     }
 
     /// If a call has failed because this node has no replica, says where to go instead.
@@ -152,8 +181,10 @@ impl Service {
         if caller.forwarding == Forwarding::Off || failure.reason != Reason::GroupNotFound {
             return failure;
         }
+        let deadline =
+            caller.deadline.unwrap_or_else(|| clock::now() + self.request_timeout.min(TIMEOUT_MAX));
         // This node never learns whether a hint was right, so it must not repeat an old one.
-        let location = self.locate(group, Some(clock::now()), self.deadline_of(caller)).await;
+        let location = self.locate(group, Some(clock::now()), deadline).await;
         location.map_or_else(|failure| failure, |location| Failure::not_leader(group, location.leader))
     }
 }

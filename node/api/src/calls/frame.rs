@@ -147,8 +147,8 @@ impl Service {
         deadline: Instant,
     ) -> Result<FrameReply, Failure> {
         let (group, needs) = request.destination();
-        let mut route =
-            Route::new(self, caller, group, needs, deadline, request.encoded_len()).without_waiting();
+        let mut route = Route::new(&self.0.peers, caller, group, needs, deadline, request.encoded_len())
+            .without_waiting();
         let mut target = route.first().await?;
         loop {
             let result = match target {
@@ -173,7 +173,7 @@ impl Service {
                         timeout,
                         deadline,
                     };
-                    match self.forward(hop, request).await {
+                    match self.0.peers.forward(hop, request).await {
                         // The peer's release takes frames only from clients.
                         Err(failure)
                             if failure.reason == Reason::Precondition && !failure.outcome_unknown =>

@@ -171,11 +171,13 @@ impl Service {
 
     async fn ask_replica_about(&self, group: GroupId, question: &Question) -> Result<u64, Failure> {
         let deadline = clock::now() + ANSWER_TIME_MAX;
-        let mut route =
-            Route::new(self, Caller::default(), group, Needs::FreshRead, deadline, 0).without_waiting();
+        let mut route = Route::new(&self.0.peers, Caller::default(), group, Needs::FreshRead, deadline, 0)
+            .without_waiting();
         match route.first().await? {
             Target::Here => Ok(0),
-            Target::Peer(to) => self.forward(Hop::own(to, METHOD, group, ANSWER_TIME_MAX), question).await,
+            Target::Peer(to) => {
+                self.0.peers.forward(Hop::own(to, METHOD, group, ANSWER_TIME_MAX), question).await
+            }
         }
     }
 

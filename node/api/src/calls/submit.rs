@@ -169,7 +169,7 @@ impl Service {
         // Neither a heartbeat that becomes a read nor a frame from before a split leaves an answer to remember.
         let becomes_read = !submission.follows_write && EmptyHeartbeat::find(group, proceeding).is_some();
         if !becomes_read && !is_outdated {
-            self.check_quota(group, proceeding)?;
+            self.0.quotas.check(group, proceeding)?;
         }
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
         if expected.read_bytes > 0 && scope::first(proceeding).is_some_and(|scope| !group.remembers(&scope)) {

@@ -1,6 +1,6 @@
 //! Leaders bring the journals of their shards in line with the catalog, and give idle ones the entries by which they age.
 
-use crate::service::Service;
+use super::catalog::CatalogFollower;
 use dtkv_contract::v1::HistoryLimits;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::FORMAT_JOURNAL;
@@ -8,24 +8,33 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::NewLimits;
 use dtkv_node_base::peer_v1::journal_step::Step;
 use dtkv_node_base::supervisor::Task;
+use dtkv_node_engine::Engine;
 use dtkv_node_raft::group::Group;
+use dtkv_node_raft::store::Store;
 use futures::{StreamExt, stream};
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(2);
 const GROUPS_AT_ONCE: usize = 64;
 
-impl Service {
-    pub(crate) async fn follow_journals(&self, task: Task) -> Infallible {
+pub(super) struct JournalUpkeep {
+    pub store: Store,
+    pub engine: Engine,
+    pub catalog: Arc<CatalogFollower>,
+}
+
+impl JournalUpkeep {
+    pub async fn run(&self, task: Task) -> Infallible {
         loop {
             task.succeeded();
             tokio::time::sleep(INTERVAL).await;
-            if self.0.engine.format() < FORMAT_JOURNAL || !self.0.store.catalog().exists() {
+            if self.engine.format() < FORMAT_JOURNAL || !self.store.catalog().exists() {
                 continue;
             }
-            let mut shards = self.0.store.groups();
+            let mut shards = self.store.groups();
             shards.retain(|group| {
                 (group.has_journal() || self.wanted_limits(group).is_some()) && group.is_leader()
             });
@@ -40,7 +49,7 @@ impl Service {
 
     /// By this node's copy of the catalog; None if the shard is to stay as it is.
     fn wanted_limits(&self, group: &Group) -> Option<HistoryLimits> {
-        let (name, catalog) = (&group.shard()?.shard.keyspace, self.0.store.catalog());
+        let (name, catalog) = (&group.shard()?.shard.keyspace, self.store.catalog());
         catalog.of_group(group.id().0).filter(|entry| entry.name == *name)?.history_in_effect()
     }
 
@@ -52,7 +61,7 @@ impl Service {
         if other_limits().is_none() {
             return Ok(());
         }
-        self.refresh_catalog(clock::now() + TIMEOUT).await?;
+        self.catalog.refresh(clock::now() + TIMEOUT).await?;
         let Some(HistoryLimits { age_ms, size_bytes }) = other_limits() else { return Ok(()) };
         let step = Step::Limits(NewLimits { age_ms, size_bytes, replaces });
         group.commit_journal_step(Some(step), clock::now() + TIMEOUT).await

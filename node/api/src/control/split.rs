@@ -5,29 +5,41 @@
 
 mod attempt;
 mod calls;
-
+mod halves;
+mod handler;
+mod leader;
 mod pipeline;
 mod retry;
+mod throttle;
 mod window;
 
-use crate::service::Service;
+use super::catalog::CatalogFollower;
+use crate::calls::decode;
+use crate::calls::forward::PeerClient;
+use crate::metrics::splits::SplitMetrics;
+use bytes::Bytes;
+use calls::{SplitClient, TIMEOUT};
 use dtkv_contract::keyspace::numbers_of;
+use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::keyspace::State;
-use dtkv_contract::v1::{Keyspace, Shard, Split};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_base::peer_v1::Attempt;
-use dtkv_node_base::peer_v1::split_call::Call;
 use dtkv_node_base::peer_v1::split_step::Step;
+use dtkv_node_base::peer_v1::{Attempt, ChangeEntry, SplitCall};
 use dtkv_node_base::supervisor::Task;
+use dtkv_node_engine::Engine;
 use dtkv_node_raft::group::Group;
-use futures::future::{join, join3};
+use dtkv_node_raft::store::Store;
+use handler::Handler;
+use leader::{Duty, Leader};
+use prost::Message;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use throttle::Throttle;
 use tokio::task::JoinSet;
 
 pub(crate) use calls::METHOD;
@@ -36,47 +48,47 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// Shards that the catalog does not name in a split are looked at in one of so many rounds.
 const ROUNDS_FOR_ALL: u32 = 8;
 
-/// What a replica has to do.
-enum Duty {
-    /// The catalog asks this shard to split.
-    Split,
-    /// The split that has created the shard with this number has switched, but is not complete.
-    Finish(u32),
-    /// The shard has lost a switch, as in a revival.
-    Narrow,
-    Shed,
-    /// The catalog no longer asks for the attempt that an earlier leader has begun.
-    Abort,
+pub(crate) struct SplitDriver {
+    store: Store,
+    catalog: Arc<CatalogFollower>,
+    client: SplitClient,
+    metrics: SplitMetrics,
+    /// Maximum bytes of writes that wait for the disk.
+    queue_bytes_max: usize,
 }
 
-impl Duty {
-    fn of(group: &Group, shard: &Shard, entry: &Keyspace) -> Option<Duty> {
-        let state = group.split_state();
-        match entry.split().filter(|split| is_parent(shard, entry, split.shard)) {
-            _ if shard.implied_shards() > entry.shards => Some(Duty::Finish(shard.implied_shards() - 1)),
-            Some(split) if split.shard < entry.shards => Some(Duty::Finish(split.shard)),
-            _ if shard.level < entry.level(shard.number) => Some(Duty::Narrow),
-            _ if state.shedding.is_some() => Some(Duty::Shed),
-            Some(_) => Some(Duty::Split),
-            None => state.is_copying.then_some(Duty::Abort),
-        }
+impl SplitDriver {
+    pub(super) fn new(
+        peers: Arc<PeerClient>,
+        catalog: Arc<CatalogFollower>,
+        engine: Engine,
+        queue_bytes_max: usize,
+    ) -> SplitDriver {
+        let (store, metrics) = (peers.store.clone(), peers.metrics.splits.clone());
+        let throttle = Throttle::new(store.clone(), engine, queue_bytes_max);
+        let handler = Arc::new(Handler { store: store.clone(), throttle });
+        SplitDriver { store, catalog, client: SplitClient { peers, handler }, metrics, queue_bytes_max }
     }
-}
 
-fn is_parent(shard: &Shard, entry: &Keyspace, child: u32) -> bool {
-    entry.parent_of(child).is_some_and(|parent| parent.number == shard.number)
-}
+    /// Answers the call of another node.
+    pub async fn answer(&self, group: GroupId, request: Bytes) -> Result<Vec<u8>, Failure> {
+        let call = decode::<SplitCall>(request)?.call.ok_or_else(|| {
+            Failure::precondition("this node does not know that step of a split; upgrade it")
+        })?;
+        self.client.handler.answer(group, call).await
+    }
 
-/// The leader of a shard, with what it knew when it took up a duty.
-struct Leader {
-    service: Service,
-    group: Group,
-    shard: Shard,
-    entry: Arc<Keyspace>,
-}
+    /// A bit for each shard whose half a group must drop when it is revived from before that split.
+    pub async fn open_children(&self, group: GroupId, lost: &[u64]) -> Result<u64, Failure> {
+        if numbers_of(group.0).is_none() {
+            return Ok(0);
+        }
+        let found = self.client.open_shards(group, lost).await?;
+        let shards = self.store.catalog().of_group(group.0).map_or(0, |entry| entry.shards);
+        Ok(halves::droppable(found, shards))
+    }
 
-impl Service {
-    pub(crate) async fn follow_splits(&self, task: Task) -> Infallible {
+    pub(super) async fn run(self: &Arc<Self>, task: Task) -> Infallible {
         let (mut tasks, mut busy, mut round) = (JoinSet::new(), BTreeSet::new(), 0);
         loop {
             tokio::time::sleep(INTERVAL).await;
@@ -84,13 +96,13 @@ impl Service {
                 busy.remove(&id);
             }
             round = (round + 1) % ROUNDS_FOR_ALL;
-            for group in if round == 0 { self.0.store.groups() } else { self.splitting_shards() } {
+            for group in if round == 0 { self.store.groups() } else { self.splitting_shards() } {
                 self.note_switch_of(&group);
                 if (group.pending_attempt().is_some() || self.duty_of(&group).is_some())
                     && busy.insert(group.id())
                 {
                     let id = group.id();
-                    let step = self.0.store.supervisor().contain(self.clone().attend_to(group));
+                    let step = self.store.supervisor().contain(self.clone().attend_to(group));
                     tasks.spawn(async move { step.await.unwrap_or(id) });
                 }
             }
@@ -100,33 +112,36 @@ impl Service {
 
     /// A node that restarts has forgotten the announcements.
     fn note_switch_of(&self, group: &Group) {
-        if let Some((own, entry)) = group.shard().zip(self.0.store.catalog().of_group(group.id().0))
+        if let Some((own, entry)) = group.shard().zip(self.store.catalog().of_group(group.id().0))
             && own.shard.keyspace == entry.name
             && own.shard.implied_shards() > entry.shards
         {
-            self.0.store.note_shards(entry.number, own.shard.implied_shards());
+            self.store.note_shards(entry.number, own.shard.implied_shards());
         }
     }
 
     fn splitting_shards(&self) -> Vec<Group> {
         let parent = |entry: &Arc<Keyspace>| {
             let parent = entry.parent_of(entry.split()?.shard)?;
-            self.0.store.group(GroupId(entry.group_id(parent.number))).ok()
+            self.store.group(GroupId(entry.group_id(parent.number))).ok()
         };
-        self.0.store.catalog().all().filter_map(parent).collect()
+        self.store.catalog().all().filter_map(parent).collect()
     }
 
-    fn duty_of(&self, group: &Group) -> Option<(Leader, Duty)> {
+    fn duty_of(self: &Arc<Self>, group: &Group) -> Option<(Leader, Duty)> {
         let shard = &group.shard().filter(|_| group.is_leader())?.shard;
-        let entry = self.0.store.catalog().of_group(group.id().0)?.clone();
+        let entry = self.store.catalog().of_group(group.id().0)?.clone();
         let duty = Duty::of(group, shard, &entry)
             .filter(|_| entry.state() == State::Ready && entry.name == shard.keyspace)?;
-        Some((Leader { service: self.clone(), group: group.clone(), shard: shard.clone(), entry }, duty))
+        Some((Leader { driver: self.clone(), group: group.clone(), shard: shard.clone(), entry }, duty))
     }
 
-    async fn attend_to(self, group: Group) -> GroupId {
+    async fn attend_to(self: Arc<Self>, group: Group) -> GroupId {
         let outcome = match (group.pending_attempt(), self.duty_of(&group)) {
-            (Some(attempt), _) => self.settle_child(&group, attempt).await,
+            (Some(attempt), _) => {
+                self.client.handler.throttle.reclaim_log_if_short();
+                self.settle_child(&group, attempt).await
+            }
             (_, Some((leader, duty))) => leader.carry_out(duty).await,
             (None, None) => Ok(()),
         };
@@ -141,19 +156,17 @@ impl Service {
         let id = child.id();
         let Some((number, shard @ 1..)) = numbers_of(id.0) else { return Ok(()) };
         let level = shard.ilog2();
-        let is_abandoned = match self
-            .call_leader(GroupId(id.0 - (1 << level)), Call::IsAbandoned(Attempt { level, attempt }))
-            .await
-        {
+        let parent = GroupId(id.0 - (1 << level));
+        let is_abandoned = match self.client.is_abandoned(parent, Attempt { level, attempt }).await {
             // The child was created while its keyspace was being destroyed.
             Err(failure) if failure.reason == Reason::GroupNotFound => {
-                let catalog = self.0.store.catalog();
+                let catalog = self.store.catalog();
                 number <= catalog.last_number && catalog.of_group(id.0).is_none()
             }
-            answer => answer? == u64::from(true),
+            answer => answer?,
         };
         if is_abandoned {
-            return self.0.store.discard_child(id, |found| found == attempt).await;
+            return self.store.discard_child(id, |found| found == attempt).await;
         }
         // It was open before, and has lost that entry in a revival or with older disks.
         if child.is_leader() && shard < self.fresh_entry(id).await?.shards {
@@ -161,100 +174,31 @@ impl Service {
         }
         Ok(())
     }
-}
 
-impl Leader {
-    fn id_of(&self, shard: u32) -> GroupId {
-        GroupId(self.entry.group_id(shard))
+    /// The entry for the keyspace of a shard, as the catalog has it now.
+    async fn fresh_entry(&self, shard: GroupId) -> Result<Arc<Keyspace>, Failure> {
+        self.catalog.refresh(clock::now() + TIMEOUT).await?;
+        let entry =
+            self.store.catalog().of_group(shard.0).filter(|entry| entry.state() == State::Ready).cloned();
+        entry.ok_or_else(|| {
+            Failure::new(Reason::KeyspaceNotFound, format!("the keyspace of {shard} was destroyed"))
+        })
     }
 
-    async fn carry_out(&self, duty: Duty) -> Result<(), Failure> {
-        match duty {
-            Duty::Split => self.split().await,
-            Duty::Finish(child) => self.finish(child).await,
-            Duty::Narrow => self.narrow().await,
-            Duty::Shed => self.shed().await,
-            Duty::Abort => self.group.commit_step(Step::Abort(true)).await.map(drop),
-        }
-    }
-
-    /// Makes one attempt. If that fails while this replica leads, it undoes the split.
-    async fn split(&self) -> Result<(), Failure> {
-        let entry = self.service.fresh_entry(self.group.id()).await?;
-        let Some(split) =
-            entry.split().filter(|split| entry.parent_of(split.shard).as_ref() == Some(&self.shard))
-        else {
+    /// Changes that entry, unless another change comes first.
+    async fn change_entry(&self, shard: GroupId, change: impl FnOnce(&mut Keyspace)) -> Result<(), Failure> {
+        let before = self.fresh_entry(shard).await?;
+        let mut after = Keyspace::clone(&before);
+        change(&mut after);
+        if after == *before {
             return Ok(());
-        };
-        let term = self.group.leads();
-        let cause = match attempt::run(self, split).await {
-            Ok(()) => return self.finish(split.shard).await,
-            Err(cause) if term.is_none() || self.group.leads() != term => return Err(cause),
-            Err(cause) => cause,
-        };
-        if self.group.split_state().is_copying {
-            self.group.commit_step(Step::Abort(true)).await?;
         }
-        // A switch with an unknown outcome may have come first.
-        self.group.check_stamp(self.shard.stamp(), false)?;
-        tracing::warn!(group = %self.group.id(), cause = cause.message, "the split was undone");
-        self.end(|found| found == split, &cause.message).await
-    }
-
-    /// Lets the child serve, and makes it known. Neither waits for the other, nor for the catalog.
-    async fn open(&self, child: u32, attempt: u64) -> Result<(), Failure> {
-        let open =
-            self.service.call_leader(self.id_of(child), calls::child_step(attempt, Step::Open(attempt)));
-        join(open, self.service.announce(self.group.id(), child + 1)).await.0.map(drop)
-    }
-
-    async fn finish(&self, child: u32) -> Result<(), Failure> {
-        let switch =
-            self.group.split_state().switched.into_iter().find(|switch| switch.level == child.ilog2());
-        let attempt = switch
-            .map(|switch| switch.attempt)
-            .or(self.entry.split().map(|split| split.attempt))
-            .unwrap_or(0);
-        let record = self.service.change_entry(self.group.id(), |entry| {
-            if entry.shards <= child {
-                let nodes = entry.split().map(|split| split.nodes.clone()).unwrap_or_default();
-                entry.growth.get_or_insert_default().split = Some(Split { shard: child, nodes, attempt });
-                entry.shards = child + 1;
-            }
-        });
-        let (opened, recorded, shed) = join3(self.open(child, attempt), record, self.shed()).await;
-        opened.and(recorded).and(shed)?;
-        if is_parent(&self.shard, &self.entry, child) {
-            self.end(|split| split.shard == child, "").await?;
-        }
-        Ok(())
-    }
-
-    /// Takes a split out of the catalog.
-    async fn end(&self, is_it: impl Fn(&Split) -> bool, failure: &str) -> Result<(), Failure> {
-        let change = |entry: &mut Keyspace| {
-            if let Some(growth) = &mut entry.growth
-                && growth.split.take_if(|split| is_it(split)).is_some()
-            {
-                failure.clone_into(&mut growth.failure);
-                growth.ended_at_ms = clock::wall_ms();
-            }
+        let change = ChangeEntry {
+            before: before.encode_to_vec().into(),
+            after: after.encode_to_vec().into(),
+            name: after.name,
         };
-        self.service.change_entry(self.group.id(), change).await
-    }
-
-    /// Drops the half of a child. The catalog alone is no proof that there is one.
-    async fn narrow(&self) -> Result<(), Failure> {
-        let [_, child] = self.shard.halves();
-        self.service.call_leader(self.id_of(child.number), Call::CheckOpen(true)).await?;
-        self.group.commit_step(Step::Narrow(self.shard.level)).await?;
-        self.shed().await
-    }
-
-    async fn shed(&self) -> Result<(), Failure> {
-        while self.group.split_state().shedding.is_some() {
-            self.group.commit_step(Step::Shed(true)).await?;
-        }
-        Ok(())
+        self.client.change_entry(change).await?;
+        self.catalog.refresh(clock::now() + TIMEOUT).await
     }
 }

@@ -68,11 +68,9 @@ impl Admin for Service {
         self.ask_store("GroupStatus", request, |store, request| async move {
             let group = store.group(GroupId(request.group_id))?;
             let mut status = group.status(request.confirm).await?;
-            if may_operate
-                && status.confirmed
-                && store.catalog().of_group(request.group_id).is_some_and(|entry| entry.max_shards > 0)
-            {
-                (status.largest_partition, status.busiest_partition) = group.dominant_partitions();
+            if status.confirmed {
+                let grows = store.catalog().of_group(request.group_id).is_some_and(|it| it.max_shards > 0);
+                group.describe_partitions(&mut status, may_operate && grows);
             }
             Ok(status)
         })
@@ -338,7 +336,12 @@ impl Admin for Service {
     ) -> CallResult<v1::ReviveGroupResponse> {
         let service = self.clone();
         self.ask_store("ReviveGroup", request, |store, request| async move {
-            let open_shards = service.open_shards(GroupId(request.group_id), &request.lost_nodes).await?;
+            let open_shards = service
+                .0
+                .control
+                .splits
+                .open_children(GroupId(request.group_id), &request.lost_nodes)
+                .await?;
             store.revive_group(request, open_shards).await
         })
         .await
@@ -410,7 +413,7 @@ impl Admin for Service {
             (self.clone(), self.deadline_of(Caller::of(&request)), Pass::of(&request));
         self.ask_store("ListKeyspaces", request, |_, request| async move {
             if request.fresh {
-                service.refresh_catalog(deadline).await?;
+                service.0.control.catalog.refresh(deadline).await?;
             }
             Ok(service.visible_keyspaces(&pass))
         })
@@ -492,7 +495,7 @@ impl Service {
         let (service, caller) = (self.clone(), Caller::of(&request));
         self.ask_store(method, request, |store, request| {
             work(store, request).or_else(move |failure| async move {
-                Err(service.refer(caller, GroupId(group_id), failure).await)
+                Err(service.0.peers.refer(caller, GroupId(group_id), failure).await)
             })
         })
         .await

@@ -153,10 +153,11 @@ impl Service {
     pub(crate) async fn load(&self, only: Option<NodeId>) -> Result<Load, Failure> {
         let of = async |node: NodeId| -> Result<_, Failure> {
             let is_own = node == self.0.store.node_id();
-            let samples = if is_own { self.0.history.samples() } else { self.ask_node(node, METHOD).await? };
+            let samples =
+                if is_own { self.0.history.samples() } else { self.0.peers.ask_node(node, METHOD).await? };
             Ok((samples, clock::wall_ms()))
         };
-        let nodes: Vec<NodeId> = self.nodes().iter().map(|node| NodeId(node.node_id)).collect();
+        let nodes: Vec<NodeId> = self.0.peers.nodes().iter().map(|node| NodeId(node.node_id)).collect();
         let histories = match only {
             Some(node) if nodes.contains(&node) => vec![of(node).await?],
             Some(node) => {

@@ -138,6 +138,9 @@ struct Details {
     memory_limit_bytes: u64,
     /// Number of states that it has replaced, and keeps until a person removes them.
     states_set_aside: u32,
+    /// Its `node.zone`; absent without one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    zone: Option<String>,
 }
 
 impl From<dtkv_health::Finding> for Finding {
@@ -168,6 +171,7 @@ impl NodeStatus {
             memory_bytes: identity.memory_bytes,
             memory_limit_bytes: identity.memory_limit_bytes,
             states_set_aside: identity.states_set_aside,
+            zone: Some(identity.zone.clone()).filter(|zone| !zone.is_empty()),
         });
         NodeStatus { id: address.node_id, state, address: address.client_address, details }
     }
@@ -194,7 +198,7 @@ impl Service {
     }
 
     async fn cluster_status(&self) -> Status {
-        let (nodes, time_ms) = (self.nodes(), clock::wall_ms());
+        let (nodes, time_ms) = (self.0.peers.nodes(), clock::wall_ms());
         let (reports, temporary) = self.collect_reports(&nodes).await;
         let mut reports = reports.at(UNIX_EPOCH + Duration::from_millis(time_ms));
         let catalog = self.0.store.catalog();
@@ -206,6 +210,7 @@ impl Service {
                 hidden: 0,
                 last_number: catalog.last_number,
                 rate_limits: catalog.all_rate_limits().collect(),
+                replica_counts: catalog.replica_counts().collect(),
             });
         }
         let health = dtkv_health::assess(&reports);
@@ -230,7 +235,10 @@ impl Service {
     async fn collect_reports(&self, nodes: &[v1::NodeAddress]) -> (Reports, Temporary) {
         let ask = |node: NodeId| async move {
             let is_own = node == self.0.store.node_id();
-            (node, if is_own { Ok(self.report()) } else { self.ask_node::<Report>(node, METHOD).await })
+            (
+                node,
+                if is_own { Ok(self.report()) } else { self.0.peers.ask_node::<Report>(node, METHOD).await },
+            )
         };
         let (mut by_node, mut replicas, mut temporary) = (BTreeMap::new(), Vec::new(), Temporary::new());
         for (node, answer) in

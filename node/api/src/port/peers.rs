@@ -3,7 +3,7 @@
 use crate::caller::audience::Audience;
 use crate::calls::forward::relay::LOCATE;
 use crate::calls::{self, frame, renewal};
-use crate::control::{catalog, quota, split};
+use crate::control::{catalog, split, usage};
 use crate::errors;
 use crate::monitoring::load;
 use crate::monitoring::overview;
@@ -67,9 +67,9 @@ impl Service {
 
     async fn answer_body(&self, group: GroupId, body: Option<Body>) -> Result<Body, Failure> {
         match body {
-            Some(Body::ReplicaQuery(_)) => self.replica_state(group).map(Body::ReplicaState),
+            Some(Body::ReplicaQuery(_)) => self.0.peers.replica_state(group).map(Body::ReplicaState),
             Some(Body::Forwarded(call)) if call.onward.is_empty() => self.answer_call(group, call).await,
-            Some(Body::Forwarded(call)) => Box::pin(self.relay(group, call)).await,
+            Some(Body::Forwarded(call)) => Box::pin(self.0.peers.relay(group, call)).await,
             _ => Ok(Body::Refused("this node does not know the request".to_owned())),
         }
     }
@@ -80,6 +80,7 @@ impl Service {
             let pass = self.0.access.vouched("", &call.identity);
             pass.labelled(&call.owner_label).because(&call.reason).over_http(call.is_http)
         };
+        let control = &self.0.control;
         // Boxed, so that small calls do not carry the state of large ones.
         let response = match call.method.as_str() {
             StateWatch::METHOD => {
@@ -96,12 +97,14 @@ impl Service {
                 .await
             }
             frame::METHOD => Box::pin(self.answer_peers_frame(pass(), request, timeout)).await,
-            LOCATE => Box::pin(self.offer_way(group, request)).await,
-            catalog::READ => Box::pin(self.answer_catalog(request, self.deadline(Some(timeout)))).await,
-            catalog::COPY => self.answer_copy(request),
-            catalog::FOLLOW => Ok(self.note_catalog()),
-            split::METHOD | calls::SPLIT_COPY => Box::pin(self.answer_split(group, request)).await,
-            quota::METHOD => self.answer_usage(request),
+            LOCATE => Box::pin(self.0.peers.offer_way(group, request)).await,
+            catalog::READ => {
+                Box::pin(control.catalog.answer_read(request, self.deadline(Some(timeout)))).await
+            }
+            catalog::COPY => control.catalog.answer_copy(request),
+            catalog::FOLLOW => Ok(control.catalog.answer_follow()),
+            split::METHOD | calls::SPLIT_COPY => Box::pin(control.splits.answer(group, request)).await,
+            usage::METHOD => control.usage.answer(request),
             renewal::METHOD => self.answer_renews(group, request),
             PROBE => Ok(Vec::new()),
             overview::METHOD => Ok(self.report().encode_to_vec()),

@@ -231,7 +231,7 @@ impl<W: Plain> Watcher<W> {
     async fn connect_to_group(&mut self, deadline: Instant) -> Result<W::Response, Failure> {
         let (service, group, bytes) =
             (self.service.clone(), self.request.group(), self.request.encoded_len());
-        let mut route = Route::new(&service, self.caller, group, Needs::AnyReplica, deadline, bytes);
+        let mut route = Route::new(&service.0.peers, self.caller, group, Needs::AnyReplica, deadline, bytes);
         let mut target = route.first().await?;
         loop {
             match self.open(target, deadline).await {
@@ -244,10 +244,10 @@ impl<W: Plain> Watcher<W> {
     /// Looks for a replica whose history reaches further back. After a restart, a node has almost none.
     async fn find_history(&mut self) -> Option<W::Response> {
         let (service, deadline) = (self.service.clone(), self.deadline());
-        let mut nodes = service.survey(self.request.group());
+        let mut nodes = service.0.peers.survey(self.request.group());
         while let Some((node, replica)) = nodes.next().await {
             if replica.is_ok()
-                && let Ok(response) = self.open(service.target(node), deadline).await
+                && let Ok(response) = self.open(service.0.peers.target(node), deadline).await
                 && W::end(&response).is_none()
             {
                 return Some(response);
@@ -290,7 +290,7 @@ impl<W: Plain> Watcher<W> {
                     timeout: wait,
                     deadline,
                 };
-                Box::pin(self.service.forward(hop, &self.request)).await?
+                Box::pin(self.service.0.peers.forward(hop, &self.request)).await?
             }
         };
         self.source = Some(source);

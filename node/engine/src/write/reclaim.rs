@@ -41,6 +41,7 @@ pub(crate) struct Reclaimer {
 struct State {
     destroyed: BTreeSet<GroupId>,
     is_disk_low: bool,
+    is_log_requested: bool,
     rests_until: Option<Instant>,
     /// What had been logged when the write-ahead files last shrank.
     logged_at_shrink: u64,
@@ -67,6 +68,11 @@ impl Reclaimer {
         }
     }
 
+    /// Has the next round compact the log. A compaction of the state could take more space than the reserve covers.
+    pub(crate) fn request_log(&self) {
+        self.state.lock().is_log_requested = true;
+    }
+
     /// Ends the thread, and the compaction that it waits for. The engine must have written everything.
     pub(crate) fn stop(&self) {
         self.state.lock().stopping = true;
@@ -82,8 +88,11 @@ impl Reclaimer {
             is_shrink_due |= !new.is_empty() || is_disk_low;
             destroyed.append(&mut new);
             destroyed.retain(|group| !self.compact_group(*group));
+            let is_log_requested = std::mem::take(&mut self.state.lock().is_log_requested);
             if is_disk_low {
                 self.compact_all();
+            } else if is_log_requested {
+                self.compact_families(&[Family::Log]);
             }
             if interval_began.elapsed() >= INTERVAL {
                 let is_quiet = self.rocks.logged_bytes() - logged < WORTHWHILE_BYTES;
@@ -157,15 +166,19 @@ impl Reclaimer {
 
     fn compact_all(&self) {
         let began = clock::now();
+        self.compact_families(&[Family::Log, Family::State1, Family::State]);
+        let mut state = self.state.lock();
+        state.is_disk_low = false;
+        state.rests_until = Some(clock::now() + (began.elapsed() * REST).clamp(REST_MIN, REST_MAX));
+    }
+
+    fn compact_families(&self, families: &[Family]) {
         self.shrink_log_files();
-        for family in [Family::Log, Family::State1, Family::State] {
+        for family in families.iter().copied() {
             if self.rocks.take_garbage(family) && !self.compact_in_pieces(family) {
                 self.rocks.keep_garbage(family);
             }
         }
-        let mut state = self.state.lock();
-        state.is_disk_low = false;
-        state.rests_until = Some(clock::now() + (began.elapsed() * REST).clamp(REST_MIN, REST_MAX));
     }
 
     /// False: some piece is left.

@@ -98,6 +98,11 @@ impl Tree {
         self.outgoing.as_ref().is_some_and(|outgoing| outgoing.walked.is_some())
     }
 
+    /// The number of keys that have changed since a copy began, and that it has yet to send.
+    pub fn unsent_changes(&self) -> usize {
+        self.outgoing.as_ref().map_or(0, |outgoing| outgoing.changed.len())
+    }
+
     /// Takes records until they have used up the room. None without a copy.
     pub(crate) fn copy_out(&mut self, room: &mut usize) -> Option<Vec<CopiedRecord>> {
         let mut outgoing = self.outgoing.take()?;

@@ -108,8 +108,14 @@ impl Group {
         if let Err(damaged) = self.0.replica.check_sound() {
             return self.refuse_write(damaged);
         }
-        let message =
-            format!("{} is not the requested shard yet; try again, and see dtkv keyspace ls", self.id());
+        let why = match self.shard() {
+            Some(own) if own.shard.level < self.0.least_level => {
+                "was revived from before a split, and serves once the shards that have split from it do; if one of them \
+                 is lost, dtkv keyspace repair --accept-loss recovers it from this one"
+            }
+            _ => "is not the requested shard yet; try again, and see dtkv keyspace ls",
+        };
+        let message = format!("{} {why}", self.id());
         self.refuse_write(Failure {
             retry_after_ms: Some(100),
             ..Failure::new(Reason::GroupNotReady, message)

@@ -233,6 +233,11 @@ impl Group {
         self.0.replica.state().map_or(0, |state| state.machine.tree.bytes())
     }
 
+    /// The number of changed keys that its copy has yet to send.
+    pub fn unsent_changes(&self) -> usize {
+        self.0.replica.state().map_or(0, |state| state.machine.tree.unsent_changes())
+    }
+
     /// Commits a step. Returns its index, or None if its conditions did not hold there.
     ///
     /// # Errors

@@ -154,6 +154,16 @@ impl Store {
         reported.try_for_each(judge)
     }
 
+    /// The last report of each member of a group. A node with much headroom sends none.
+    pub fn member_reports(&self, group: &Group) -> Vec<(NodeId, Option<MemoryReport>)> {
+        let (nodes, own) = (group.member_nodes(), self.report());
+        let reports = self.0.member_room.reports.read();
+        let report_of = |node: NodeId| {
+            if node == self.node_id() { Some(own.clone()) } else { Some(reports.get(&node)?.1.clone()) }
+        };
+        nodes.into_iter().map(|node| (node, report_of(node))).collect()
+    }
+
     /// Checks that every member of a group has disk space for a remembered answer, which may use the reserve.
     ///
     /// # Errors

@@ -1,7 +1,6 @@
 //! Locates groups. No node knows all of them, so this node asks its peers and caches the result until a call fails.
 
-use super::{ask_peer, garbled};
-use crate::service::Service;
+use super::{PeerClient, ask_peer, garbled};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -79,7 +78,7 @@ impl Directory {
     }
 }
 
-impl Service {
+impl PeerClient {
     /// Finds a group. With `since`, lookups that began earlier do not count.
     pub(super) async fn locate(
         &self,
@@ -87,7 +86,7 @@ impl Service {
         since: Option<Instant>,
         deadline: Instant,
     ) -> Result<GroupLocation, Failure> {
-        let (entry, asked) = (self.0.directory.entry(group), clock::now());
+        let (entry, asked) = (self.directory.entry(group), clock::now());
         // A group that was not found may have been created since, and a link may have broken.
         let is_usable = |found: &GroupLocation| self.has_way_to(found.leader.unwrap_or(found.replica));
         let counts = |last: &&Lookup| {
@@ -100,7 +99,7 @@ impl Service {
                 return last.location.clone();
             }
             let (began, location) = (clock::now(), self.look_up(group, &[]).await);
-            location.iter().for_each(|location| self.0.directory.note_relays(location));
+            location.iter().for_each(|location| self.directory.note_relays(location));
             last.insert(Lookup { began, location }).location.clone()
         };
         tokio::time::timeout_at(deadline.into(), locate).await.unwrap_or_else(|_| {
@@ -117,19 +116,19 @@ impl Service {
             match answer {
                 Ok(state) if state.ready && state.leader_id == node.0 => {
                     let found = GroupLocation { leader: Some(node), replica: node, way: Some(vec![node]) };
-                    if self.0.transport.can_forward(node) {
+                    if self.transport.can_forward(node) {
                         return Ok(found);
                     }
                     last_resort = Some(found);
                 }
                 Ok(state) => replicas.push((node, state)),
                 Err(failure) if failure.reason == Reason::GroupNotFound => others.push(node),
-                Err(_) if self.0.transport.predates_forwarding(node) => {}
+                Err(_) if self.transport.predates_forwarding(node) => {}
                 Err(failure) => obstacle = Some(failure.message),
             }
         }
         if obstacle.is_some() || last_resort.is_some() {
-            let me = self.0.store.node_id();
+            let me = self.store.node_id();
             let with_replica: Vec<_> =
                 replicas.iter().map(|(node, _)| *node).filter(|node| *node != me).collect();
             others.retain(|node| *node != me);
@@ -171,11 +170,11 @@ impl Service {
         group: GroupId,
         askers: &[NodeId],
     ) -> impl Stream<Item = (NodeId, Result<pb::ReplicaState, Failure>)> + Unpin + use<'a> {
-        self.0.metrics.lookups.inc();
-        let me = self.0.store.node_id();
+        self.metrics.lookups.inc();
+        let me = self.store.node_id();
         let ask = move |node| async move { (node, self.replica_on(node, group).await) };
         let peers =
-            self.0.transport.book().list().into_iter().filter(|peer| !peer.tombstone && peer.node != me);
+            self.transport.book().list().into_iter().filter(|peer| !peer.tombstone && peer.node != me);
         let peers = peers.filter(|peer| !askers.contains(&peer.node));
         let peers: FuturesUnordered<_> = peers.map(|peer| ask(peer.node)).collect();
         futures::stream::iter([(me, self.replica_state(group))]).chain(peers)
@@ -183,12 +182,12 @@ impl Service {
 
     /// Asks a node, which may be this one, for its replica of a group.
     pub(super) async fn replica_on(&self, node: NodeId, group: GroupId) -> Result<pb::ReplicaState, Failure> {
-        if node == self.0.store.node_id() {
+        if node == self.store.node_id() {
             return self.replica_state(group);
         }
         // Peers answer at once, so most of the time goes into connecting.
-        let deadline = clock::now() + self.0.transport.options().connect_timeout;
-        let forwarder = self.0.transport.urgent_forwarder(node);
+        let deadline = clock::now() + self.transport.options().connect_timeout;
+        let forwarder = self.transport.urgent_forwarder(node);
         match ask_peer(forwarder, group, Body::ReplicaQuery(true), deadline).await? {
             Body::ReplicaState(state) => Ok(state),
             _ => Err(garbled(node)),
@@ -196,10 +195,10 @@ impl Service {
     }
 
     pub(crate) fn replica_state(&self, group: GroupId) -> Result<pb::ReplicaState, Failure> {
-        let replica = self.0.store.group(group)?;
+        let replica = self.store.group(group)?;
         Ok(pb::ReplicaState {
             leader_id: replica.leader().map_or(0, |leader| leader.0),
-            ready: replica.is_ready() && replica.check_quorum().is_ok() && !self.0.stopping.is_cancelled(),
+            ready: replica.is_ready() && replica.check_quorum().is_ok() && !self.stopping.is_cancelled(),
         })
     }
 }

@@ -6,10 +6,10 @@
 //! Only the question searches. A call names all nodes of a way that has just worked, and each relay removes itself and
 //! sends it on once. So it cannot circle or multiply, and a relay's failure is as definite as that of a direct call.
 
-use super::{Hop, pass_on, renewal};
+use super::{Hop, PeerClient, pass_on, renewal};
 use crate::caller::margin;
 use crate::calls::decode;
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};
+use crate::service::{REQUEST_OVERHEAD_BYTES, TIMEOUT_MAX};
 use bytes::Bytes;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -42,15 +42,15 @@ impl Nodes {
     }
 }
 
-impl Service {
+impl PeerClient {
     /// The relays through which calls go to this node; none while its own link works.
     pub(super) fn relays_to(&self, node: NodeId) -> Vec<NodeId> {
-        if self.0.transport.can_forward(node) { Vec::new() } else { self.0.directory.relays(node) }
+        if self.transport.can_forward(node) { Vec::new() } else { self.directory.relays(node) }
     }
 
     /// Whether this node knows a promising way to that one.
     pub(super) fn has_way_to(&self, node: NodeId) -> bool {
-        self.0.transport.can_forward(node) || !self.0.directory.relays(node).is_empty()
+        self.transport.can_forward(node) || !self.directory.relays(node).is_empty()
     }
 
     /// Asks the `candidates` for a way to the leader. Returns the first one: its relays, and then the leader.
@@ -62,10 +62,10 @@ impl Service {
         askers: &[NodeId],
     ) -> Option<Vec<NodeId>> {
         let relays_left = RELAYS_MAX.checked_sub(askers.len()).filter(|left| *left > 0)?;
-        let askers = [askers, &[self.0.store.node_id()]].concat();
-        candidates.retain(|node| !askers.contains(node) && self.0.transport.can_forward(*node));
+        let askers = [askers, &[self.store.node_id()]].concat();
+        candidates.retain(|node| !askers.contains(node) && self.transport.can_forward(*node));
         // Each relay may have to wait for a peer that does not answer.
-        let timeout = self.0.transport.options().connect_timeout * (relays_left as u32 + 1);
+        let timeout = self.transport.options().connect_timeout * (relays_left as u32 + 1);
         let question = &Nodes::of(&askers);
         let ask = |node| async move {
             let rest: Nodes = self.send(Hop::own(node, LOCATE, group, timeout), &[], question).await.ok()?;
@@ -77,19 +77,19 @@ impl Service {
 
     /// Answers the question of a peer for a way to the leader.
     pub(crate) async fn offer_way(&self, group: GroupId, question: Bytes) -> Result<Vec<u8>, Failure> {
-        let _hold = self.0.budget.take(group, question.len() + REQUEST_OVERHEAD_BYTES)?;
+        let _hold = self.budget.take(group, question.len() + REQUEST_OVERHEAD_BYTES)?;
         let askers: Vec<NodeId> = decode::<Nodes>(question)?.ids.into_iter().map(NodeId).collect();
         let mut way = self.way_from_here(group, &askers).await.ok_or_else(|| {
             Failure::new(Reason::GroupNotReady, format!("this node reaches no leader of {group}"))
         })?;
-        way.retain(|node| *node != self.0.store.node_id());
+        way.retain(|node| *node != self.store.node_id());
         Ok(Nodes::of(&way).encode_to_vec())
     }
 
     /// A replica knows whom to ask, which spares all nodes a survey. It cannot share the lookups of this node's own calls:
     /// two nodes that ask each other would wait for each other.
     async fn way_from_here(&self, group: GroupId, askers: &[NodeId]) -> Option<Vec<NodeId>> {
-        let Some(replica) = self.0.store.group(group).ok().filter(|replica| !replica.is_orphaned()) else {
+        let Some(replica) = self.store.group(group).ok().filter(|replica| !replica.is_orphaned()) else {
             return self.look_up(group, askers).await.ok()?.way;
         };
         let mut direct = None;
@@ -100,7 +100,7 @@ impl Service {
                 .is_ok_and(|state| state.ready && state.leader_id == leader.0)
         {
             direct = Some(vec![leader]);
-            if leader == self.0.store.node_id() || self.0.transport.can_forward(leader) {
+            if leader == self.store.node_id() || self.transport.can_forward(leader) {
                 return direct;
             }
         }
@@ -109,9 +109,9 @@ impl Service {
 
     /// Sends a peer's call to the next node on its way. The node where it entered checks, audits and retries it.
     pub(crate) async fn relay(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
-        let _hold = self.0.budget.take(group, call.request.len() + REQUEST_OVERHEAD_BYTES)?;
+        let _hold = self.budget.take(group, call.request.len() + REQUEST_OVERHEAD_BYTES)?;
         let (next, mut call) = next_step(call)?;
-        let deadline = clock::now() + share_time(&mut call, self.0.options.request_timeout);
+        let deadline = clock::now() + share_time(&mut call, self.request_timeout);
         // A call does not say whether it writes, and the large answers of reads must stay off the bypass.
         let write = renewal::describe(group, &call);
         let write = ForwardedWrite { may_read: write.may_read || !write.may_renew, ..write };

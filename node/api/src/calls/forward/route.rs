@@ -1,8 +1,9 @@
 //! Chooses the node for each attempt of a call, and decides whether there may be another attempt.
 
+use super::PeerClient;
 use crate::caller::{Caller, Forwarding};
 use crate::calls::Needs;
-use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use crate::service::REQUEST_OVERHEAD_BYTES;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -24,7 +25,7 @@ pub enum Target {
 
 /// The attempts of one call.
 pub(crate) struct Route<'a> {
-    service: &'a Service,
+    peers: &'a PeerClient,
     caller: Caller,
     group: GroupId,
     needs: Needs,
@@ -46,14 +47,14 @@ pub(crate) fn may_retry(needs: Needs, failure: &Failure) -> bool {
 
 impl<'a> Route<'a> {
     pub fn new(
-        service: &'a Service,
+        peers: &'a PeerClient,
         caller: Caller,
         group: GroupId,
         needs: Needs,
         deadline: Instant,
         bytes: usize,
     ) -> Route<'a> {
-        Route { service, caller, group, needs, deadline, bytes, pause: Duration::ZERO }
+        Route { peers, caller, group, needs, deadline, bytes, pause: Duration::ZERO }
     }
 
     /// Retries once, but does not wait for a leader: for callers that would rather try another node.
@@ -66,12 +67,12 @@ impl<'a> Route<'a> {
         if self.caller.forwarding != Forwarding::On {
             return Ok(Target::Here);
         }
-        let known = self.service.0.store.group(self.group).ok().and_then(|replica| match self.needs {
+        let known = self.peers.store.group(self.group).ok().and_then(|replica| match self.needs {
             Needs::AnyReplica => (!replica.is_orphaned() && !replica.is_damaged()).then(|| replica.node_id()),
             Needs::Write | Needs::FreshRead => replica.leader(),
         });
-        match known.filter(|node| self.service.has_way_to(*node)) {
-            Some(node) => Ok(self.service.target(node)),
+        match known.filter(|node| self.peers.has_way_to(*node)) {
+            Some(node) => Ok(self.peers.target(node)),
             // Boxed, so that calls that need no search do not carry its state.
             None => Box::pin(self.search(None)).await,
         }
@@ -80,20 +81,20 @@ impl<'a> Route<'a> {
     /// The target of the next attempt, or the failure that the caller gets.
     pub async fn after(&mut self, tried: Target, mut failure: Failure) -> Result<Target, Failure> {
         if self.caller.forwarding != Forwarding::On {
-            return Err(Box::pin(self.service.refer(self.caller, self.group, failure)).await);
+            return Err(Box::pin(self.peers.refer(self.caller, self.group, failure)).await);
         }
         failure.outcome_unknown &= self.needs == Needs::Write;
         if !may_retry(self.needs, &failure) {
             if failure.reason == Reason::Timeout {
                 // It may be a former leader that is cut off from its group.
-                self.service.0.directory.forget(self.group);
+                self.peers.directory.forget(self.group);
             }
             return Err(for_caller(failure));
         }
         if let Target::Peer(peer) = tried
-            && self.service.0.transport.predates_forwarding(peer)
+            && self.peers.transport.predates_forwarding(peer)
         {
-            self.service.0.directory.forget(self.group);
+            self.peers.directory.forget(self.group);
             return Err(Failure::not_leader(self.group, Some(peer)));
         }
         Box::pin(self.search(Some(failure))).await
@@ -101,16 +102,16 @@ impl<'a> Route<'a> {
 
     /// Looks for a target until it finds one. Lookups from before a failure are not trusted.
     async fn search(&mut self, mut failed: Option<Failure>) -> Result<Target, Failure> {
-        let _hold = self.service.0.budget.take(self.group, self.bytes + REQUEST_OVERHEAD_BYTES)?;
+        let _hold = self.peers.budget.take(self.group, self.bytes + REQUEST_OVERHEAD_BYTES)?;
         loop {
             let since = failed.is_some().then(clock::now);
             if let Some(failure) = failed {
                 self.wait(failure).await?;
             }
-            failed = Some(match self.service.locate(self.group, since, self.deadline).await {
+            failed = Some(match self.peers.locate(self.group, since, self.deadline).await {
                 Ok(location) => match (self.needs, location.leader) {
-                    (Needs::AnyReplica, _) => return Ok(self.service.target(location.replica)),
-                    (_, Some(leader)) => return Ok(self.service.target(leader)),
+                    (Needs::AnyReplica, _) => return Ok(self.peers.target(location.replica)),
+                    (_, Some(leader)) => return Ok(self.peers.target(leader)),
                     (_, None) => Failure::not_leader(self.group, None),
                 },
                 Err(failure) if failure.reason == Reason::GroupNotFound => return Err(failure),
@@ -121,7 +122,7 @@ impl<'a> Route<'a> {
 
     /// Pauses before a retry. Returns the failure if there is no time for one.
     async fn wait(&mut self, failure: Failure) -> Result<(), Failure> {
-        if self.service.0.stop.is_cancelled() {
+        if self.peers.stop.is_cancelled() {
             return Err(Failure::stopping("this node"));
         }
         let is_late = clock::now() + self.pause + ATTEMPT_TIME_MIN >= self.deadline;
@@ -135,9 +136,9 @@ impl<'a> Route<'a> {
     }
 }
 
-impl Service {
+impl PeerClient {
     pub(crate) fn target(&self, node: NodeId) -> Target {
-        if node == self.0.store.node_id() { Target::Here } else { Target::Peer(node) }
+        if node == self.store.node_id() { Target::Here } else { Target::Peer(node) }
     }
 }
 

@@ -1,13 +1,13 @@
 //! One attempt of a parent's leader: it creates the child, copies the keys while writes continue, and switches in a short
 //! freeze.
 
-use super::Leader;
+use super::leader::Leader;
 use super::pipeline::Pipeline;
+use super::retry::with_retries;
 use dtkv_contract::v1::Split;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
-use dtkv_node_base::peer_v1::split_call::Call;
 use dtkv_node_base::peer_v1::split_step::Step;
 use dtkv_node_base::peer_v1::{CreateChild, Switch};
 use dtkv_node_base::planted::{self, Mistake};
@@ -27,6 +27,9 @@ const THAW_TIME: Duration = Duration::from_millis(300);
 /// The pause between two rounds of changes in that time.
 const THAW_PAUSE: Duration = Duration::from_millis(50);
 const FREEZES_MAX: u32 = 60;
+/// A throttled copy does not converge if it has sent this multiple of the parent's size, or of a minimum size.
+const RESENDS_MAX: u64 = 4;
+const RESENT_BYTES_MIN: u64 = 16 << 20;
 
 struct Attempt<'a> {
     leader: &'a Leader,
@@ -37,30 +40,29 @@ struct Attempt<'a> {
     first_index: u64,
     copier: Copier,
     pipeline: Pipeline<'a>,
+    /// Whether writes wait for the pieces that are sent now.
+    is_frozen: bool,
 }
 
 /// Returns once the parent has switched.
 pub(super) async fn run(leader: &Leader, split: &Split) -> Result<(), Failure> {
-    let Leader { service, group, shard, .. } = leader;
-    let first_index = leader.patiently(|| service.0.store.prepare_child(group)).await?;
-    let begun = leader.patiently(|| group.commit_step(Step::Begin(shard.level))).await?;
+    let Leader { driver, group, shard, .. } = leader;
+    let first_index = with_retries(group, || driver.store.prepare_child(group)).await?;
+    let begun = with_retries(group, || group.commit_step(Step::Begin(shard.level))).await?;
     let index = begun.ok_or_else(|| Failure::precondition(format!("shard {} cannot split", shard.number)))?;
     // Only now is it certain that no earlier leader has switched.
-    let is_removed = |node: &NodeId| service.0.transport.book().is_tombstone(*node);
+    let is_removed = |node: &NodeId| driver.client.peers.transport.book().is_tombstone(*node);
     if let Some(node) = split.nodes.iter().copied().map(NodeId).find(is_removed) {
         return Err(Failure::precondition(format!("{node} was removed from the cluster; split again")));
     }
     tracing::info!(group = %group.id(), shard = split.shard, nodes = ?split.nodes, "copying to a new shard");
 
-    let create = Call::Create(CreateChild {
-        layout_hash: group.layout_of_child(index, first_index),
-        nodes: split.nodes.clone(),
-    });
+    let child = leader.id_of(split.shard);
+    let create =
+        CreateChild { layout_hash: group.layout_of_child(index, first_index), nodes: split.nodes.clone() };
     // The leader comes last, so that it wins its first election.
     for node in split.nodes.iter().rev() {
-        leader
-            .patiently(|| service.call_node(NodeId(*node), leader.id_of(split.shard), create.clone()))
-            .await?;
+        with_retries(group, || driver.client.create_child(NodeId(*node), child, create.clone())).await?;
     }
     let mut attempt = Attempt {
         leader,
@@ -68,7 +70,8 @@ pub(super) async fn run(leader: &Leader, split: &Split) -> Result<(), Failure> {
         index,
         first_index,
         copier: group.copier(index)?,
-        pipeline: Pipeline::new(leader, leader.id_of(split.shard), index),
+        pipeline: Pipeline::new(leader, child, index),
+        is_frozen: false,
     };
     attempt.copy_and_switch().await
 }
@@ -80,6 +83,7 @@ impl Attempt<'_> {
         }
         let until = clock::now() + CATCH_UP_TIME;
         self.catch_up(until).await?;
+        self.catch_up_while_throttled().await?;
         // Then every voter has all earlier keys, so a revival from any of them loses only recent writes.
         for _ in 0..=LAG_MAX {
             self.catch_up(until).await?;
@@ -88,6 +92,7 @@ impl Attempt<'_> {
             return self.leader.open(self.child, self.index).await;
         }
         for _ in 0..FREEZES_MAX {
+            self.catch_up_while_throttled().await?;
             if self.freeze_and_switch().await? {
                 return Ok(());
             }
@@ -100,10 +105,25 @@ impl Attempt<'_> {
         Err(Failure::precondition("the copy cannot keep up with the writes; try again under less load"))
     }
 
+    /// Sends rounds of changes until one passes without backpressure. In a freeze, clients would wait for the throttle.
+    async fn catch_up_while_throttled(&mut self) -> Result<(), Failure> {
+        while self.pipeline.take_throttled() {
+            let parent_bytes = self.leader.group.status_now().tree_bytes.max(RESENT_BYTES_MIN);
+            if self.pipeline.copied_bytes() > RESENDS_MAX * parent_bytes {
+                return Err(Failure::precondition(
+                    "the nodes of the new shard have too little headroom to keep up with the writes; try again under \
+                     less load, or add larger nodes",
+                ));
+            }
+            self.catch_up(clock::now() + CATCH_UP_TIME).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the index of the parent's state if the child has all of it then.
     async fn send_piece(&mut self) -> Result<Option<u64>, Failure> {
         let (piece, complete_at) = self.copier.next_piece(self.pipeline.piece_bytes()).await?;
-        self.pipeline.send(piece).await?;
+        self.pipeline.send(piece, self.is_frozen).await?;
         Ok(complete_at)
     }
 
@@ -136,7 +156,10 @@ impl Attempt<'_> {
     async fn switch(&mut self, until: Instant) -> Result<bool, Failure> {
         let (group, began) = (&self.leader.group, clock::now());
         group.drain_writes(until).await;
-        let Some(copied_through) = self.catch_up(until).await? else { return Ok(false) };
+        self.is_frozen = true;
+        let complete_at = self.catch_up(until).await;
+        self.is_frozen = false;
+        let Some(copied_through) = complete_at? else { return Ok(false) };
         if copied_through + 1 >= self.first_index {
             return Err(Failure::precondition(
                 "the indexes of the shard have reached those of the new one; try again",

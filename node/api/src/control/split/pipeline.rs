@@ -3,15 +3,16 @@
 //! A child refuses a piece that overtakes an earlier one, or follows one that has failed. So a failure counts only when the
 //! piece has been repeated after all earlier ones.
 
-use super::Leader;
 use super::calls::child_step;
+use super::leader::Leader;
+use super::retry::{RETRY_PAUSE, StallTimer, with_retries};
+use super::throttle::memory_margin;
 use super::window::Window;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_base::peer_v1::Piece;
-use dtkv_node_base::peer_v1::split_call::Call;
 use dtkv_node_base::peer_v1::split_step::Step;
+use dtkv_node_base::peer_v1::{ChildProgress, ChildStep, Piece};
 use prost::Message;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -20,6 +21,10 @@ use tokio::task::JoinHandle;
 /// So many pieces share the window. While the child applies one, the next is on its way. With more, they often overtake
 /// each other.
 const PIECES_IN_FLIGHT: usize = 2;
+/// About what a record takes in a machine besides its content.
+const RECORD_OVERHEAD_BYTES: u64 = 128;
+/// About what the parent keeps for a changed key that it has yet to send.
+const UNSENT_CHANGE_BYTES: u64 = 64;
 
 pub(super) struct Pipeline<'a> {
     leader: &'a Leader,
@@ -30,10 +35,14 @@ pub(super) struct Pipeline<'a> {
     window: Window,
     piece_time: Duration,
     child_bytes: u64,
+    copied_bytes: u64,
+    was_throttled: bool,
+    /// The end of the last wait that the metric has counted.
+    throttled_at: Instant,
 }
 
 struct Flight {
-    call: Call,
+    step: ChildStep,
     bytes: usize,
     /// With the earlier pieces that were in flight when it was sent.
     queued_bytes: usize,
@@ -42,7 +51,7 @@ struct Flight {
 }
 
 struct Answer {
-    child_bytes: u64,
+    progress: ChildProgress,
     at: Instant,
 }
 
@@ -59,9 +68,12 @@ impl<'a> Pipeline<'a> {
             child,
             attempt,
             in_flight: VecDeque::new(),
-            window: Window::new(leader.service.0.options.queue_bytes_max),
+            window: Window::new(leader.driver.queue_bytes_max),
             piece_time: Duration::ZERO,
             child_bytes: 0,
+            copied_bytes: 0,
+            was_throttled: false,
+            throttled_at: clock::now(),
         }
     }
 
@@ -80,19 +92,31 @@ impl<'a> Pipeline<'a> {
         self.child_bytes
     }
 
-    /// Sends a piece, and waits until there is room for the next one.
-    pub async fn send(&mut self, piece: Piece) -> Result<(), Failure> {
+    /// The size of all pieces that the child has applied.
+    pub fn copied_bytes(&self) -> u64 {
+        self.copied_bytes
+    }
+
+    /// Whether the child has throttled a piece since the last call.
+    pub fn take_throttled(&mut self) -> bool {
+        std::mem::take(&mut self.was_throttled)
+    }
+
+    /// Sends a piece, and waits until there is room for the next one. The child does not throttle an urgent piece.
+    pub async fn send(&mut self, piece: Piece, is_urgent: bool) -> Result<(), Failure> {
         debug_assert!(
             self.in_flight.len() < PIECES_IN_FLIGHT,
             "piece {} must wait: {} are in flight",
             piece.number,
             self.in_flight.len()
         );
-        let (bytes, sent_at) = (piece.encoded_len(), clock::now());
-        let call = child_step(self.attempt, Step::Copy(piece));
-        let answer = tokio::spawn(self.ask(call.clone()));
+        self.check_backlog()?;
+        let (bytes, stored_bytes, sent_at) =
+            (piece.encoded_len(), stored_bytes(&piece, self.piece_bytes()), clock::now());
+        let step = ChildStep { stored_bytes, is_urgent, ..child_step(self.attempt, Step::Copy(piece)) };
+        let answer = tokio::spawn(self.ask(step.clone()));
         let queued_bytes = self.in_flight_bytes() + bytes;
-        self.in_flight.push_back(Flight { call, bytes, queued_bytes, sent_at, answer });
+        self.in_flight.push_back(Flight { step, bytes, queued_bytes, sent_at, answer });
         // Lets the piece leave before the next one.
         tokio::task::yield_now().await;
         while self.in_flight.len() >= PIECES_IN_FLIGHT || self.in_flight_bytes() >= self.window.bytes() {
@@ -120,24 +144,78 @@ impl<'a> Pipeline<'a> {
         self.in_flight.iter().map(|flight| flight.bytes).sum()
     }
 
-    fn ask(&self, call: Call) -> impl Future<Output = Result<Answer, Failure>> + use<> {
-        let (service, child) = (self.leader.service.clone(), self.child);
+    fn ask(&self, step: ChildStep) -> impl Future<Output = Result<Answer, Failure>> + use<> {
+        let (client, child) = (self.leader.driver.client.clone(), self.child);
         async move {
-            let child_bytes = service.call_leader(child, call).await?;
-            Ok(Answer { child_bytes, at: clock::now() })
+            let progress = client.commit_in_child(child, step).await?;
+            Ok(Answer { progress, at: clock::now() })
         }
     }
 
     /// Returns whether the piece had to be repeated. The later ones then have probably failed too.
     async fn await_oldest(&mut self) -> Result<bool, Failure> {
         let Some(mut flight) = self.in_flight.pop_front() else { return Ok(false) };
-        let (answer, is_repeated) = match (&mut flight.answer).await {
-            Ok(Ok(answer)) => (answer, false),
-            _ => (self.leader.patiently(|| self.ask(flight.call.clone())).await?, true),
+        let first = (&mut flight.answer).await.ok().and_then(Result::ok);
+        if let Some(answer) = &first {
+            self.record_throttling(answer);
+        }
+        let (answer, is_repeated) = match first.filter(|answer| answer.progress.deferral.is_none()) {
+            Some(answer) => (answer, false),
+            None => (self.repeat(ChildStep { is_urgent: false, ..flight.step.clone() }).await?, true),
         };
-        self.child_bytes = answer.child_bytes;
+        self.child_bytes = answer.progress.tree_bytes;
+        self.copied_bytes += flight.bytes as u64;
+        self.leader.driver.metrics.copied_bytes.inc_by(flight.bytes as u64);
         self.piece_time = answer.at - flight.sent_at;
         self.window.note(flight.queued_bytes, self.piece_time);
         Ok(is_repeated)
     }
+
+    /// Sends a piece until the child has applied it, or has stalled.
+    async fn repeat(&mut self, step: ChildStep) -> Result<Answer, Failure> {
+        let mut timer = StallTimer::new(clock::now());
+        loop {
+            self.check_backlog()?;
+            let answer = with_retries(&self.leader.group, || self.ask(step.clone())).await?;
+            self.record_throttling(&answer);
+            let Some(deferral) = &answer.progress.deferral else { return Ok(answer) };
+            timer.check(deferral, answer.at)?;
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    fn record_throttling(&mut self, Answer { progress, at }: &Answer) {
+        let is_short = progress.deferral.as_ref().is_some_and(|deferral| deferral.missing_bytes > 0);
+        if progress.throttled_us == 0 && !is_short {
+            return;
+        }
+        // Pieces in flight wait at the same time.
+        let waited =
+            Duration::from_micros(progress.throttled_us).min(at.saturating_duration_since(self.throttled_at));
+        self.leader.driver.metrics.throttled_seconds.inc_by(waited.as_secs_f64());
+        self.throttled_at = self.throttled_at.max(*at);
+        self.was_throttled = true;
+    }
+
+    /// The parent keeps the key of each change until it is sent, so a slow copy of a busy shard could fill its node.
+    fn check_backlog(&self) -> Result<(), Failure> {
+        let (store, keys) = (&self.leader.driver.store, self.leader.group.unsent_changes() as u64);
+        let limit = store.memory().room().max(memory_margin(store.memory().state().limit_bytes));
+        if keys * UNSENT_CHANGE_BYTES <= limit {
+            return Ok(());
+        }
+        Err(Failure::precondition(format!(
+            "{keys} changed keys wait for the copy, and {} has only {limit} bytes of memory for them; try again under less \
+             load, or raise the limit of its container or node.memory_bytes",
+            store.node_id()
+        )))
+    }
+}
+
+/// About how much the child stores for a piece. Keys travel without their common prefixes. New keys count whole
+/// against `piece_bytes`, so any further prefixes are of keys that the child has already.
+fn stored_bytes(piece: &Piece, piece_bytes: usize) -> u64 {
+    let records = piece.nodes.iter().chain(&piece.sessions);
+    let expansion: u64 = records.map(|record| u64::from(record.shared) + RECORD_OVERHEAD_BYTES).sum();
+    piece.encoded_len() as u64 + expansion.min(piece_bytes as u64)
 }

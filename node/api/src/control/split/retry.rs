@@ -1,40 +1,108 @@
-//! Repeats the calls of a split after failures that may pass.
+//! Retries the calls of a split until they have made no progress for a timeout.
 
-use super::Leader;
 use crate::calls::Needs;
 use crate::calls::forward::may_retry;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
-use std::time::Duration;
+use dtkv_node_base::peer_v1::Deferral;
+use dtkv_node_raft::group::Group;
+use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// How long a call may keep failing. Enough for an election, or the restart of a node.
-const PATIENCE: Duration = Duration::from_secs(15);
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// A node that asks for such a pause is full. The child then takes the room that clients need.
-const FULL_RETRY_AFTER_MS: u32 = 1_000;
+/// Enough for an election, or the restart of a node.
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// Enough for the checkpoint, the flush, the purge and the compaction that give space back.
+const SHORTAGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A shortage that shrinks by this fraction is progress. Smaller changes are noise.
+const PROGRESS_DIVISOR: u64 = 8;
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-impl Leader {
-    /// Repeats a call as long as this replica leads.
-    pub(super) async fn patiently<T, F: Future<Output = Result<T, Failure>>>(
-        &self,
-        call: impl Fn() -> F,
-    ) -> Result<T, Failure> {
-        let deadline = clock::now() + PATIENCE;
-        while self.group.is_leader() {
-            match call().await {
-                Err(failure) if may_pass(&failure) && clock::now() < deadline => sleep(RETRY_PAUSE).await,
-                outcome => return outcome,
+/// Repeats a call after transient failures, as long as this replica leads the parent.
+pub(super) async fn with_retries<T, F: Future<Output = Result<T, Failure>>>(
+    parent: &Group,
+    call: impl Fn() -> F,
+) -> Result<T, Failure> {
+    let deadline = clock::now() + STALL_TIMEOUT;
+    while parent.is_leader() {
+        match call().await {
+            Err(failure) if is_transient(&failure) && clock::now() < deadline => {
+                let asked = Duration::from_millis(failure.retry_after_ms.unwrap_or(0).into());
+                sleep(asked.clamp(RETRY_PAUSE, RETRY_PAUSE_MAX)).await;
             }
+            outcome => return outcome,
         }
-        Err(Failure::not_leader(self.group.id(), self.group.leader()))
+    }
+    Err(Failure::not_leader(parent.id(), parent.leader()))
+}
+
+fn is_transient(failure: &Failure) -> bool {
+    matches!(failure.reason, Reason::Overloaded | Reason::Timeout) || may_retry(Needs::FreshRead, failure)
+}
+
+/// Times the deferrals of one piece. It restarts whenever the child gets closer to admitting the piece.
+pub(super) struct StallTimer {
+    progress_at: Instant,
+    least_missing_bytes: u64,
+    least_missing_entries: u64,
+}
+
+impl StallTimer {
+    pub fn new(now: Instant) -> StallTimer {
+        StallTimer { progress_at: now, least_missing_bytes: u64::MAX, least_missing_entries: u64::MAX }
+    }
+
+    /// Fails with the reason of the deferral once the timeout has expired.
+    pub fn check(&mut self, deferral: &Deferral, now: Instant) -> Result<(), Failure> {
+        let (least, missing, timeout) = match deferral.missing_bytes {
+            0 => (&mut self.least_missing_entries, deferral.missing_entries, STALL_TIMEOUT),
+            bytes => (&mut self.least_missing_bytes, bytes, SHORTAGE_TIMEOUT),
+        };
+        if missing < *least - *least / PROGRESS_DIVISOR {
+            *least = missing;
+            self.progress_at = now;
+        }
+        if now < self.progress_at + timeout {
+            return Ok(());
+        }
+        let seconds = timeout.as_secs();
+        Err(Failure::precondition(format!("the copy made no progress for {seconds} s: {}", deferral.reason)))
     }
 }
 
-fn may_pass(failure: &Failure) -> bool {
-    match failure.reason {
-        Reason::Overloaded => failure.retry_after_ms < Some(FULL_RETRY_AFTER_MS),
-        reason => reason == Reason::Timeout || may_retry(Needs::FreshRead, failure),
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dtkv_node_base::failure::Limit;
+
+    /// The second at which the timer expires, if a piece is deferred each second for these missing bytes and entries.
+    fn expires_at(missing: impl Fn(u64) -> (u64, u64)) -> Option<u64> {
+        let began = clock::now();
+        let mut timer = StallTimer::new(began);
+        (0..1_000).find(|second| {
+            let (missing_bytes, missing_entries) = missing(*second);
+            let deferral = Deferral { reason: String::new(), missing_bytes, missing_entries };
+            timer.check(&deferral, began + Duration::from_secs(*second)).is_err()
+        })
+    }
+
+    #[test]
+    fn the_timeout_counts_from_the_last_progress() {
+        assert_eq!(expires_at(|_| (0, 6)), Some(15));
+        assert_eq!(expires_at(|second| (0, 7 - second.min(20) / 10)), Some(35));
+        assert_eq!(expires_at(|_| (1 << 20, 0)), Some(30));
+        assert_eq!(expires_at(|second| (1 << (20 - second.min(100) / 25), 0)), Some(130));
+    }
+
+    #[test]
+    fn a_shortage_that_only_fluctuates_is_no_progress() {
+        assert_eq!(expires_at(|second| (1_000 - second % 7 * 10 + second % 2 * 500, 0)), Some(30));
+    }
+
+    #[test]
+    fn the_refusal_of_a_full_node_is_not_final() {
+        assert!(is_transient(&Failure::overloaded(Limit::DiskFull, "full", 1_000)));
+        assert!(!is_transient(&Failure::precondition("lost")));
     }
 }

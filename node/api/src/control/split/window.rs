@@ -2,15 +2,14 @@
 //!
 //! The window begins small, and doubles while pieces are quick. So it also fits a narrow link.
 
+use super::throttle::DISK_QUEUE_DIVISOR;
 use std::time::Duration;
 
 const BYTES_MIN: usize = 1 << 10;
 /// Pieces may be nearly empty, so beyond this the window grows only as far as the link has shown its rate.
 const UNTRIED_BYTES_MAX: usize = 128 << 10;
 const BYTES_MAX: usize = 4 << 20;
-/// It is also at most this part of what may wait for a disk, because a node with a full queue refuses the writes of clients.
-const DISK_QUEUE_PART: usize = 4;
-/// A piece that takes longer halves it.
+/// A piece that takes longer halves the window.
 const PIECE_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct Window {
@@ -19,11 +18,11 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// The limit of this node's disk queue stands for those of the child's nodes.
+    /// A node with a full disk queue refuses the writes of clients. The limit of this node's queue stands for those of the child's nodes.
     pub fn new(disk_queue_bytes: usize) -> Window {
         Window {
             bytes: BYTES_MIN,
-            bytes_max: (disk_queue_bytes / DISK_QUEUE_PART).clamp(BYTES_MIN, BYTES_MAX),
+            bytes_max: (disk_queue_bytes / DISK_QUEUE_DIVISOR).clamp(BYTES_MIN, BYTES_MAX),
         }
     }
 

@@ -38,7 +38,7 @@ impl Exchange {
         let is_earlier =
             |id: NodeId| id != node.store.node_id() && node.transport.data_format(id) < FORMAT_ANNOTATIONS;
         node.engine.format() < FORMAT_ANNOTATIONS
-            && self.service.nodes().iter().any(|other| is_earlier(NodeId(other.node_id)))
+            && self.service.0.peers.nodes().iter().any(|other| is_earlier(NodeId(other.node_id)))
     }
 
     /// Empty for the first page.

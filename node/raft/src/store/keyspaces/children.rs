@@ -10,7 +10,7 @@ use dtkv_contract::v1;
 use dtkv_node_base::disk_format::FORMAT_SPLITS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_base::peer_v1::CreateChild;
+use dtkv_node_base::peer_v1::{CreateChild, OpenShards};
 use dtkv_node_base::storage_v1::Descriptor;
 
 /// A parent can commit at least so many entries before it reaches the indexes of its child.
@@ -68,21 +68,32 @@ impl Store {
         Ok(())
     }
 
-    /// A bit for each shard of a group's keyspace that has an open replica here.
+    /// The shards of a group's keyspace that have an open replica here.
     ///
     /// # Errors
     /// When the engine fails.
-    pub async fn open_shards(&self, id: GroupId) -> Result<u64, Failure> {
-        let Some((_, own)) = numbers_of(id.0) else { return Ok(0) };
-        let mut open = 0;
+    pub async fn open_shards(&self, id: GroupId) -> Result<OpenShards, Failure> {
+        let mut found = OpenShards::default();
+        let Some((_, own)) = numbers_of(id.0) else { return Ok(found) };
         for shard in 0..SHARDS_MAX {
             if let Ok(group) = self.group(GroupId(id.0 - own + shard))
                 && group.has_opened().await.map_err(io_failure)?
             {
-                open |= 1 << shard;
+                let bits = if group.is_empty_replacement() { &mut found.given_up } else { &mut found.open };
+                *bits |= 1 << shard;
             }
         }
-        Ok(open)
+        Ok(found)
+    }
+
+    /// Whether a replica belongs to a child that no client uses yet. After a restart, a replica of an open child may not
+    /// have applied the entry that opened it, so the map decides.
+    pub(in crate::store) fn is_unopened_child(&self, group: &Group) -> bool {
+        let is_in_map = || {
+            let (catalog, id) = (self.catalog(), group.id().0);
+            catalog.of_group(id).is_some_and(|entry| self.current_map(entry).group_ids().contains(&id))
+        };
+        group.pending_attempt().is_some() && !is_in_map()
     }
 
     /// A revived shard may be from before a switch, and must not serve the half of its child.

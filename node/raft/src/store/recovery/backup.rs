@@ -36,9 +36,11 @@ impl Store {
             return Err(Failure::new(Reason::GroupNotReady, message));
         }
         // Known before the checkpoint, so that the records have it too.
-        group
-            .check_stamp(0, false)
-            .map_err(|failure| Failure { reason: Reason::GroupNotReady, ..failure })?;
+        if !request.as_ancestor || group.shard().is_none() {
+            group
+                .check_stamp(0, false)
+                .map_err(|failure| Failure { reason: Reason::GroupNotReady, ..failure })?;
+        }
         let shard = group.shard().map(|defined| defined.shard.clone());
         let (last, records) = group.records_from(request.min_index).await?;
         if group.shard().map(|defined| &defined.shard) != shard.as_ref() {

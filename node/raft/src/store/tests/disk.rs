@@ -166,7 +166,7 @@ async fn a_backup_is_refused_as_not_ready_while_its_checkpoint_has_no_room() {
     let (cluster, free) = with_temporary_values().await;
     renew_without_room(&cluster, &free).await;
     let min_index = cluster.store(3).group(GroupId(1)).unwrap().applied_index();
-    let request = || v1::BackupGroupRequest { group_id: 1, min_index, generation: 0 };
+    let request = || v1::BackupGroupRequest { group_id: 1, min_index, ..Default::default() };
     let refusal = cluster.store(3).backup_group(request()).await.map(drop).unwrap_err();
     assert_eq!(refusal.reason, v1::failure::Reason::GroupNotReady, "{refusal}");
     assert!(refusal.message.contains("on n3 has no room for a checkpoint"), "{refusal}");

@@ -2,30 +2,22 @@
 //!
 //! At its limit, a keyspace refuses the writes that would add much to them. The others still fit, so at a higher limit
 //! large answers are dropped, as they are in a full group. No session may be dropped early, so beyond twice the limit new ones
-//! are rationed. Leaders also drop idle sessions that no write has dropped.
+//! are rationed.
 
-use super::Usage;
+use super::{Quotas, Usage};
 use crate::admission::{self, scope};
-use crate::service::Service;
 use dtkv_contract::limits::SESSION_IDLE_MS;
 use dtkv_contract::packed::single_ops;
 use dtkv_contract::v1::Keyspace;
 use dtkv_node_base::clock;
-use dtkv_node_base::disk_format::FORMAT_TRIMMED_SESSIONS;
 use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
-use dtkv_node_base::supervisor::Task;
 use dtkv_node_raft::group::Group;
-use futures::{StreamExt, stream};
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 /// Enough for about 20,000 clients or idempotency keys.
 const LIMIT_BYTES_MIN: u64 = 16 << 20;
-const EXCESS_INTERVAL: Duration = Duration::from_millis(500);
-const IDLE_INTERVAL: Duration = Duration::from_secs(30);
-const GROUPS_AT_ONCE: usize = 16;
 /// A session with one small answer.
 const SESSION_BYTES: f64 = 800.0;
 /// An unused ration is saved for this time.
@@ -67,7 +59,7 @@ fn shard_bytes_max(mut sizes: Vec<u64>, mut room: u64) -> Option<u64> {
     None
 }
 
-impl Service {
+impl Quotas {
     pub(super) fn check_answers(
         &self,
         keyspace: &Keyspace,
@@ -97,9 +89,7 @@ impl Service {
     fn ration_session(&self, keyspace: &Keyspace, group: &Group, ops: &[u8]) -> Result<(), Failure> {
         let (name, limit) = (&keyspace.name, limit(keyspace));
         let kind = usize::from(admission::grows(ops));
-        if self.0.quotas.0.lock().entry(name.clone()).or_default().new_sessions[kind]
-            .take(limit, clock::now())
-        {
+        if self.by_name.lock().entry(name.clone()).or_default().new_sessions[kind].take(limit, clock::now()) {
             return Ok(());
         }
         let message = format!(
@@ -109,54 +99,16 @@ impl Service {
         Err(group.refuse_write(Failure::overloaded(Limit::NewSessions, message, RATION_RETRY_AFTER_MS)))
     }
 
-    /// Drops large answers of the keyspaces that are beyond one and a half times their limit.
-    pub(crate) async fn trim_excess_answers(&self, task: Task) -> Infallible {
-        loop {
-            tokio::time::sleep(EXCESS_INTERVAL).await;
-            let trim = |(id, bytes_max)| async move {
-                let Ok(group) = self.0.store.group(id) else { return };
-                self.trim(&group, bytes_max, || {
-                    group.answers_bytes() > bytes_max && group.has_large_answers()
-                })
-                .await;
-            };
-            stream::iter(self.excessive_shards()).for_each_concurrent(GROUPS_AT_ONCE, trim).await;
-            task.succeeded();
-        }
-    }
-
     /// The shards of the keyspaces that remember too much, each with the size that it may keep.
-    fn excessive_shards(&self) -> Vec<(GroupId, u64)> {
-        let catalog = self.0.store.catalog();
+    pub fn excessive_shards(&self) -> Vec<(GroupId, u64)> {
+        let catalog = self.store.catalog();
         let shards_of = |(name, usage): (&String, &Usage)| {
             let keyspace = catalog.named(name).filter(|keyspace| keyspace.quota_bytes > 0)?;
             let sizes = usage.sizes.answers.range(keyspace.group_ids()).map(|(_, bytes)| *bytes);
             let bytes_max = shard_bytes_max(sizes.collect(), (limit(keyspace) / 2).saturating_mul(3))?;
             Some(keyspace.group_ids().map(move |id| (GroupId(id), bytes_max)))
         };
-        self.0.quotas.0.lock().iter().filter_map(shards_of).flatten().collect()
-    }
-
-    /// For all groups, with or without a quota.
-    pub(crate) async fn drop_idle_sessions(&self, task: Task) -> Infallible {
-        loop {
-            tokio::time::sleep(IDLE_INTERVAL).await;
-            for group in self.0.store.groups() {
-                self.trim(&group, u64::MAX, || group.has_idle_sessions(IDLE_INTERVAL.as_millis() as u64))
-                    .await;
-            }
-            task.succeeded();
-        }
-    }
-
-    /// Goes on while that is needed and frees something. After a failure, the next round tries again.
-    async fn trim(&self, group: &Group, bytes_max: u64, is_needed: impl Fn() -> bool) {
-        while self.0.engine.format() >= FORMAT_TRIMMED_SESSIONS && group.is_leader() && is_needed() {
-            let before = group.answers_bytes();
-            if group.trim_sessions(bytes_max).await.is_err() || group.answers_bytes() >= before {
-                return;
-            }
-        }
+        self.by_name.lock().iter().filter_map(shards_of).flatten().collect()
     }
 }
 

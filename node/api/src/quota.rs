@@ -2,16 +2,12 @@
 //! the writes that keep applications alive. Remembered `answers` have a limit of their own.
 //!
 //! The leader of a shard decides, by the last known sizes of the other shards. The machine cannot: it knows only its own
-//! shard, and replicas free removed directories at their own pace. Sizes are fetched only for keyspaces in use.
+//! shard, and replicas free removed directories at their own pace. `control` fetches sizes only for keyspaces in use.
 
 mod answers;
 mod reserve;
 
 use crate::admission::{self, scope};
-use crate::calls::decode;
-use crate::calls::forward::Hop;
-use crate::service::Service;
-use bytes::Bytes;
 use dtkv_contract::packed::{Kind, single_ops};
 use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::failure::Reason;
@@ -19,29 +15,28 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
-use dtkv_node_base::supervisor::Task;
 use dtkv_node_machine::tree::Demand;
 use dtkv_node_raft::group::Group;
+use dtkv_node_raft::store::Store;
 use parking_lot::Mutex;
+use prometheus::IntCounterVec;
 use prost::Message;
 use reserve::Reserve;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-/// The method with which a node asks another one for the sizes of the shards that it leads.
-pub(crate) const METHOD: &str = "Usage";
-
-/// How often the sizes of shards on this node, and of those on others, are read again.
+/// How often the sizes of shards on this node are read again.
 const LOCAL_INTERVAL: Duration = Duration::from_millis(10);
-const FETCH_INTERVAL: Duration = Duration::from_millis(500);
-const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
-/// For how long after a write they are fetched.
+/// For how long after a write the sizes of shards on other nodes are fetched.
 const IN_USE: Duration = Duration::from_secs(60);
 
-/// The keyspaces with a quota to which this node was asked to write, by name.
-#[derive(Default)]
-pub(crate) struct Quotas(Mutex<BTreeMap<String, Usage>>);
+/// Checks writes against the quotas.
+pub(crate) struct Quotas {
+    store: Store,
+    refusals: IntCounterVec,
+    /// The keyspaces with a quota to which this node was asked to write, by name.
+    by_name: Mutex<BTreeMap<String, Usage>>,
+}
 
 #[derive(Default)]
 struct Usage {
@@ -56,7 +51,7 @@ struct Usage {
 
 /// By the group of the shard. In a question, all sizes are 0.
 #[derive(Message)]
-struct Sizes {
+pub(crate) struct Sizes {
     #[prost(btree_map = "uint32, uint64", tag = "1")]
     keys: BTreeMap<u32, u64>,
     #[prost(btree_map = "uint32, uint64", tag = "2")]
@@ -66,6 +61,10 @@ struct Sizes {
 }
 
 impl Sizes {
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
     fn set(&mut self, id: u32, Used { keys, answers, level }: Used) {
         self.levels.extend(level.map(|level| (id, level)));
         self.keys.insert(id, keys);
@@ -124,19 +123,23 @@ impl Usage {
     }
 }
 
-impl Service {
+impl Quotas {
+    pub fn new(store: Store, refusals: IntCounterVec) -> Quotas {
+        Quotas { store, refusals, by_name: Mutex::default() }
+    }
+
     /// Checks well-formed writes to any group.
     #[inline]
-    pub(crate) fn check_quota(&self, group: &Group, ops: &[u8]) -> Result<(), Failure> {
+    pub fn check(&self, group: &Group, ops: &[u8]) -> Result<(), Failure> {
         if !group.is_of_keyspaces() {
             return Ok(());
         }
-        let catalog = self.0.store.catalog();
+        let catalog = self.store.catalog();
         let Some(keyspace) = catalog.of_group(group.id().0).filter(|keyspace| keyspace.quota_bytes > 0)
         else {
             return Ok(());
         };
-        let keyspace = &*self.0.store.current_map(keyspace);
+        let keyspace = &*self.store.current_map(keyspace);
         let used = self.usage(keyspace, group);
         // Other nodes only refer to the leader.
         if used.is_within_limits(keyspace) || !group.is_leader() {
@@ -167,20 +170,20 @@ impl Service {
     }
 
     fn exceeded(&self, keyspace: &Keyspace, group: &Group, message: String) -> Failure {
-        self.0.metrics.quota_refusals.with_label_values(&[&keyspace.name]).inc();
+        self.refusals.with_label_values(&[&keyspace.name]).inc();
         group.refuse_write(Failure::new(Reason::QuotaExceeded, message))
     }
 
     fn take_reserve(&self, keyspace: &Keyspace, added: u64, ops: &[u8]) -> bool {
         let has_lock = single_ops(ops).any(|op| op.kind == Kind::TryLock);
-        let mut all = self.0.quotas.0.lock();
+        let mut all = self.by_name.lock();
         let usage = all.entry(keyspace.name.clone()).or_default();
         let used = usage.of(keyspace).keys;
         usage.reserve.get_or_insert_with(|| Reserve::new(keyspace.quota_bytes)).admit(used, added, has_lock)
     }
 
     fn usage(&self, keyspace: &Keyspace, own: &Group) -> Used {
-        let (now, own_bytes, mut all) = (clock::now(), Used::by(own), self.0.quotas.0.lock());
+        let (now, own_bytes, mut all) = (clock::now(), Used::by(own), self.by_name.lock());
         if let Some(usage) = all.get_mut(&keyspace.name) {
             usage.sizes.set(own.id().0, own_bytes);
             let used = usage.of(keyspace);
@@ -191,7 +194,7 @@ impl Service {
         }
         drop(all);
         let local = self.sizes(keyspace.group_ids(), |group| group.id() == own.id() || group.is_ready());
-        let mut all = self.0.quotas.0.lock();
+        let mut all = self.by_name.lock();
         let usage = all.entry(keyspace.name.clone()).or_default();
         local.iter().for_each(|(id, used)| usage.sizes.set(id, used));
         usage.looked = Some(now);
@@ -200,43 +203,27 @@ impl Service {
     }
 
     fn sizes(&self, ids: impl Iterator<Item = u32>, counts: impl Fn(&Group) -> bool) -> Sizes {
-        let groups = ids.filter_map(|id| self.0.store.group(GroupId(id)).ok()).filter(counts);
+        let groups = ids.filter_map(|id| self.store.group(GroupId(id)).ok()).filter(counts);
         let mut sizes = Sizes::default();
         groups.for_each(|group| sizes.set(group.id().0, Used::by(&group)));
         sizes
     }
 
-    /// Answers [`METHOD`].
-    pub(crate) fn answer_usage(&self, question: Bytes) -> Result<Vec<u8>, Failure> {
-        let ids = decode::<Sizes>(question)?.keys.into_keys();
-        Ok(self.sizes(ids, |group| group.is_leader() && group.is_ready()).encode_to_vec())
+    /// The sizes of those shards in a question that this node leads.
+    pub fn led_sizes(&self, question: Sizes) -> Sizes {
+        self.sizes(question.keys.into_keys(), |group| group.is_leader() && group.is_ready())
     }
 
-    pub(crate) async fn follow_usage(&self, task: Task) -> Infallible {
-        loop {
-            tokio::time::sleep(FETCH_INTERVAL).await;
-            let question = &self.wanted_sizes();
-            let ask = |peer| async move {
-                // Without an answer, the last known sizes stay.
-                let answer = self.forward(Hop::own(peer, METHOD, GroupId(0), FETCH_TIMEOUT), question).await;
-                self.note_sizes(answer.unwrap_or_default());
-            };
-            if !question.keys.is_empty() {
-                futures::future::join_all(self.peers().map(ask)).await;
-            }
-            task.succeeded();
-        }
-    }
-
-    /// Also forgets the keyspaces that are gone. A full one stays in use, so that old sizes refuse no write.
-    fn wanted_sizes(&self) -> Sizes {
-        let (catalog, mut wanted) = (self.0.store.catalog(), Sizes::default());
-        self.0.quotas.0.lock().retain(|name, usage| {
+    /// The shards whose sizes only other nodes know. Also forgets the keyspaces that are gone. A full one stays in use, so
+    /// that old sizes refuse no write.
+    pub fn wanted_sizes(&self) -> Sizes {
+        let (catalog, mut wanted) = (self.store.catalog(), Sizes::default());
+        self.by_name.lock().retain(|name, usage| {
             let Some(keyspace) = catalog.named(name).filter(|keyspace| keyspace.quota_bytes > 0) else {
-                let _ = self.0.metrics.quota_refusals.remove_label_values(&[name]);
+                let _ = self.refusals.remove_label_values(&[name]);
                 return false;
             };
-            let keyspace = &*self.0.store.current_map(keyspace);
+            let keyspace = &*self.store.current_map(keyspace);
             usage.sizes.levels.retain(|id, _| keyspace.group_ids().contains(id));
             usage.sizes.keys.retain(|id, _| keyspace.group_ids().contains(id));
             usage.sizes.answers.retain(|id, _| keyspace.group_ids().contains(id));
@@ -254,8 +241,8 @@ impl Service {
         wanted
     }
 
-    fn note_sizes(&self, sizes: Sizes) {
-        let (catalog, mut all) = (self.0.store.catalog(), self.0.quotas.0.lock());
+    pub fn note_sizes(&self, sizes: Sizes) {
+        let (catalog, mut all) = (self.store.catalog(), self.by_name.lock());
         for (id, used) in sizes.iter() {
             if let Some(usage) = catalog.of_group(id).and_then(|keyspace| all.get_mut(&keyspace.name)) {
                 usage.sizes.set(id, used);

@@ -1,0 +1,162 @@
+//! The steps that the leader of a parent takes, by its own state and the catalog.
+
+use super::{SplitDriver, attempt, calls, halves};
+use crate::metrics::Gauged;
+use crate::metrics::splits::Outcome;
+use dtkv_contract::v1::{Keyspace, Shard, Split};
+use dtkv_node_base::clock;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::GroupId;
+use dtkv_node_base::peer_v1::split_step::Step;
+use dtkv_node_raft::group::Group;
+use futures::future::{join, join3};
+use std::sync::Arc;
+
+/// What a replica has to do.
+pub(super) enum Duty {
+    /// The catalog asks this shard to split.
+    Split,
+    /// The split that has created the shard with this number has switched, but is not complete.
+    Finish(u32),
+    /// The shard has lost a switch, as in a revival.
+    Narrow,
+    Shed,
+    /// The catalog no longer asks for the attempt that an earlier leader has begun.
+    Abort,
+}
+
+impl Duty {
+    pub fn of(group: &Group, shard: &Shard, entry: &Keyspace) -> Option<Duty> {
+        let state = group.split_state();
+        match entry.split().filter(|split| is_parent(shard, entry, split.shard)) {
+            _ if shard.implied_shards() > entry.shards => Some(Duty::Finish(shard.implied_shards() - 1)),
+            Some(split) if split.shard < entry.shards => Some(Duty::Finish(split.shard)),
+            _ if shard.level < entry.level(shard.number) => Some(Duty::Narrow),
+            _ if state.shedding.is_some() => Some(Duty::Shed),
+            Some(_) => Some(Duty::Split),
+            None => state.is_copying.then_some(Duty::Abort),
+        }
+    }
+}
+
+fn is_parent(shard: &Shard, entry: &Keyspace, child: u32) -> bool {
+    entry.parent_of(child).is_some_and(|parent| parent.number == shard.number)
+}
+
+/// The leader of a shard, with what it knew when it took up a duty.
+pub(super) struct Leader {
+    pub driver: Arc<SplitDriver>,
+    pub group: Group,
+    pub shard: Shard,
+    pub entry: Arc<Keyspace>,
+}
+
+impl Leader {
+    pub fn id_of(&self, shard: u32) -> GroupId {
+        GroupId(self.entry.group_id(shard))
+    }
+
+    pub async fn carry_out(&self, duty: Duty) -> Result<(), Failure> {
+        match duty {
+            Duty::Split => self.split().await,
+            Duty::Finish(child) => self.finish(child).await,
+            Duty::Narrow => self.narrow().await,
+            Duty::Shed => self.shed().await,
+            Duty::Abort => self.group.commit_step(Step::Abort(true)).await.map(drop),
+        }
+    }
+
+    /// Makes one attempt. If that fails while this replica leads, it undoes the split.
+    async fn split(&self) -> Result<(), Failure> {
+        let entry = self.driver.fresh_entry(self.group.id()).await?;
+        let Some(split) =
+            entry.split().filter(|split| entry.parent_of(split.shard).as_ref() == Some(&self.shard))
+        else {
+            return Ok(());
+        };
+        let cause = match self.measured_attempt(split).await {
+            (_, Ok(())) => return self.finish(split.shard).await,
+            (Outcome::Interrupted, Err(cause)) => return Err(cause),
+            (_, Err(cause)) => cause,
+        };
+        if self.group.split_state().is_copying {
+            self.group.commit_step(Step::Abort(true)).await?;
+        }
+        // A switch with an unknown outcome may have come first.
+        self.group.check_stamp(self.shard.stamp(), false)?;
+        tracing::warn!(group = %self.group.id(), cause = cause.message, "the split was undone");
+        self.end(|found| found == split, &cause.message).await
+    }
+
+    async fn measured_attempt(&self, split: &Split) -> (Outcome, Result<(), Failure>) {
+        let (term, began) = (self.group.leads(), clock::now());
+        let _in_progress = Gauged::new(&self.driver.metrics.in_progress);
+        let result = attempt::run(self, split).await;
+        let outcome = match result {
+            Ok(()) => Outcome::Switched,
+            Err(_) if term.is_none() || self.group.leads() != term => Outcome::Interrupted,
+            Err(_) => Outcome::Aborted,
+        };
+        self.driver.metrics.record_attempt(outcome, clock::now().duration_since(began));
+        (outcome, result)
+    }
+
+    /// Lets the child serve, and makes it known. Neither waits for the other, nor for the catalog.
+    pub async fn open(&self, child: u32, attempt: u64) -> Result<(), Failure> {
+        let client = &self.driver.client;
+        let open = client.commit_in_child(self.id_of(child), calls::child_step(attempt, Step::Open(attempt)));
+        join(open, client.announce(self.group.id(), child + 1)).await.0.map(drop)
+    }
+
+    async fn finish(&self, child: u32) -> Result<(), Failure> {
+        let switch =
+            self.group.split_state().switched.into_iter().find(|switch| switch.level == child.ilog2());
+        let attempt = switch
+            .map(|switch| switch.attempt)
+            .or(self.entry.split().map(|split| split.attempt))
+            .unwrap_or(0);
+        let record = self.driver.change_entry(self.group.id(), |entry| {
+            if entry.shards <= child {
+                let nodes = entry.split().map(|split| split.nodes.clone()).unwrap_or_default();
+                entry.growth.get_or_insert_default().split = Some(Split { shard: child, nodes, attempt });
+                entry.shards = child + 1;
+            }
+        });
+        let (opened, recorded, shed) = join3(self.open(child, attempt), record, self.shed()).await;
+        opened.and(recorded).and(shed)?;
+        if is_parent(&self.shard, &self.entry, child) {
+            self.end(|split| split.shard == child, "").await?;
+        }
+        Ok(())
+    }
+
+    /// Takes a split out of the catalog.
+    async fn end(&self, is_it: impl Fn(&Split) -> bool, failure: &str) -> Result<(), Failure> {
+        let change = |entry: &mut Keyspace| {
+            if let Some(growth) = &mut entry.growth
+                && growth.split.take_if(|split| is_it(split)).is_some()
+            {
+                failure.clone_into(&mut growth.failure);
+                growth.ended_at_ms = clock::wall_ms();
+            }
+        };
+        self.driver.change_entry(self.group.id(), change).await
+    }
+
+    /// Drops the half of a child. The catalog alone is no proof that other shards have its keys.
+    async fn narrow(&self) -> Result<(), Failure> {
+        let [_, child] = self.shard.halves();
+        for shard in halves::with_descendants(child.number, self.entry.shards) {
+            self.driver.client.check_open(self.id_of(shard)).await?;
+        }
+        self.group.commit_step(Step::Narrow(self.shard.level)).await?;
+        self.shed().await
+    }
+
+    async fn shed(&self) -> Result<(), Failure> {
+        while self.group.split_state().shedding.is_some() {
+            self.group.commit_step(Step::Shed(true)).await?;
+        }
+        Ok(())
+    }
+}

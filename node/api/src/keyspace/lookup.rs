@@ -1,0 +1,101 @@
+//! Looks up names in this node's copy of the catalog.
+
+use crate::access::{Need, Pass};
+use crate::caller::Caller;
+use crate::service::Service;
+use dtkv_contract::keyspace::check_name;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::keyspace::{Kind, State};
+use dtkv_contract::v1::{self, Keyspace};
+use dtkv_node_base::failure::Failure;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const AHEAD_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Service {
+    /// The keyspace of this name, if it is ready.
+    pub(crate) async fn resolve(
+        &self,
+        name: &str,
+        is_fresh: bool,
+        deadline: Instant,
+    ) -> Result<Arc<Keyspace>, Failure> {
+        let look =
+            || usable(name, self.0.store.catalog().named(name)).map(|entry| self.0.store.current_map(&entry));
+        if !is_fresh && let Ok(keyspace) = look() {
+            return Ok(keyspace);
+        }
+        // Its clients would believe that the keyspace is gone, and not ask another node.
+        if self.0.store.cluster_id().is_empty() {
+            let message =
+                "this node has not joined a cluster yet; ask another node, or see dtkv cluster init --help";
+            return Err(Failure::new(Reason::GroupNotReady, message));
+        }
+        let refresh = async {
+            tokio::select! {
+                biased;
+                () = self.ahead_of_catalog(name) => Ok(()),
+                refreshed = self.0.control.catalog.refresh(deadline) => refreshed,
+            }
+        };
+        Box::pin(refresh).await.and_then(|()| look())
+    }
+
+    /// Waits until this node knows of a split that its copy lacks. The catalog may have no quorum, and has no newer map.
+    async fn ahead_of_catalog(&self, name: &str) {
+        let store = &self.0.store;
+        while store.catalog().named(name).is_none_or(|entry| store.current_map(entry).shards == entry.shards)
+        {
+            sleep(AHEAD_INTERVAL).await;
+        }
+    }
+
+    /// The same for a caller.
+    pub(crate) async fn show_keyspace(
+        &self,
+        caller: Caller,
+        pass: &Pass,
+        name: &str,
+        is_fresh: bool,
+    ) -> Result<Arc<Keyspace>, Failure> {
+        check_name(name).map_err(|rule| Failure::invalid(rule).in_field("name"))?;
+        if !pass.may_see(name) {
+            pass.check_keyspace(name, |need| need(Need::Group))?;
+        }
+        self.resolve(name, is_fresh, self.deadline_of(caller)).await
+    }
+
+    /// What a caller may see of the copy.
+    pub(crate) fn visible_keyspaces(&self, pass: &Pass) -> v1::ListKeyspacesResponse {
+        let catalog = self.0.store.catalog();
+        let (seen, hidden): (Vec<&Arc<Keyspace>>, Vec<_>) =
+            catalog.all().partition(|keyspace| pass.may_see(&keyspace.name));
+        let shown = |entry: &Arc<Keyspace>| {
+            if pass.may_operate() { Keyspace::clone(entry) } else { entry.without_keys() }
+        };
+        let limits = seen.iter().map(|keyspace| catalog.rate_limits(keyspace.number));
+        let rate_limits = limits.filter(|limits| !limits.is_unlimited()).collect();
+        let replica_counts = seen.iter().filter_map(|it| catalog.replica_count(it.number)).collect();
+        let keyspaces = seen.into_iter().map(shown).collect();
+        let (hidden, last_number) = (hidden.len() as u32, catalog.last_number);
+        v1::ListKeyspacesResponse { keyspaces, hidden, last_number, rate_limits, replica_counts }
+    }
+}
+
+fn usable(name: &str, entry: Option<&Arc<Keyspace>>) -> Result<Arc<Keyspace>, Failure> {
+    let (reason, why) = match entry.map(|keyspace| (keyspace, keyspace.state())) {
+        None => (Reason::KeyspaceNotFound, "does not exist; dtkv keyspace ls lists those that do"),
+        Some((_, State::Destroying)) => (Reason::KeyspaceNotFound, "is being destroyed"),
+        Some((keyspace, _)) if Kind::try_from(keyspace.kind).is_err() => {
+            (Reason::Precondition, "is of a kind that this node does not know; upgrade the node")
+        }
+        Some((_, State::Creating)) => (
+            Reason::GroupNotReady,
+            "is still being created or restored; if that was interrupted, run it again",
+        ),
+        Some((keyspace, State::Ready)) => return Ok(keyspace.clone()),
+    };
+    Err(Failure::new(reason, format!("keyspace {name} {why}")))
+}
