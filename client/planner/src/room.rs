@@ -2,7 +2,6 @@
 
 use crate::NodeId;
 use crate::board::Board;
-use crate::fit::USABLE;
 use crate::input::{Picture, Site};
 use crate::plan::{Between, plan_replicas};
 use dtkv_contract::capacity;
@@ -13,11 +12,13 @@ const TIGHT: f64 = 0.7;
 const NOTICEABLE: f64 = 0.01;
 /// Enough to fill a new node.
 const MOVES_AHEAD: usize = 256;
+/// Shards are sized for this fraction of an empty node's headroom. The rest is for their growth until they have split.
+const FOR_DATA: f64 = 0.6;
 
-/// How much data a plan would put on an empty node with this memory limit; 0 without a limit.
+/// How much data a node with this memory limit holds without being tight; 0 without a limit.
 pub fn memory_for_data(limit: u64) -> u64 {
     let headroom = capacity::of_empty_node(limit, 0).memory_bytes.unwrap_or(0);
-    (headroom as f64 * USABLE) as u64
+    (headroom as f64 * FOR_DATA) as u64
 }
 
 /// A node that stays tight after all moves, if another node would relieve it.

@@ -15,7 +15,10 @@
 //!
 //! The allocator keeps the pages of removed keys as long as other keys share them, and uses them for new ones. So that
 //! memory counts as left, up to a point: new values of another size may not fit into it.
+//!
+//! The rules for the reserve are in [`dtkv_contract::capacity`], because planners need them too.
 
+mod baseline;
 mod limit;
 mod pages;
 
@@ -25,6 +28,8 @@ pub use pages::{reclaim_buffers, release_pages};
 use crate::clock;
 use crate::counter::Subtract;
 use crate::planted::{self, Mistake};
+use baseline::Baseline;
+use dtkv_contract::capacity;
 use parking_lot::Mutex;
 use prometheus::{IntGauge, Registry};
 use std::sync::Arc;
@@ -32,12 +37,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
-/// The reserve is this fraction of the limit, or this many bytes, but at most three eighths of the limit. Accepted writes
-/// need it: they are in memory several times until they are on disk.
-const RESERVE_PART: u64 = 8;
-const RESERVE_BYTES_MIN: u64 = 64 << 20;
-/// Growth is accepted again when this fraction of the reserve is free in addition to it. This prevents flapping.
-const RELIEF_PART: u64 = 8;
 /// The memory is measured whenever the data has grown by this fraction of the reserve.
 const STEP_PART: u64 = 64;
 /// With half of the reserve gone, the data may still grow by this fraction of it before a replica is unloaded.
@@ -95,6 +94,11 @@ pub struct MemoryWatch {
     unload_at: AtomicU64,
     room: AtomicU64,
     room_to_load: AtomicU64,
+    headroom: AtomicU64,
+    /// See [`MemoryWatch::set_reclaimable`].
+    reclaimable: AtomicU64,
+    /// None while the memory is low, and if only the data counts.
+    baseline: Mutex<Option<Baseline>>,
     has_reserve: AtomicBool,
     /// The sum of all [`EntryRoom`]s.
     entries: AtomicU64,
@@ -225,6 +229,9 @@ impl MemoryWatch {
             unload_at: AtomicU64::new(u64::MAX),
             room: AtomicU64::new(u64::MAX),
             room_to_load: AtomicU64::new(u64::MAX),
+            headroom: AtomicU64::new(0),
+            reclaimable: AtomicU64::new(0),
+            baseline: Mutex::default(),
             has_reserve: AtomicBool::new(true),
             entries: AtomicU64::new(0),
             next_entries_at: Mutex::new(clock::now()),
@@ -282,7 +289,10 @@ impl MemoryWatch {
 
     /// The reserve below the ceiling.
     fn reserve(&self) -> u64 {
-        reserve_of(self.ceiling())
+        match self.ceiling() {
+            0 => u64::MAX,
+            ceiling => capacity::memory_reserve(ceiling),
+        }
     }
 
     /// Measures the memory again.
@@ -302,14 +312,13 @@ impl MemoryWatch {
         if limit == 0 {
             return;
         }
-        let (reserve, was_low) = (reserve_of(limit), self.is_low());
-        let free = limit.saturating_sub(used);
-        let left = limit.saturating_sub(used - peak.reusable(used, data));
-        // Growth into the memory of removed data stops early enough to leave some of the reserve for locks.
-        let room = left.saturating_sub(reserve).min(free.saturating_sub(reserve / 8 * 5));
-        let is_low = room <= if was_low { reserve / RELIEF_PART } else { 0 };
+        let (reserve, was_low) = (capacity::memory_reserve(limit), self.is_low());
+        let reusable = peak.reusable(used, data);
+        let room = capacity::memory_for_growth(limit, used, reusable);
+        let is_low = room <= if was_low { capacity::hysteresis(reserve) } else { 0 };
         self.room.store(if is_low { 0 } else { room }, Relaxed);
-        self.room_to_load.store(if free > reserve / 2 { left - reserve / 2 } else { 0 }, Relaxed);
+        self.room_to_load.store(capacity::memory_for_loading(limit, used, reusable), Relaxed);
+        self.headroom.store(self.estimate_headroom(used, data, is_low), Relaxed);
         self.look_at.store(data + reserve / STEP_PART, Relaxed);
         self.check_ceiling(data);
         if is_low != was_low {
@@ -333,6 +342,22 @@ impl MemoryWatch {
         if self.wants_pages_back() {
             self.short.notify_one();
         }
+    }
+
+    /// Updates the baseline with a measurement, and returns the headroom above it.
+    fn estimate_headroom(&self, used: u64, data: u64, is_low: bool) -> u64 {
+        let (limit, mut last) = (self.limit(), self.baseline.lock());
+        if is_low {
+            *last = None;
+            return 0;
+        }
+        let Some(nodes) = self.nodes else { return capacity::memory_headroom(limit, used) };
+        let lasting = used.saturating_sub(self.reclaimable.load(Relaxed) / nodes);
+        let measured = Baseline::new(lasting, data, clock::now());
+        let baseline = last.map_or(measured, |last| last.follow(measured, capacity::memory_reserve(limit)));
+        *last = Some(baseline);
+        // In a shared process, the data of one node may exceed its share of the usage.
+        capacity::estimate_memory(limit, baseline.bytes, data.min(used))
     }
 
     /// Decides at which size of the data a growing replica is unloaded.
@@ -387,6 +412,22 @@ impl MemoryWatch {
         self.room_to_load.load(Relaxed)
     }
 
+    /// How many more bytes of replicas the node can load and still accept writes; None without a limit. Unlike
+    /// [`MemoryWatch::room`], this is steady under load.
+    pub fn headroom(&self) -> Option<u64> {
+        (self.limit() > 0).then(|| self.headroom.load(Relaxed))
+    }
+
+    /// Records how much of the used memory is in memtables, and in caches that shrink as the data grows.
+    pub fn set_reclaimable(&self, bytes: u64) {
+        self.reclaimable.store(bytes, Relaxed);
+    }
+
+    /// The size of all replicas that are loaded.
+    pub fn data_bytes(&self) -> u64 {
+        self.data.load(Relaxed)
+    }
+
     /// Whether half of the reserve below the ceiling is left.
     #[inline]
     pub fn has_reserve(&self) -> bool {
@@ -407,7 +448,7 @@ impl MemoryWatch {
     /// Whether it is worth the time to make the allocator return free pages.
     pub fn wants_pages_back(&self) -> bool {
         let limit = self.limit();
-        limit > 0 && self.used.load(Relaxed) > limit - reserve_of(limit) / 2 * 3
+        limit > 0 && self.used.load(Relaxed) > limit - capacity::memory_reserve(limit) / 2 * 3
     }
 
     /// How many bytes of changes a replica may have before it must wait for a checkpoint, which needs a multiple of them.
@@ -472,13 +513,6 @@ impl Default for MemoryWatch {
     /// A node that has the process to itself, and no limit.
     fn default() -> MemoryWatch {
         MemoryWatch::new(MemoryLimits::default(), 1, &Registry::new()).expect("the registry is empty")
-    }
-}
-
-fn reserve_of(limit: u64) -> u64 {
-    match limit {
-        0 => u64::MAX,
-        limit => (limit / RESERVE_PART).max(RESERVE_BYTES_MIN).min(limit / 8 * 3),
     }
 }
 
@@ -587,6 +621,74 @@ mod tests {
         assert_eq!(room_after(216, 80), 0, "new values that do not fit into the freed memory");
         let _planted = Mistake::FreedMemoryIgnored.plant();
         assert_eq!(room_after(196, 75), 0);
+    }
+
+    /// One of `nodes` in a real process, which has an overhead.
+    fn real_node(limit_mib: u64, nodes: u64) -> MemoryWatch {
+        MemoryWatch { nodes: Some(nodes), ..node(limit_mib) }
+    }
+
+    fn headroom_mib(watch: &MemoryWatch) -> u64 {
+        watch.headroom().expect("it has a limit") >> 20
+    }
+
+    #[test]
+    fn an_empty_node_reports_its_estimate_and_accepts_writes_with_that_much_data() {
+        for limit in (32..4_096).step_by(7).chain([256, 512, 1 << 20]) {
+            let watch = real_node(limit, 1);
+            measure(&watch, 7, 0);
+            assert_eq!(watch.headroom(), capacity::of_empty_node(limit << 20, 0).memory_bytes);
+            let data = headroom_mib(&watch);
+            assert!(data << 20 <= watch.room_to_load(), "{limit}");
+            // The copy has made the node low for a moment.
+            measure(&watch, limit, data);
+            measure(&watch, 7 + data, data);
+            assert!(!watch.is_low() && watch.has_reserve(), "{limit}");
+        }
+    }
+
+    #[test]
+    fn kept_pages_are_no_headroom_and_a_low_node_has_none() {
+        let watch = real_node(256, 1);
+        watch.set_reclaimable(20 << 20);
+        measure(&watch, 192, 161);
+        assert_eq!((watch.is_low(), watch.headroom()), (true, Some(0)));
+        measure(&watch, 186, 41);
+        assert_eq!((watch.is_low(), headroom_mib(&watch)), (false, 18));
+        measure(&watch, 60, 41);
+        assert_eq!(headroom_mib(&watch), 120, "the allocator has returned the pages");
+    }
+
+    #[test]
+    fn caches_memtables_and_peaks_do_not_lower_the_headroom() {
+        let watch = real_node(256, 1);
+        for (used, reclaimable) in [(57, 0), (95, 25), (110, 25), (85, 12), (90, 0)] {
+            watch.set_reclaimable(reclaimable << 20);
+            // Only a peak that lasts for seconds counts.
+            measure(&watch, 57 + reclaimable, 50);
+            measure(&watch, used, 50);
+            assert_eq!(headroom_mib(&watch), 111, "{used} {reclaimable}");
+        }
+    }
+
+    #[test]
+    fn nodes_in_one_process_have_the_headroom_of_their_shares() {
+        let headroom_with = |data| {
+            let watch = real_node(256, 3);
+            watch.set_reclaimable(30 << 20);
+            measure(&watch, 100, data);
+            headroom_mib(&watch)
+        };
+        assert_eq!([0, 250].map(headroom_with), [94, 61]);
+    }
+
+    #[test]
+    fn a_node_in_which_only_the_data_counts_has_no_overhead() {
+        let watch = node(64);
+        watch.set_reclaimable(20 << 20);
+        measure(&watch, 10, 10);
+        assert_eq!(headroom_mib(&watch), 27);
+        assert_eq!(node(0).headroom(), None);
     }
 
     #[test]

@@ -70,6 +70,9 @@ pub trait Databases: Send + Sync {
         0
     }
 
+    /// The sizes of all memtables, and of all table files.
+    fn footprint(&self) -> (u64, u64);
+
     /// Makes all state durable that has been written.
     fn flush_state(&self) -> io::Result<()>;
 

@@ -482,6 +482,17 @@ impl Engine {
         self.0.space.state()
     }
 
+    /// How many more bytes of replicas the disk can take besides `data_bytes`, and still accept writes. None if the disk
+    /// cannot be measured. Never waits for the disk.
+    pub fn disk_headroom(&self, data_bytes: u64) -> Option<u64> {
+        self.0.space.headroom(data_bytes)
+    }
+
+    /// The size of all memtables when the free space was last measured.
+    pub fn memtable_bytes(&self) -> u64 {
+        self.0.space.memtable_bytes()
+    }
+
     /// Measures the free space now.
     pub fn look_at_space(&self) {
         self.0.space.look();
@@ -615,10 +626,12 @@ impl Inner {
         let mut threads = commit::spawn(&commit);
         threads.push(settle::spawn(&settler, &commit, &options.supervisor));
         let (owing, queue) = (databases.clone(), commit.clone());
-        let owed = move |log_bytes| Debt {
-            bytes: owing.owed_bytes(log_bytes) + DISK_COPIES * queue.queue_bytes() as u64,
-            compaction_bytes: owing.compaction_bytes(log_bytes),
-            removal_bytes: owing.removal_bytes(),
+        let owed = move |log_bytes| {
+            let bytes = owing.owed_bytes(log_bytes) + DISK_COPIES * queue.queue_bytes() as u64;
+            let (compaction_bytes, removal_bytes) =
+                (owing.compaction_bytes(log_bytes), owing.removal_bytes());
+            let (memtable_bytes, table_bytes) = owing.footprint();
+            Debt { bytes, compaction_bytes, removal_bytes, memtable_bytes, table_bytes }
         };
         Inner {
             format: AtomicU32::new(format),

@@ -1,6 +1,7 @@
 //! Options of the engine.
 
 use super::{DiskProbe, Durability, advice, disk_size};
+use dtkv_contract::capacity;
 use dtkv_node_base::config::Config;
 use dtkv_node_base::supervisor::Supervisor;
 use std::path::PathBuf;
@@ -9,10 +10,6 @@ use std::time::Duration;
 
 /// Number of table files that stay open, if the process may open enough files.
 pub const OPEN_TABLES_MAX: u32 = 512;
-
-/// The log's memtable has at most this part of the disk, because a dozen files of its size can be there at once.
-const BUFFER_PART: u64 = 64;
-const BUFFER_BYTES_MIN: u64 = 1 << 20;
 
 /// Called with the cause when a write or a sync has failed. It must stop the node.
 pub type FailStop = Arc<dyn Fn(&str) + Send + Sync>;
@@ -60,7 +57,7 @@ impl EngineOptions {
     /// Shrinks the buffers to fit the disk, and with them the files of RocksDB.
     pub fn fit_to_disk(self) -> EngineOptions {
         let total = (self.disk_probe)(&self.path).map_or(u64::MAX, |size| size.total);
-        let fitting = usize::try_from(BUFFER_BYTES_MIN.max(total / BUFFER_PART)).unwrap_or(usize::MAX);
+        let fitting = usize::try_from(capacity::write_buffer_max(total)).unwrap_or(usize::MAX);
         EngineOptions { write_buffer_bytes: self.write_buffer_bytes.min(fitting), ..self }
     }
 
@@ -104,6 +101,11 @@ fn abort(cause: &str) {
 mod tests {
     use super::*;
     use dtkv_node_base::config::ByteSize;
+
+    #[test]
+    fn estimates_know_the_default_write_buffer() {
+        assert_eq!(EngineOptions::new(".").write_buffer_bytes as u64, capacity::WRITE_BUFFER_BYTES_DEFAULT);
+    }
 
     #[test]
     fn what_the_engine_can_be_told_reaches_it() {

@@ -346,6 +346,11 @@ impl Databases for Rocks {
         self.room_to_remove()
     }
 
+    fn footprint(&self) -> (u64, u64) {
+        let sizes = Family::ALL.map(|family| self.sizes(family));
+        (sizes.iter().map(|(memtables, _)| memtables).sum(), sizes.iter().map(|(_, tables)| tables).sum())
+    }
+
     fn flush_state(&self) -> io::Result<()> {
         let flushed = self.state.flush_cf(self.family(Family::State));
         match self.failures.flush() {

@@ -414,6 +414,11 @@ impl Transport {
         self.0.snapshots_outgoing.lock().contains_key(&(to, group))
     }
 
+    /// How much of that snapshot has been sent; None without one. Each attempt begins at 0.
+    pub fn snapshot_sent_bytes(&self, to: NodeId, group: GroupId) -> Option<u64> {
+        self.0.snapshots_outgoing.lock().get(&(to, group)).map(|snapshot| snapshot.sent_bytes)
+    }
+
     /// Whether the control stream to this peer is open.
     pub fn is_connected(&self, peer: NodeId) -> bool {
         self.0.peer(peer).is_some_and(|peer| peer.control.is_connected())

@@ -297,6 +297,7 @@ impl Store {
     pub fn identity(&self) -> v1::IdentityResponse {
         let knows_catalog = self.knows_catalog();
         let next_first_index = self.next_first_index();
+        let headroom = self.headroom();
         let identity = self.0.identity.read();
         let groups = self.0.groups.read();
         let (disk, memory) = (self.0.engine.disk_space(), self.0.options.memory.state());
@@ -326,6 +327,7 @@ impl Store {
             known_groups: identity.known_groups.iter().map(known_groups::public).collect(),
             next_first_index,
             states_set_aside: self.0.set_aside.count(),
+            headroom: Some(headroom),
             // The service adds the remaining fields, which describe the process.
             ..v1::IdentityResponse::default()
         }

@@ -147,6 +147,8 @@ async fn a_nearly_full_disk_takes_removes_and_reads_and_heals() {
         node.admin().await.identity(v1::IdentityRequest {}).await.expect("it answers").into_inner();
     assert!(identity.disk_low && identity.disk_free_bytes > 0, "{identity:?}");
     assert_eq!(identity.disk_reserve_bytes, 1 << 60);
+    assert_eq!(identity.headroom.and_then(|headroom| headroom.disk_bytes), Some(0));
+    assert_eq!(node.metric("dtkv_node_disk_headroom_bytes").await, 0.0);
     node.stop().await;
 }
 

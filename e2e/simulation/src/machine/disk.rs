@@ -278,6 +278,10 @@ impl Databases for Disk {
         self.content.lock().files.as_ref().map_or(0, |files| files.compaction_bytes(log_bytes))
     }
 
+    fn footprint(&self) -> (u64, u64) {
+        self.content.lock().files.as_ref().map_or((0, 0), Files::footprint)
+    }
+
     fn flush_state(&self) -> io::Result<()> {
         self.files(Part::State, |files, database| files.flush(Part::State, database.live_bytes()))?;
         self.sync(Part::State, 10 * self.sync_max)

@@ -118,6 +118,8 @@ pub struct GroupGauges {
     disputed: IntGauge,
     set_aside: IntGauge,
     newest_backup: IntGauge,
+    memory_headroom: IntGauge,
+    disk_headroom: IntGauge,
     info: IntGaugeVec,
     shard_bytes: IntGaugeVec,
     answers_bytes: IntGaugeVec,
@@ -167,6 +169,14 @@ impl GroupGauges {
             newest_backup: gauge(
                 "dtkv_backup_newest_timestamp_seconds",
                 "When the newest whole backup began, as far as this node knows; 0: none.",
+            ),
+            memory_headroom: gauge(
+                "dtkv_node_memory_headroom_bytes",
+                "How many more bytes of replicas fit into the memory of this node; -1 without a limit.",
+            ),
+            disk_headroom: gauge(
+                "dtkv_node_disk_headroom_bytes",
+                "How many more bytes of replicas fit on the disk of this node; -1 if its size is unknown.",
             ),
             info: vector("dtkv_node_info", "Always 1.", &["node", "cluster", "version", "durability"]),
             shard_bytes: vector(
@@ -220,6 +230,9 @@ impl GroupGauges {
         self.disputed.set(count(|status| status.integrity() == Integrity::Disputed));
         self.set_aside.set(identity.states_set_aside.into());
         self.newest_backup.set(identity.backups.as_ref().map_or(0, |it| (it.newest_at_ms / 1_000) as i64));
+        let headroom = identity.headroom.unwrap_or_default();
+        self.memory_headroom.set(headroom.memory_bytes.map_or(-1, |bytes| bytes as i64));
+        self.disk_headroom.set(headroom.disk_bytes.map_or(-1, |bytes| bytes as i64));
         self.info.reset();
         let node = identity.node_id.to_string();
         let labels = [&*node, &identity.cluster_id, &identity.version, &identity.durability];
@@ -322,6 +335,7 @@ mod tests {
             "dtkv_node_groups 2",
             "dtkv_backup_newest_timestamp_seconds 5",
             "dtkv_node_leaders 1",
+            "dtkv_node_disk_headroom_bytes -1",
             "dtkv_node_groups_not_ready 1",
             "dtkv_group_is_leader{group=\"2\"} 1",
             "dtkv_group_slowest_member_lag_entries{group=\"2\"} 7",

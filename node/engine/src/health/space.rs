@@ -4,8 +4,11 @@
 //! has to write for the data that it has taken, and a margin for votes, removes and the writes that are on their way. A
 //! filling disk stops the growth of its groups first, then takes no entries that grow the data, and at last no snapshots.
 //! Renewals and removes are never refused, so a checkpoint that they have made large waits until it fits.
+//!
+//! The rules for the reserve are in [`dtkv_contract::capacity`], because planners need them too.
 
 use crate::{EngineMetrics, EngineOptions};
+use dtkv_contract::capacity::{self, DiskUsage};
 use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::planted::{self, Mistake};
 use parking_lot::Mutex;
@@ -18,14 +21,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) const STATE_COPIES: u64 = 2;
 /// An entry can also be in the write-ahead file, in a table of the log, and in a compaction of the log.
 pub const DISK_COPIES: u64 = STATE_COPIES + 3;
-/// The default reserve is at least this size, or a part of a small disk.
-const RESERVE_BYTES_MAX: u64 = 512 << 20;
-const RESERVE_PART: u64 = 20;
-/// The least margin: the copies of the largest request fit into it, or a part of a tiny disk.
-const MARGIN_BYTES: u64 = 32 << 20;
-const MARGIN_PART: u64 = 8;
-/// Growth is accepted again when this part of the reserve is free beyond it. This prevents flapping.
-const RELIEF_PART: u64 = 8;
 /// A checkpoint that rewrites at most this much never waits, because it may be the one that frees the disk.
 const SMALL_REWRITE_BYTES_MAX: u64 = 128 << 10;
 
@@ -71,8 +66,7 @@ pub struct DiskSpace {
 impl DiskSpace {
     /// Whether the disk would also be low without the reserve for histories and renewals.
     pub fn is_low_at_base_reserve(&self) -> bool {
-        let base = self.base_reserve_bytes;
-        self.is_low && self.free_bytes < base.saturating_add(base / RELIEF_PART)
+        self.is_low && self.free_bytes < capacity::with_hysteresis(self.base_reserve_bytes)
     }
 }
 
@@ -108,7 +102,7 @@ impl Drop for CheckpointRoom {
     }
 }
 
-/// What the engine has yet to write.
+/// What the engine has yet to write, and what it has now.
 #[derive(Default)]
 pub(crate) struct Debt {
     pub bytes: u64,
@@ -116,6 +110,8 @@ pub(crate) struct Debt {
     pub compaction_bytes: u64,
     /// What the removal of keys would add.
     pub removal_bytes: u64,
+    pub memtable_bytes: u64,
+    pub table_bytes: u64,
 }
 
 /// The debt while the logs have this size.
@@ -140,6 +136,10 @@ struct Measurement {
     owed: u64,
     compaction_bytes: u64,
     unsaved_bytes: u64,
+    /// What renewals and removes may add to `owed`.
+    possible: u64,
+    memtable_bytes: u64,
+    table_bytes: u64,
 }
 
 /// Watches the free space.
@@ -149,6 +149,7 @@ pub(crate) struct SpaceWatch {
     owed: Owed,
     metrics: EngineMetrics,
     configured_reserve: Option<u64>,
+    write_buffer_bytes: u64,
     logs: Mutex<Logs>,
     state: Mutex<DiskSpace>,
     measurement: Mutex<Measurement>,
@@ -173,6 +174,7 @@ impl SpaceWatch {
             owed,
             metrics,
             configured_reserve: options.disk_reserve_bytes,
+            write_buffer_bytes: options.write_buffer_bytes as u64,
             logs: Mutex::default(),
             state: Mutex::default(),
             measurement: Mutex::default(),
@@ -237,7 +239,7 @@ impl SpaceWatch {
 
     /// Whether so many bytes are at most the margin of the reserve.
     pub(crate) fn is_within_margin(&self, bytes: u64) -> bool {
-        bytes <= margin(self.measurement.lock().total)
+        bytes <= capacity::disk_margin(self.measurement.lock().total)
     }
 
     fn snapshot_headroom(&self, measurement: Measurement, replaced_bytes: u64) -> u64 {
@@ -270,15 +272,24 @@ impl SpaceWatch {
             Ok(size) => size,
             Err(error) => return tracing::debug!(%error, "cannot read the free space of the data directory"),
         };
-        *self.measurement.lock() =
-            Measurement { seen, free, total, owed, compaction_bytes, unsaved_bytes: logs.unsaved_bytes };
         let possible = debt.removal_bytes + STATE_COPIES * logs.rewritable_bytes;
+        *self.measurement.lock() = Measurement {
+            seen,
+            free,
+            total,
+            owed,
+            compaction_bytes,
+            unsaved_bytes: logs.unsaved_bytes,
+            possible,
+            memtable_bytes: debt.memtable_bytes,
+            table_bytes: debt.table_bytes,
+        };
         let [reserve, for_entries, for_snapshots] = self.floors(total, owed, possible);
         let [base_reserve_bytes, ..] = self.floors(total, owed, debt.removal_bytes);
         // Compactions can wait, and that of the log may fit only after a checkpoint.
         let floors = [reserve, for_entries, for_snapshots, debt.bytes - compaction_bytes];
         let was_low = self.state().is_low;
-        let is_low = free < reserve.saturating_add(if was_low { reserve / RELIEF_PART } else { 0 });
+        let is_low = free < if was_low { capacity::with_hysteresis(reserve) } else { reserve };
         let is_exhausted = free < for_entries;
         *self.state.lock() = DiskSpace {
             free_bytes: free,
@@ -307,9 +318,9 @@ impl SpaceWatch {
 
     /// The free space below which growth, entries and snapshots stop. Renewals and removes may add `possible` to the debt.
     fn floors(&self, total: u64, owed: u64, possible: u64) -> [u64; 3] {
-        let (usual, margin) = (usual_reserve(total), margin(total));
+        let (usual, margin) = (capacity::disk_reserve_min(total), capacity::disk_margin(total));
         match self.configured_reserve.or(planted::has(Mistake::ReserveIgnoresOwed).then_some(usual)) {
-            None => [usual.max(owed + possible + margin), owed + margin / 2, owed + margin / 4],
+            None => [capacity::disk_reserve(total, owed + possible), owed + margin / 2, owed + margin / 4],
             Some(reserve) => {
                 [reserve, (owed + margin / 2).min(reserve / 2), (owed + margin / 4).min(reserve / 4)]
             }
@@ -320,19 +331,30 @@ impl SpaceWatch {
         *self.state.lock()
     }
 
+    /// See [`crate::Engine::disk_headroom`].
+    pub(crate) fn headroom(&self, data_bytes: u64) -> Option<u64> {
+        let Measurement { free, total, possible, table_bytes, .. } = *self.measurement.lock();
+        let usage = DiskUsage {
+            total,
+            free,
+            data_bytes,
+            table_bytes,
+            write_buffer_bytes: self.write_buffer_bytes,
+            rewrite_bytes: possible,
+            configured_reserve: self.configured_reserve,
+        };
+        (total > 0).then(|| if self.state().is_low { 0 } else { capacity::disk_headroom(usage) })
+    }
+
+    pub(crate) fn memtable_bytes(&self) -> u64 {
+        self.measurement.lock().memtable_bytes
+    }
+
     /// The free space at the last measurement. Unlimited if the disk cannot be measured.
     pub(crate) fn free_bytes(&self) -> u64 {
         let DiskSpace { free_bytes, total_bytes, .. } = self.state();
         if total_bytes == 0 { u64::MAX } else { free_bytes }
     }
-}
-
-fn usual_reserve(total: u64) -> u64 {
-    RESERVE_BYTES_MAX.min(total / RESERVE_PART)
-}
-
-fn margin(total: u64) -> u64 {
-    MARGIN_BYTES.min(total / MARGIN_PART).max(usual_reserve(total) / 4)
 }
 
 fn as_gauge(bytes: u64) -> i64 {
@@ -343,6 +365,9 @@ fn as_gauge(bytes: u64) -> i64 {
 mod tests {
     use super::*;
     use prometheus::Registry;
+    use proptest::prelude::*;
+
+    const MIB: u64 = 1 << 20;
 
     /// A watch of a disk of 100,000 bytes whose free bytes the test sets. The engine owes the size of the logs.
     fn watch(disk_reserve_bytes: Option<u64>) -> (Arc<AtomicU64>, SpaceWatch) {
@@ -465,6 +490,55 @@ mod tests {
         assert!(!fits(200_000));
         room.release();
         assert!(fits(1_000_000));
+    }
+
+    /// A disk with only the tables of an engine, which owes the size of the logs.
+    fn with_tables(total: u64, table_bytes: u64, disk_reserve_bytes: Option<u64>) -> SpaceWatch {
+        let disk_probe: DiskProbe = Arc::new(move |_| Ok(DiskSize { free: total - table_bytes, total }));
+        let options =
+            EngineOptions { disk_probe, disk_reserve_bytes, ..EngineOptions::new(".") }.fit_to_disk();
+        let owed = Box::new(move |bytes| Debt { bytes, table_bytes, ..Debt::default() });
+        SpaceWatch::new(&options, owed, EngineMetrics::register(&Registry::new()))
+    }
+
+    #[test]
+    fn the_headroom_ignores_logs_and_pending_writes_until_the_disk_is_low() {
+        let headroom = |table_mib: u64, logs| {
+            let watch = with_tables(300 * MIB, table_mib * MIB, None);
+            watch.set_logs(logs);
+            watch.look();
+            watch.headroom(100 * MIB).map(|bytes| bytes / MIB)
+        };
+        let busy = Logs { bytes: 30 * MIB, unsaved_bytes: 20 * MIB, ..Logs::default() };
+        assert_eq!(headroom(100, Logs::default()), Some(124));
+        assert_eq!(headroom(160, busy), Some(124));
+        assert_eq!(headroom(200, busy), Some(0));
+        assert_eq!(headroom(100, Logs { rewritable_bytes: 4 * MIB, ..Logs::default() }), Some(115));
+    }
+
+    #[test]
+    fn a_disk_that_cannot_be_measured_has_no_headroom_to_report() {
+        let disk_probe: DiskProbe = Arc::new(|_| Err(io::Error::other("unknown")));
+        let options = EngineOptions { disk_probe, ..EngineOptions::new(".") };
+        let metrics = EngineMetrics::register(&Registry::new());
+        assert_eq!(SpaceWatch::new(&options, Box::new(|_| Debt::default()), metrics).headroom(0), None);
+    }
+
+    proptest! {
+        #[test]
+        fn an_empty_disk_reports_its_estimate_and_accepts_growth_with_that_much_data(
+            total in (32..64_u64, 20..36_u32).prop_map(|(size, shift)| size << shift),
+            reserve in proptest::option::of(0..8 * MIB),
+        ) {
+            let headroom = with_tables(total, 0, reserve).headroom(0);
+            prop_assert!(reserve.is_some() || headroom == capacity::of_empty_node(0, total).disk_bytes);
+            let data_bytes = headroom.expect("the disk has a size");
+            let full = with_tables(total, data_bytes, reserve);
+            full.set_logs(Logs { bytes: 3 * full.write_buffer_bytes, ..Logs::default() });
+            full.look();
+            prop_assert!(!full.state().is_low && full.room(Limit::Growth) > 0);
+            prop_assert_eq!(full.headroom(data_bytes), Some(0));
+        }
     }
 
     #[test]

@@ -115,6 +115,11 @@ impl NodeHistory {
         self.withheld.store((self.kept_max / 4 * 3).saturating_sub(spare_bytes), Ordering::Relaxed);
     }
 
+    /// How much memory [`NodeHistory::fit`] can free.
+    pub fn reclaimable_bytes(&self) -> u64 {
+        self.kept.load(Ordering::Relaxed).saturating_sub(self.kept_max / 4)
+    }
+
     fn shares_max(&self) -> u64 {
         self.kept_max - self.withheld.load(Ordering::Relaxed)
     }

@@ -235,10 +235,17 @@ impl Outgoing {
     fn into_stream(self) -> impl Stream<Item = pb::SnapshotChunk> + Send + 'static {
         futures::stream::unfold(self, async |mut this| {
             let part = this.next().await?;
-            this.shared.snapshots_outgoing.lock().entry(this.key).and_modify(|it| it.moved_at = clock::now());
+            this.record_progress();
             this.progress.is_sent.store(matches!(part, Part::End(_)), Ordering::Relaxed);
             Some((pb::SnapshotChunk { part: Some(part) }, this))
         })
+    }
+
+    fn record_progress(&self) {
+        if let Some(snapshot) = self.shared.snapshots_outgoing.lock().get_mut(&self.key) {
+            snapshot.moved_at = clock::now();
+            snapshot.sent_bytes = self.record_bytes as u64;
+        }
     }
 
     async fn next(&mut self) -> Option<Part> {
@@ -275,6 +282,8 @@ pub(super) struct OnItsWay {
     count: usize,
     /// When a part was last sent, or a receipt last arrived.
     pub moved_at: Instant,
+    /// The records that one attempt has sent. Attempts do not add up, or a snapshot that is always refused would progress.
+    pub sent_bytes: u64,
     /// Of the newest connection.
     meter: Arc<Meter>,
     accepted: Arc<Notify>,
@@ -301,7 +310,7 @@ impl Marked {
     fn new(shared: &Arc<Shared>, key: (NodeId, GroupId), meter: Arc<Meter>, accepted: Arc<Notify>) -> Marked {
         let mut outgoing = shared.snapshots_outgoing.lock();
         let count = outgoing.get(&key).map_or(0, |earlier| earlier.count) + 1;
-        outgoing.insert(key, OnItsWay { count, moved_at: clock::now(), meter, accepted });
+        outgoing.insert(key, OnItsWay { count, moved_at: clock::now(), sent_bytes: 0, meter, accepted });
         Marked { shared: shared.clone(), key }
     }
 

@@ -519,6 +519,35 @@ async fn a_cancelled_snapshot_leaves_nothing() {
 }
 
 #[tokio::test]
+async fn each_attempt_of_a_snapshot_counts_its_bytes_from_zero() {
+    let (a, mut b) = (
+        Node::start(1, |_, options| options.snapshot_bytes_per_second = 1_000_000).await,
+        Node::start(2, |_, _| {}).await,
+    );
+    a.knows(&b);
+    let sent_bytes = || a.transport.snapshot_sent_bytes(NodeId(2), GroupId(1));
+    for _ in 0..2 {
+        assert_eq!(sent_bytes(), None);
+        // No record is read until the test has seen the empty count.
+        let (release, held) = std::sync::mpsc::channel::<()>();
+        let gate = std::iter::from_fn(move || held.recv().ok().and(None));
+        let gated = Box::new(gate.chain(iterate(records(100_000))));
+        let observe = async {
+            eventually("the header", || ready(sent_bytes() == Some(0))).await;
+            drop(release);
+            eventually("records", || ready(sent_bytes() > Some(0) && !b.recorder.received.lock().is_empty()))
+                .await;
+        };
+        tokio::select! {
+            sent = a.transport.send_snapshot(NodeId(2), header(1), gated) => panic!("the snapshot has ended: {sent:?}"),
+            () = observe => {}
+        }
+        b.expect_event(Event::SinkDropped).await;
+        b.recorder.received.lock().clear();
+    }
+}
+
+#[tokio::test]
 async fn too_many_incoming_snapshots_are_refused_for_now() {
     second_snapshot_is_refused_for_now(1, 1, Limit::SnapshotsIncoming, [0, 1]).await;
 }

@@ -109,6 +109,13 @@ impl Group {
         self.0.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
     }
 
+    /// On the leader: whether a member is still getting the data from before the last change of the members.
+    pub(crate) fn is_copying_to(&self, node: NodeId) -> bool {
+        let config = *self.0.raft.server_metrics().borrow_watched().membership_config.log_id();
+        self.stored_by(node) < config.map_or(0, |id| id.index())
+            || self.0.transport.is_sending_snapshot(node, self.id())
+    }
+
     /// Stops an unloaded replica, so that it can be started again. False if it has a state, or is about to get one.
     ///
     /// # Errors

@@ -140,11 +140,15 @@ impl Group {
         let Some(replication) = &metrics.replication else { return Vec::new() };
         let others = replication.keys().filter(|node| **node != self.node_id());
         others
-            .map(|node| v1::PeerProgress {
-                node_id: node.0,
-                match_index: self.stored_by(*node),
-                last_contact_ms: self.0.transport.last_contact(*node).map_or(u64::MAX, millis),
-                snapshot_in_flight: self.0.transport.is_sending_snapshot(*node, self.id()),
+            .map(|node| {
+                let snapshot_sent_bytes = self.0.transport.snapshot_sent_bytes(*node, self.id());
+                v1::PeerProgress {
+                    node_id: node.0,
+                    match_index: self.stored_by(*node),
+                    last_contact_ms: self.0.transport.last_contact(*node).map_or(u64::MAX, millis),
+                    snapshot_in_flight: snapshot_sent_bytes.is_some(),
+                    snapshot_sent_bytes,
+                }
             })
             .collect()
     }

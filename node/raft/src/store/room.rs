@@ -2,11 +2,15 @@
 //!
 //! A node with little of either left reports it to all nodes that share a group with it: regularly, and at once when it
 //! changes much. A report counts for a few seconds, so neither a lost message nor a dead member blocks writes for long.
+//!
+//! A learner counts only once it holds the data. Until then it protects its node itself: it unloads the replica, or refuses
+//! entries and snapshots.
 
 pub(super) mod memory;
 
 use crate::group::Group;
 use crate::store::{Inner, SPACE_RETRY_AFTER_MS, Store};
+use dtkv_contract::v1::Headroom;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -87,6 +91,19 @@ impl MemberRoom {
         self.reports.read().get(&node).is_some_and(|(_, report)| report.unloaded_groups.contains(&group.0))
     }
 
+    /// Whether a node has reported that a group does not fit into its memory or on its disk.
+    fn cannot_hold(&self, node: NodeId, group: GroupId) -> bool {
+        self.reports.read().get(&node).is_some_and(|(_, report)| {
+            report.unloaded_groups.contains(&group.0) || report.oversized_groups.contains(&group.0)
+        })
+    }
+
+    fn exhausted_nodes(&self) -> Vec<NodeId> {
+        let is_exhausted = |report: &MemoryReport| report.disk.is_some_and(|disk| disk.is_exhausted);
+        let reports = self.reports.read();
+        reports.iter().filter(|(_, (_, report))| is_exhausted(report)).map(|(node, _)| *node).collect()
+    }
+
     fn stays_any_exhausted(&self) -> bool {
         self.reports.read().values().any(|(_, report)| report.disk.is_some_and(|disk| disk.stays_exhausted))
     }
@@ -147,7 +164,7 @@ impl Store {
             disk.map_or(Ok(()), |disk| judge_disk((node, disk), own_disk, demand, DISK_COPIES * in_flight))
         };
         judge((self.node_id(), &self.report()))?;
-        let nodes = group.member_nodes();
+        let nodes = self.limiting_members(group);
         let reports = members.reports.read();
         let counted = nodes.into_iter().filter(|_| !planted::has(Mistake::FullMemberIgnored));
         let mut reported = counted.filter_map(|node| Some((node, &reports.get(&node)?.1)));
@@ -162,6 +179,14 @@ impl Store {
             if node == self.node_id() { Some(own.clone()) } else { Some(reports.get(&node)?.1.clone()) }
         };
         nodes.into_iter().map(|node| (node, report_of(node))).collect()
+    }
+
+    /// The members whose nodes must have headroom for the writes of a group. A learner that holds the data is among them,
+    /// or its growth would use up the reserve that the other groups of its node need for locks.
+    fn limiting_members(&self, group: &Group) -> Vec<NodeId> {
+        let lacks_data = |node| self.0.member_room.cannot_hold(node, group.id()) || group.is_copying_to(node);
+        let members = group.member_roles().into_iter();
+        members.filter(|(node, is_voter)| *is_voter || !lacks_data(*node)).map(|(node, _)| node).collect()
     }
 
     /// Checks that every member of a group has disk space for a remembered answer, which may use the reserve.
@@ -182,10 +207,8 @@ impl Store {
         if !self.0.engine.has_room_for_entries() {
             return Some(self.node_id());
         }
-        let reports = self.0.member_room.reports.read();
-        let exhausted =
-            reports.iter().filter(|(_, (_, report))| report.disk.is_some_and(|disk| disk.is_exhausted));
-        exhausted.map(|(node, _)| *node).find(|node| group.member_nodes().contains(node))
+        let exhausted = self.0.member_room.exhausted_nodes();
+        exhausted.into_iter().find(|node| self.limiting_members(group).contains(node))
     }
 
     /// Names the groups whose checkpoints wait for disk space; None if there are none.
@@ -209,6 +232,17 @@ impl Store {
     pub fn check_own_memory(&self) -> Result<(), Failure> {
         let report = self.report();
         if report.room_bytes > 0 { Ok(()) } else { Err(full(self.node_id(), &report)) }
+    }
+
+    /// The headroom of this node, from the last measurements. A resource that a replica already lacks has none.
+    pub(super) fn headroom(&self) -> Headroom {
+        let unloaded: u64 = self.unloaded_groups().iter().filter_map(Group::unloaded_bytes).sum();
+        let is_any_oversized = self.0.groups.read().values().any(Group::is_oversized);
+        let disk_bytes = self.0.engine.disk_headroom(self.memory().data_bytes().saturating_add(unloaded));
+        Headroom {
+            memory_bytes: self.memory().headroom().map(|bytes| if unloaded > 0 { 0 } else { bytes }),
+            disk_bytes: disk_bytes.map(|bytes| if is_any_oversized { 0 } else { bytes }),
+        }
     }
 
     fn report(&self) -> MemoryReport {
@@ -376,6 +410,8 @@ pub(super) async fn report(store: Weak<Inner>, task: Task) {
         let (room, options) = (memory.room(), &store.0.options.group);
         options.log_budget.fit(room / CACHE_PART);
         options.watch.node.fit(room / CACHE_PART);
+        let cached = options.log_budget.reclaimable_bytes() + options.watch.node.reclaimable_bytes();
+        memory.set_reclaimable(cached + store.0.engine.memtable_bytes());
         task.succeeded();
         let has_changed = room.abs_diff(sent.room_bytes) > sent.room_bytes / REPORTED_CHANGE_PART
             || memory.has_reserve() != sent.has_reserve;

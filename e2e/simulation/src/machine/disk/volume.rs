@@ -60,6 +60,11 @@ impl Files {
         self.total_bytes.saturating_sub(write_ahead + self.tables.iter().sum::<u64>())
     }
 
+    /// The sizes of all memtables, and of all tables.
+    pub fn footprint(&self) -> (u64, u64) {
+        (self.memtables.iter().sum(), self.tables.iter().sum())
+    }
+
     /// Adds an operation to a memtable.
     pub fn write(&mut self, family: Family, bytes: u64) -> io::Result<()> {
         if Part::of(family) == Part::Log {

@@ -3,7 +3,7 @@
 use super::harness::{Cluster, Options};
 use crate::group::integrity::Work;
 use crate::store::inbound::StoreInbound;
-use dtkv_checker::wait::eventually;
+use dtkv_checker::wait::{PATIENCE, eventually};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};
@@ -280,6 +280,28 @@ async fn a_refused_entry_is_sent_again_only_when_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_full_learner_that_lacks_the_data_stops_no_write() {
+    let cluster = Cluster::start(3, Options::default()).await;
+    cluster.bootstrap(1, &[1, 2]).await;
+    cluster.disable_balancing().await;
+    cluster.lead(1).await;
+    cluster.put(1, 1, "old", "v").await.unwrap();
+    let (store, group) = (cluster.store(1), cluster.store(1).group(GroupId(1)).unwrap());
+    // n3 has no replica, so it never gets the data.
+    group.add_learner(NodeId(3), None, false, PATIENCE).await.unwrap();
+    eventually("n3 is a learner", || async { group.member_nodes().contains(&NodeId(3)) }).await;
+    let admits_when_full = |node| {
+        let disk = Some(pb::DiskReport { is_low: true, is_exhausted: true, ..Default::default() });
+        store.0.member_room.update(Some((NodeId(node), pb::MemoryReport { disk, ..Default::default() })));
+        [admit(&cluster, Kind::Put, "new").is_ok(), store.check_disks_for_answer(&group).is_ok()]
+    };
+    assert_eq!(admits_when_full(3), [true, true]);
+    eventually("a full voter stops both", || async { admits_when_full(2) == [false, false] }).await;
+    drop(group);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_group_does_not_grow_while_its_snapshot_does_not_fit_on_a_member() {
     let (cluster, free) = with_small_disk(3).await;
     cluster.wait_equal(1, &[1, 2, 3]).await;
@@ -299,7 +321,8 @@ async fn a_group_does_not_grow_while_its_snapshot_does_not_fit_on_a_member() {
         admit(&cluster, Kind::Put, "new").is_err_and(names_n3) && admit(&cluster, Kind::Put, "old").is_ok()
     })
     .await;
-    assert!(cluster.store(3).identity().disk_low);
+    let identity = cluster.store(3).identity();
+    assert!(identity.disk_low && identity.headroom.is_some_and(|headroom| headroom.disk_bytes == Some(0)));
     for _ in 0..3 {
         cluster.put(1, 1, "old", "v").await.unwrap();
     }

@@ -5,7 +5,7 @@ use super::harness::{Cluster, Options, run};
 use crate::store::inbound::StoreInbound;
 use dtkv_checker::wait::eventually;
 use dtkv_contract::packed::{Kind, Op};
-use dtkv_contract::v1::{Consistency, Integrity};
+use dtkv_contract::v1::{AddLearnerRequest, Consistency, Integrity};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::message::Body;
@@ -124,6 +124,36 @@ fn a_follower_that_is_overrun_unloads_its_replica_until_the_group_has_shrunk() {
         wait_applied(&cluster, 3).await;
         cluster.store(3).memory().look();
         assert!(cluster.store(3).memory().state().used_bytes > LIMIT_BYTES);
+        cluster.stop().await;
+    });
+}
+
+fn memory_headroom(cluster: &Cluster, node: u64) -> Option<u64> {
+    cluster.store(node).memory().look();
+    cluster.store(node).identity().headroom.expect("every node reports one").memory_bytes
+}
+
+#[test]
+fn a_learner_stops_growth_only_while_it_holds_the_data() {
+    run(async {
+        let mut cluster = Cluster::start(3, Options::keeps_a_tail()).await;
+        restart_small(&mut cluster, 3).await;
+        cluster.bootstrap(1, &[1, 2]).await;
+        cluster.disable_balancing().await;
+        cluster.lead(1).await;
+        assert_eq!([1, 3].map(|node| memory_headroom(&cluster, node)), [None, Some(LIMIT_BYTES / 64 * 37)]);
+        let node = Some(cluster.address(3));
+        let add =
+            AddLearnerRequest { epoch: 1, group_id: 1, node, wait: true, ..AddLearnerRequest::default() };
+        eventually("n3 has caught up", || cluster.store(1).add_learner(add.clone())).await;
+        fill(&cluster, 1, FULL).await;
+        wait_refused(&cluster, "the memory of n3 is nearly full").await;
+
+        fill(&cluster, 1, TOO_MANY).await;
+        let has_report = || async { cluster.store(1).0.member_room.is_unloaded(NodeId(3), GroupId(1)) };
+        eventually("n1 knows that n3 is unloaded", has_report).await;
+        assert_eq!(admit(&cluster, "new"), Ok(()));
+        assert_eq!(memory_headroom(&cluster, 3), Some(0));
         cluster.stop().await;
     });
 }

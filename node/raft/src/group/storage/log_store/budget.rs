@@ -44,6 +44,11 @@ impl LogBudget {
         self.memory.withheld.store(withheld, Ordering::Relaxed);
     }
 
+    /// How much memory [`LogBudget::fit`] can free.
+    pub fn reclaimable_bytes(&self) -> u64 {
+        self.memory.used.load(Ordering::Relaxed).saturating_sub(self.memory.bytes_max / 8)
+    }
+
     /// The size of all logs.
     pub fn disk_bytes(&self) -> u64 {
         self.disk.used.load(Ordering::Relaxed)
