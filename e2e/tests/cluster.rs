@@ -57,6 +57,7 @@ mod cluster {
     /// The administration of groups.
     mod groups {
         mod destroy;
+        mod generations;
         mod membership;
         mod rebalance;
         mod transfer;
@@ -104,6 +105,7 @@ mod cluster {
         mod lost_shards;
         mod plain;
         pub mod rates;
+        mod replica_counts;
         mod rights;
         mod split_recovery;
         mod splits;

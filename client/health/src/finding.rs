@@ -76,7 +76,7 @@ pub enum FindingKind {
     UnusableFile,
     /// The certificate of a node expires soon, or has expired.
     CertificateExpires,
-    /// A node keeps states that a repair has replaced.
+    /// A node keeps states that a repair has replaced, or that a person has given up.
     StatesSetAside,
     /// A node runs a release that makes no reports.
     OutdatedRelease,
@@ -148,13 +148,26 @@ pub enum FindingKind {
     ConnectionsNearLimit,
     /// Keyspaces have rate limits, and a node runs a release that ignores them.
     RateLimitsNotEnforced,
+    /// A group has more voters than were asked for, or than it would get by default.
+    TooManyVoters,
+    /// The loss of one zone would leave a group without a quorum, and another placement would avoid that.
+    ZoneMajority,
+    /// A group id has several generations, of which none has replaced another. Each may be the last copy of its data.
+    RivalGenerations,
+    /// A node has a replica of a generation that a revival has replaced, or an empty one of another generation.
+    GenerationLeftOver,
+    /// A shard has the state from before a split that the catalog has recorded, and serves no requests.
+    ShardBeforeSplit,
 }
 
 impl FindingKind {
     /// Whether the groups of such a finding cannot commit.
     pub fn stops_groups(self) -> bool {
         use FindingKind::*;
-        matches!(self, NoQuorum | QuorumWentBack | NoSoundReplica | NoLeader | NoProgress | DataLost)
+        matches!(
+            self,
+            NoQuorum | QuorumWentBack | NoSoundReplica | NoLeader | NoProgress | DataLost | ShardBeforeSplit
+        )
     }
 
     /// Whether the detail differs from group to group, although the cause is the same.
@@ -170,6 +183,8 @@ impl FindingKind {
                 | ReplicaWentBack
                 | ReplicaNotReady
                 | ReplicaBehind
+                | RivalGenerations
+                | GenerationLeftOver
         )
     }
 }
@@ -185,11 +200,14 @@ pub(super) struct Fault {
     pub detail: String,
     /// The kind of fault that explains this one, and whose advice therefore applies.
     pub cause: Option<FindingKind>,
+    /// For a number of voters: a user has requested the number that the group should have.
+    pub is_requested: bool,
 }
 
 impl Fault {
     pub fn new(kind: FindingKind, nodes: impl Into<Vec<u64>>, detail: impl Into<String>) -> Fault {
-        Fault { kind, nodes: nodes.into(), group: None, keyspace: None, detail: detail.into(), cause: None }
+        let (nodes, detail) = (nodes.into(), detail.into());
+        Fault { kind, nodes, group: None, keyspace: None, detail, cause: None, is_requested: false }
     }
 
     pub fn caused_by(self, cause: Option<FindingKind>) -> Fault {
@@ -202,13 +220,14 @@ pub(super) fn merge(faults: &[Fault], all: &[GroupInfo]) -> Vec<Finding> {
     let mut causes: BTreeMap<_, (&Fault, Vec<u32>)> = BTreeMap::new();
     for fault in faults {
         let detail = if fault.kind.has_detail_per_group() { "" } else { &fault.detail };
-        let (_, groups) =
-            causes.entry((fault.kind, &fault.nodes, &fault.keyspace, detail)).or_insert((fault, Vec::new()));
+        let key = (fault.kind, &fault.nodes, &fault.keyspace, detail, fault.is_requested);
+        let (_, groups) = causes.entry(key).or_insert((fault, Vec::new()));
         groups.extend(fault.group);
     }
     let mut findings: Vec<Finding> =
         causes.into_values().map(|(first, groups)| finding(first, groups, all)).collect();
-    findings.sort_by_key(|finding| finding.severity);
+    // The advice of other findings may remove nodes, so rivals are to be read first.
+    findings.sort_by_key(|finding| (finding.severity, finding.kind != FindingKind::RivalGenerations));
     findings
 }
 

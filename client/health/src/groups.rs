@@ -4,14 +4,16 @@ use super::FindingKind::*;
 use super::finding::Fault;
 use super::known::{self, KnownGroups};
 use super::links::{self, BrokenLinks};
-use super::{GroupHealth, LAG_ENTRIES_MAX, NodeReport, ReplicaHealth, Reports, WAIT_MS_MAX, nodes, wording};
+use super::zones::{self, Sites};
+use super::{GroupHealth, LAG_ENTRIES_MAX, NodeReport, ReplicaHealth, Reports, WAIT_MS_MAX};
+use super::{nodes, splits, wording};
 use crate::GroupInfo;
 use crate::survey::newest_config;
 use dtkv_contract::v1::{GroupStatus, Integrity, Role};
 use dtkv_text::text::{age, count_of, size};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A group in the light of all reports.
+/// The current generation of a group, in the light of all reports.
 struct Group<'a> {
     info: &'a GroupInfo,
     outgoing: &'a [u64],
@@ -20,16 +22,22 @@ struct Group<'a> {
 }
 
 pub(super) fn judge(
-    info: &GroupInfo,
+    all: &GroupInfo,
     reports: &Reports,
     broken: &BrokenLinks,
     known: &KnownGroups,
+    sites: &Sites,
 ) -> (GroupHealth, Vec<Fault>) {
+    let current = all.current();
+    let info: &GroupInfo = &current;
     let outgoing = newest_config(&info.replicas).map_or(&[][..], |status| &status.outgoing_voters);
     let group = Group { info, outgoing, reports, broken };
     let (leader, no_quorum) = (group.leader(), group.missing_quorum());
     let has_quorum = no_quorum.is_none();
-    let obstacle = no_quorum.or_else(|| group.only_damage()).or_else(|| group.standstill(leader));
+    let obstacle = no_quorum
+        .or_else(|| group.only_damage())
+        .or_else(|| group.standstill(leader))
+        .or_else(|| splits::parent_before_split(info, leader?, reports));
     let can_commit = obstacle.is_none();
     let (mut faults, mut members) = (Vec::from_iter(obstacle), BTreeMap::new());
     for node in group.members() {
@@ -40,14 +48,17 @@ pub(super) fn judge(
         let full = reports.identity(node).into_iter().flat_map(|identity| nodes::fullness(node, identity));
         faults.extend(full);
     }
-    let strangers = info.replicas.iter().filter(|status| !members.contains_key(&status.node_id));
-    faults.extend(strangers.map(|status| Fault::new(ReplicaLeftOver, [status.node_id], "")));
-    faults.extend(known::too_few_voters(known, info, reports));
-    if !outgoing.is_empty() {
-        faults.push(Fault::new(MembershipChanging, [], ""));
-    }
+    faults.extend(all.replicas.iter().filter_map(|replica| group.left_over(replica, &members)));
+    faults.extend(group.placement_faults(known, sites));
     if group.running().any(|status| status.integrity() == Integrity::Disputed) {
         faults.push(Fault::new(Disputed, [], ""));
+    }
+    if splits::is_unopened_child(all, reports) {
+        faults.clear();
+    } else if let Some(rivals) = all.rivals() {
+        // The other faults are those of one rival, and their advice would be refused.
+        let nodes = Vec::from_iter(all.replicas.iter().map(|replica| replica.node_id));
+        faults = vec![Fault::new(RivalGenerations, nodes, format!("g{} has {rivals}", all.group_id))];
     }
     faults.iter_mut().for_each(|fault| fault.group = Some(info.group_id));
     let warnings = faults.iter().filter_map(|fault| wording::words(fault, "").of_group).collect();
@@ -179,6 +190,29 @@ impl Group<'_> {
         }
         let kind = if leader.is_some() { NoProgress } else { NoLeader };
         Some(Fault::new(kind, Vec::from_iter(blamed), causes.join(", and ")).caused_by(cause))
+    }
+
+    /// The fault of a replica that is of another generation, or on a node that is no member.
+    fn left_over(&self, replica: &GroupStatus, members: &BTreeMap<u64, ReplicaHealth>) -> Option<Fault> {
+        let node = replica.node_id;
+        match self.status(node) {
+            None => Some(Fault::new(GenerationLeftOver, [node], replica.generation.to_string())),
+            Some(_) => (!members.contains_key(&node)).then(|| Fault::new(ReplicaLeftOver, [node], "")),
+        }
+    }
+
+    /// What is wrong with the number of the voters, and with their zones.
+    fn placement_faults(&self, known: &KnownGroups, sites: &Sites) -> Vec<Fault> {
+        let mut faults = Vec::from_iter(known::too_few_voters(known, self.info, self.reports));
+        if !self.outgoing.is_empty() {
+            faults.push(Fault::new(MembershipChanging, [], ""));
+            return faults;
+        }
+        let is_requested = known.replica_count(self.info).is_requested;
+        let surplus = known::too_many_voters(known, self.info, self.reports);
+        faults.extend(surplus.map(|fault| Fault { is_requested, ..fault }));
+        faults.extend(zones::fault(sites, known, self.info));
+        faults
     }
 
     /// Each difference is taken within one report, because reports are made at different times.

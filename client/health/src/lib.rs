@@ -6,6 +6,7 @@
 
 mod clocks;
 mod finding;
+mod generations;
 mod groups;
 mod keyspaces;
 mod known;
@@ -13,13 +14,16 @@ mod links;
 mod nodes;
 mod restores;
 mod shards;
+mod splits;
 mod survey;
 #[cfg(test)]
 mod tests;
 mod view;
 mod wording;
+mod zones;
 
 pub use finding::{Finding, FindingKind, Severity};
+pub use generations::Generation;
 pub use known::KnownGroups;
 pub use restores::restore_state;
 pub use shards::{is_outdated_shard, shards_of, unlisted};
@@ -36,7 +40,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 /// A replica that lacks more committed entries is behind. Under load, a healthy one lacks a few dozen.
-pub const LAG_ENTRIES_MAX: u64 = 1_000;
+pub const LAG_ENTRIES_MAX: u64 = dtkv_planner::membership::LAG_ENTRIES_MAX;
 /// A peer, a disk or a commit that takes longer than this, in ms, is a fault. Nodes ping each other several times a
 /// second, also for parked groups.
 pub const WAIT_MS_MAX: u64 = 5_000;
@@ -155,8 +159,9 @@ pub fn assess(reports: &Reports) -> Health {
     }
     health.cluster_warnings.dedup();
     let first_of_groups = faults.len();
+    let sites = zones::sites(reports);
     for group in &reports.groups {
-        let (judged, found) = groups::judge(group, reports, &broken, &known);
+        let (judged, found) = groups::judge(group, reports, &broken, &known, &sites);
         health.groups.insert(group.group_id, judged);
         // The advice for such a shard would bring its destroyed keyspace back.
         if !reports.keyspaces.as_ref().is_some_and(|listed| is_outdated_shard(listed, group)) {

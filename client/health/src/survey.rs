@@ -1,5 +1,6 @@
 //! The nodes and groups of a cluster, merged from the answers of all nodes.
 
+use crate::generations::current_replicas;
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1::{GroupStatus, IdentityResponse, Integrity, NodeAddress, Role, Shard};
 use dtkv_text::error::Error;
@@ -16,7 +17,8 @@ pub struct NodeInfo {
     pub identity: Result<IdentityResponse, Error>,
 }
 
-/// A group of the cluster, merged from the answers of its replicas.
+/// A group of the cluster, merged from the answers of its replicas. If these are of several generations, the leader, the
+/// term and the members are those of one; see [`GroupInfo::generations`].
 #[derive(Clone, Debug)]
 pub struct GroupInfo {
     /// Id of the group.
@@ -105,8 +107,14 @@ fn merge_replicas(group_id: u32, mut replicas: Vec<GroupStatus>, hosts: &BTreeSe
     replicas.sort_by_key(|status| status.node_id);
     // A node can answer at two addresses.
     replicas.dedup_by_key(|status| status.node_id);
+    describe(group_id, replicas, hosts)
+}
+
+/// The group of these replicas, which are sorted by node.
+pub(super) fn describe(group_id: u32, replicas: Vec<GroupStatus>, hosts: &BTreeSet<u64>) -> GroupInfo {
+    let current = current_replicas(&replicas);
     let leader =
-        replicas.iter().filter(|status| status.role() == Role::Leader).max_by_key(|status| status.term);
+        current.iter().filter(|status| status.role() == Role::Leader).max_by_key(|status| status.term);
     let config = newest_config(&replicas).cloned().unwrap_or_default();
     let members = config.voters.iter().chain(&config.outgoing_voters).chain(&config.learners);
     let has_none = |id: &u64| hosts.contains(id) && !replicas.iter().any(|status| status.node_id == *id);
@@ -114,7 +122,7 @@ fn merge_replicas(group_id: u32, mut replicas: Vec<GroupStatus>, hosts: &BTreeSe
     GroupInfo {
         group_id,
         leader: leader.map(|status| status.node_id),
-        term: replicas.iter().map(|status| status.term).max().unwrap_or(0),
+        term: current.iter().map(|status| status.term).max().unwrap_or(0),
         missing: missing.into_iter().collect(),
         voters: config.voters,
         learners: config.learners,
@@ -132,7 +140,8 @@ pub fn can_hide(groups: &[GroupInfo], unreachable: usize) -> bool {
 /// The replica with the newest configuration. A new replica has no configuration, but also returns index 0, like that
 /// of the first one.
 pub(super) fn newest_config(replicas: &[GroupStatus]) -> Option<&GroupStatus> {
-    replicas.iter().max_by_key(|status| (!status.voters.is_empty(), status.config_index, status.term))
+    let current = current_replicas(replicas).into_iter();
+    current.max_by_key(|status| (!status.voters.is_empty(), status.config_index, status.term))
 }
 
 #[cfg(test)]

@@ -3,8 +3,11 @@ use super::*;
 use dtkv_contract::v1::{Integrity, Keyspace, PeerProgress, Role, TlsState};
 use std::time::{Duration, UNIX_EPOCH};
 
+mod generations;
 mod host;
+mod placement;
 mod rate_limits;
+mod splits;
 
 /// Three nodes with 100 groups, all led by n1.
 struct Cluster {
@@ -412,8 +415,12 @@ fn a_group_needs_the_voters_that_were_asked_for_or_else_the_default() {
 
     (cluster.node(2).draining, cluster.node(3).draining) = (true, true);
     cluster.check(true, &[]);
-    cluster.replica(1, 1).origin = Some(dtkv_contract::v1::GroupOrigin { voters: 3, ..Default::default() });
+    (cluster.node(2).draining, cluster.node(3).draining) = (false, false);
+    let spare = cluster.nodes[&1].clone();
+    cluster.nodes.extend([(4, spare.clone()), (5, spare)]);
     cluster.check(true, &[few]);
+    cluster.replica(1, 1).origin = Some(dtkv_contract::v1::GroupOrigin { voters: 4, ..Default::default() });
+    cluster.check(true, &[(TooFewVoters, "There are too few copies of g1: 1 of 4 voters.")]);
 
     let record = |voters, revision| {
         vec![dtkv_contract::v1::KnownGroup { group_id: 1, voters, revision, destroyed: false }]

@@ -174,7 +174,8 @@ impl GroupView {
     pub fn new(info: GroupInfo, health: &Health) -> GroupView {
         let newest = newest_config(&info.replicas);
         let outgoing_voters = newest.map(|status| status.outgoing_voters.clone()).unwrap_or_default();
-        let commit_index = info.replicas.iter().map(|status| status.commit_index).max().unwrap_or(0);
+        let commit_index =
+            info.current().replicas.iter().map(|status| status.commit_index).max().unwrap_or(0);
         let leader = info.leader.and_then(|id| info.replicas.iter().find(|status| status.node_id == id));
         let shown = leader.or(newest).cloned().unwrap_or_default();
         let replicas = replicas(&info, &outgoing_voters, commit_index);

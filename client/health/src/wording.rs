@@ -4,6 +4,16 @@ use super::FindingKind::*;
 use super::Severity;
 use super::finding::Fault;
 
+/// The advice for a node whose replicas cannot be used again. A macro, so that it can end a static text.
+macro_rules! replace_node {
+    ($lead:literal) => {
+        concat!(
+            $lead,
+            " add a new node with `dtkv cluster add-nodes` and run `dtkv node remove ID`; an operator does that itself"
+        )
+    };
+}
+
 /// All texts lack the final period.
 pub(super) struct Words {
     pub severity: Severity,
@@ -57,8 +67,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         Words { severity: Severity::Error, text, ..words }.group(format!("cannot grow: {node} has {what}"))
     };
     let keyspace = fault.keyspace.as_deref().unwrap_or_default();
-    let make_room =
-        "remove keys, or raise the quota with `dtkv keyspace set`, or in its DtKvKeyspace on Kubernetes";
+    let make_room = "remove keys, or raise the quota with `dtkv keyspace set NAME --quota SIZE`, or in its DtKvKeyspace on Kubernetes";
     match fault.kind {
         NoQuorum => error(
             format!("{groups} cannot serve, because too few replicas are running"),
@@ -77,17 +86,17 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         )),
         DataLost => error(
             format!("{groups} cannot serve, because all replicas have lost their data"),
-            "run `dtkv group destroy`, and then restore a \
-             backup with `dtkv backup restore`. Without a backup, begin empty: with `dtkv group create`, for a shard \
-             with `dtkv keyspace repair --accept-loss NAME`, and for the catalog with `dtkv keyspace repair`. What a \
-             damaged table has left readable stays in `dtkv set-aside`",
+            "run `dtkv group destroy`, and then restore a backup with `dtkv backup restore URL` and `--groups` or \
+             `--keyspaces`. Without a backup, begin empty: with `dtkv group create ID`, for a shard with `dtkv keyspace \
+             repair --accept-loss NAME`, and for the catalog with `dtkv keyspace repair`. `dtkv set-aside ls` lists what \
+             a damaged table has left readable",
         )
         .group("all data is lost; see dtkv group destroy --help"),
         NoSoundReplica => error(
             format!("{groups} cannot serve, because every running replica is damaged"),
             "if a repair waits for disk space, free some and do not restart the node. Bring back any node that is away. \
-             If no sound replica is left, choose the state to keep with `dtkv group repair`. If that fails, or to restore a \
-             backup instead, see `dtkv group destroy --help`",
+             If no sound replica is left, choose the state to keep with `dtkv group repair ID --from NODE`. If that fails, \
+             or to restore a backup instead, see `dtkv group destroy --help`",
         )
         .group("no sound replica answers; if none is left, choose a state with dtkv group repair"),
         NoLeader if detail.is_empty() => error(
@@ -107,25 +116,52 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         .group(format!("cannot commit{cause}")),
         Disputed => error(
             format!("The replicas of {groups} differ, and no majority agrees, so answers may be wrong"),
-            "nothing was replaced. Compare the replicas with `dtkv group members`, and choose the state to keep with \
-             `dtkv group repair`",
+            "nothing was replaced. Compare the replicas with `dtkv group members ID`, and choose the state to keep with \
+             `dtkv group repair ID --from NODE`",
         )
         .group("replicas differ, and no majority agrees; choose a state with dtkv group repair"),
+        RivalGenerations => error(
+            format!("There are rival generations of {groups}, and each may be the last copy of its data: {detail}"),
+            "stop writing to these ids: a client reaches either generation. `dtkv group members ID` names the generations \
+             of each. No replica of such an id is removed until you give one up with `dtkv group destroy ID --generation \
+             GENERATION --confirm CLUSTER_ID`, which sets its state aside if a node can",
+        )
+        .group(format!("rival generations: {detail}; see dtkv group destroy --help")),
         MembershipChanging => warning(
             format!("The voters of {groups} are changing"),
-            "this takes a moment. If it lasts, bring back the old and the new voters, and repeat the change or run dtkv group grow",
+            "this takes a moment. If it lasts, bring back the old and the new voters, and run `dtkv cluster rebalance`; an \
+             operator completes the change itself",
         )
         .group("membership change in progress"),
         TooFewVoters => warning(
             format!("There are too few copies of {groups}: {detail}"),
-            "run `dtkv group grow`, after `dtkv cluster add-nodes` if nodes are lacking. If you want so few, confirm that \
-             with `dtkv group grow ID --replicas N`",
+            "run `dtkv cluster rebalance`, which also says if nodes lack headroom. If you want so few, request that number \
+             with `dtkv keyspace set NAME --replicas N`, or for a numbered group or the catalog with `dtkv group grow ID \
+             --replicas N`",
         )
-        .group(format!("only {detail}; see dtkv group grow --help")),
+        .group(format!("only {detail}; run dtkv cluster rebalance")),
+        TooManyVoters if fault.is_requested => warning(
+            format!("There are more copies of {groups} than were requested: {detail}"),
+            "run `dtkv cluster rebalance`, which removes the extra voters",
+        )
+        .group(format!("{detail}; run dtkv cluster rebalance")),
+        TooManyVoters => warning(
+            format!("There are more copies of {groups} than the default: {detail}"),
+            "no number was requested, so nothing removes them. For a keyspace, keep or remove them with `dtkv keyspace \
+             set NAME --replicas N` and then `dtkv cluster rebalance`. For a numbered group or the catalog, keep them with \
+             `dtkv group grow ID --replicas N`, or remove them with `dtkv group change ID --voters NODES`",
+        )
+        .group(format!("{detail}; dtkv status shows how to keep or remove them")),
+        ZoneMajority => warning(
+            format!("The loss of {detail} would leave {groups} without a quorum"),
+            "run `dtkv cluster rebalance`, which spreads the voters over the zones",
+        )
+        .group(format!("too many voters in {detail}; run dtkv cluster rebalance")),
         GroupMissing => error(
             format!("No node reports a replica of {groups}"),
             "bring back the nodes that are away. If their disks are gone for good, restore each group with \
-             `dtkv backup restore --groups`, or give it up with `dtkv group destroy`",
+             `dtkv backup restore URL --groups ID`, or give it up with `dtkv group destroy ID --confirm CLUSTER_ID`. Name \
+             those nodes with `--lost`",
         )
         .subject("some numbered groups are missing; dtkv status names them"),
 
@@ -137,7 +173,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             match fault.cause {
                 // A pod that is gone has no DNS record either.
                 Some(DnsProblem) => "check that its process or pod runs, its DNS record, and the name servers",
-                _ => "check its process or pod, and the network. If its disk is lost, replace the node",
+                _ => replace_node!("check its process or pod, and the network. If its disk is lost,"),
             },
         )
         .subject(format!("does not answer{cause}"))
@@ -180,11 +216,11 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             format!("has {detail} client connections open"),
             "let clients share connections, or raise limits.connections_max and the limit of open files",
         ),
-        DiskFull => full("a nearly full disk", "enlarge the disk, remove keys, or move groups to other nodes"),
-        MemoryFull => full("nearly full memory", "raise the limit, remove keys, or move groups to other nodes"),
+        DiskFull => full("a nearly full disk", "enlarge the disk, remove keys, or add a node and run `dtkv cluster rebalance`"),
+        MemoryFull => full("nearly full memory", "raise the limit, remove keys, or add a node and run `dtkv cluster rebalance`"),
         Overloaded => of_node(
             format!("refuses requests{cause}"),
-            "send less at a time, or spread the groups over more nodes",
+            "send less at a time, or add nodes and run `dtkv cluster rebalance`",
         ),
         Stopping => of_node("is stopping".to_owned(), "other nodes take over its groups until it is started again"),
         UnusableFile => of_node(detail.clone(), "correct the file, which the node then loads by itself"),
@@ -198,8 +234,9 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
              is normal only while a change reaches the nodes",
         ),
         StatesSetAside => of_node(
-            format!("keeps {detail} set aside by a repair, which may have keys that the other replicas have lost"),
-            "check and remove with `dtkv set-aside`",
+            format!("keeps {detail} set aside, which may have keys that no replica has"),
+            "list them with `dtkv set-aside ls`, read them with `dtkv set-aside show`, and remove them with `dtkv \
+             set-aside rm`",
         ),
         OutdatedRelease => {
             of_node("runs a release before 0.9.0, which does not report its state".to_owned(), "finish the upgrade")
@@ -208,17 +245,18 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
 
         ReplicaMissing => error(
             format!("{node} is a member of {groups}, but has no replica"),
-            "if its disk was lost, replace the node",
+            replace_node!("if a create was interrupted, repeat it. If the disk was lost,"),
         )
         .group(format!("{node} is a member but has no replica")),
         ReplicaStopped => error(
             format!("{node} has no running replica of {groups}{cause}"),
-            "read the node's log and restart it. If that does not help, replace the node",
+            replace_node!("read the node's log and restart it. If that does not help,"),
         )
         .group(format!("{node} stopped{cause}")),
         ReplicaUnloaded => error(
             format!("{node} has no memory to load {groups}, and only votes there"),
-            "raise the limit, remove keys, or move groups to other nodes. The node loads what fits by itself",
+            "raise its memory limit, or add a larger node and run `dtkv cluster rebalance`, which moves such replicas \
+             first. The node also loads a replica by itself once it fits",
         )
         .group(format!("{node} has no memory to load its {detail}")),
         ReplicaDamaged => error(
@@ -261,9 +299,16 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         .group(format!("{node} {detail}")),
         ReplicaLeftOver => warning(
             format!("{node} has a replica of {groups}, but is not a member"),
-            "this is normal for a moment during a move. If it lasts, repeat the move",
+            "this is normal for a moment during a move. If it lasts, run `dtkv cluster rebalance`, which removes the \
+             replica; an operator does that itself",
         )
         .group(format!("{node} has a replica but is not a member")),
+        GenerationLeftOver => warning(
+            format!("{node} has a replica of a replaced or unused generation of {groups}"),
+            "this is normal for a moment during a revival. If it lasts, remove the replica with `dtkv group destroy ID \
+             --generation GENERATION --confirm CLUSTER_ID`; `dtkv group members ID` names the generation",
+        )
+        .group(format!("{node} has a replica of generation {detail}, which is replaced or unused")),
 
         ShardMissing => error(
             format!("No node reports a replica of {detail} shards of keyspace {keyspace}"),
@@ -272,9 +317,17 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
              --accept-loss NAME`. Name those nodes with `--lost`",
         )
         .subject(format!("{detail} shards are missing")),
+        ShardBeforeSplit => error(
+            format!("{groups} cannot serve, because the state is from before a split that has ended"),
+            "such a shard still has older keys of the shards that were split from it, and serves once those do. Bring \
+             back their nodes, or restore them with `dtkv backup restore URL --keyspaces NAME`. Without a backup, see \
+             `dtkv keyspace repair --help`",
+        )
+        .group("is from before a split, and serves no requests"),
         CatalogLost => error(
             "No node reports a replica of the catalog, so keyspaces serve, but cannot be changed or backed up".to_owned(),
-            "bring back the nodes that are away. If their disks are gone for good, rebuild it with `dtkv keyspace repair`",
+            "bring back the nodes that are away. If their disks are gone for good, rebuild it with `dtkv keyspace repair`, \
+             and name those nodes with `--lost`",
         )
         .subject("the catalog of keyspaces is missing; see dtkv keyspace repair --help"),
         ShardsUnlisted => warning(
@@ -285,7 +338,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         ShardsOutdated => warning(
             format!("An older copy of a disk has brought back {groups}, but the keyspace was destroyed"),
             "the node drops them once it reaches a node that saw the destroy. If this lasts, remove each with \
-             `dtkv group destroy`",
+             `dtkv group destroy ID --confirm CLUSTER_ID`",
         )
         .subject("an older copy of a disk has shards of a destroyed keyspace"),
         QuotaFull => error(format!("Keyspace {keyspace} refuses writes that grow, because it uses {detail}"), make_room).subject("full"),
@@ -318,7 +371,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             .subject("no node belongs to a cluster yet; see dtkv cluster init --help"),
         GroupsUnknown => warning(
             "Groups may be missing, because some nodes did not answer".to_owned(),
-            "bring back those nodes",
+            "bring back those nodes. If their disks are gone for good, `dtkv node remove` names what is lost with them",
         )
         .subject("groups may be missing, because some nodes did not answer"),
         NoGroups => warning("The cluster has no groups yet".to_owned(), "run `dtkv keyspace create NAME`")

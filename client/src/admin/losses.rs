@@ -54,9 +54,25 @@ pub struct Endangered {
     /// Whether there may be more, because the nodes that answer are no majority, lack records of groups, or may have
     /// an outdated list of keyspaces.
     pub is_partial: bool,
+    /// A refusal for each id that has rival generations on these nodes. No [`GiveUp`] accepts that, because it names no
+    /// generation; see [`Admin::give_up_generation`].
+    pub rivals: Vec<String>,
 }
 
 impl Endangered {
+    /// Adds a group that the loss of these nodes endangers. A replica counts only for its own generation.
+    fn add(&mut self, group: &GroupInfo, lost: &[u64]) {
+        if lost.iter().any(|node| group.involves(*node)) {
+            self.rivals.extend(group.check_one_generation().err());
+        }
+        let current = group.current();
+        if current.replicas.iter().all(|replica| lost.contains(&replica.node_id)) {
+            self.missing.push((group.group_id, group.name()));
+        } else if !continues_without(&current, lost) {
+            self.leaderless.push((group.group_id, group.name()));
+        }
+    }
+
     fn losses(&self) -> impl Iterator<Item = GiveUp> {
         let ids = self.missing.iter().chain(&self.leaderless).map(|(id, _)| GiveUp::Group(*id));
         ids.chain(self.is_partial.then_some(GiveUp::Unknown))
@@ -74,6 +90,14 @@ impl Endangered {
     /// # Errors
     /// A refusal for that person, which names the losses and how to accept them.
     pub fn check(&self, lost: &[u64], given_up: &[GiveUp]) -> Result<(), String> {
+        if !self.rivals.is_empty() {
+            let head =
+                format!("{} may have the last copy of some data; nothing was changed", text::nodes(lost));
+            let more = self.rivals.len().saturating_sub(NAMED_MAX);
+            let more = (more > 0).then(|| format!("dtkv status names {more} more."));
+            let named = self.rivals.iter().take(NAMED_MAX).cloned();
+            return Err(Vec::from_iter(std::iter::once(head).chain(named).chain(more)).join("\n"));
+        }
         let is_accepted = self.losses().all(|loss| given_up.contains(&loss));
         let Some(option) = self.option().filter(|_| !is_accepted) else { return Ok(()) };
         let lost = text::nodes(lost);
@@ -132,13 +156,9 @@ impl Admin {
         }
         expected.retain(|(id, _)| census.group(*id).is_none());
         let is_partial = census.may_miss_groups();
-        let mut endangered = Endangered { missing: expected, leaderless: Vec::new(), is_partial };
+        let mut endangered = Endangered { missing: expected, is_partial, ..Endangered::default() };
         for group in &report.groups {
-            if group.replicas.iter().all(|replica| lost.contains(&replica.node_id)) {
-                endangered.missing.push((group.group_id, group.name()));
-            } else if !continues_without(group, lost) {
-                endangered.leaderless.push((group.group_id, group.name()));
-            }
+            endangered.add(group, lost);
         }
         // The copies of the catalog may lack keyspaces that only silent nodes have.
         let lacks_catalog = endangered.losses().any(|loss| loss == GiveUp::Group(CATALOG_GROUP));
@@ -163,12 +183,14 @@ impl Admin {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::v1::GroupStatus;
+    use crate::v1::{GroupOrigin, GroupStatus, Role};
+    use std::collections::BTreeSet;
 
     #[test]
     fn every_loss_must_be_named_and_the_advice_names_all() {
         let named = |id: u32| vec![(id, format!("g{id}"))];
-        let endangered = Endangered { missing: named(9), leaderless: named(2), is_partial: true };
+        let endangered =
+            Endangered { missing: named(9), leaderless: named(2), is_partial: true, rivals: Vec::new() };
         let refusal = endangered.check(&[2, 3], &[]).unwrap_err();
         let (_, advice) = refusal.split_once("--give-up ").unwrap();
         let all: Vec<GiveUp> = advice.split(',').map(|loss| loss.parse().unwrap()).collect();
@@ -177,6 +199,39 @@ mod tests {
             let others = [&all[..left_out], &all[left_out + 1..]].concat();
             assert_eq!(endangered.check(&[2, 3], &others), Err(refusal.clone()));
         }
+    }
+
+    /// The only voter of a generation of g9.
+    fn sole_voter(node_id: u64, generation: u64) -> GroupStatus {
+        let (role, voters) = (Role::Leader.into(), vec![node_id]);
+        GroupStatus { group_id: 9, node_id, generation, role, voters, ..GroupStatus::default() }
+    }
+
+    fn endangered(replicas: &[GroupStatus], lost: u64) -> Endangered {
+        let mut endangered = Endangered::default();
+        endangered.add(&dtkv_health::merge_groups(replicas.to_vec(), &BTreeSet::new())[0], &[lost]);
+        endangered
+    }
+
+    #[test]
+    fn no_option_accepts_the_loss_of_a_rival_generation() {
+        let rivals = [sole_voter(1, 70), sole_voter(2, 80)];
+        let all = [GiveUp::Group(9), GiveUp::Unknown];
+        for lost in [1, 2] {
+            let refusal = endangered(&rivals, lost).check(&[lost], &all).unwrap_err();
+            for part in ["generation 70 on n1", "generation 80 on n2", "dtkv group destroy 9 --generation"] {
+                assert!(refusal.contains(part), "{refusal}");
+            }
+        }
+        assert_eq!(endangered(&rivals, 3).check(&[3], &[]), Ok(()));
+    }
+
+    #[test]
+    fn a_replaced_replica_is_no_copy_of_its_successor() {
+        let origin = Some(GroupOrigin { replaced_generation: 70, ..GroupOrigin::default() });
+        let replicas = [sole_voter(1, 70), GroupStatus { origin, ..sole_voter(2, 80) }];
+        assert_eq!(endangered(&replicas, 1).check(&[1], &[]), Ok(()));
+        assert_eq!(endangered(&replicas, 2).missing, [(9, "g9".to_owned())]);
     }
 
     #[test]

@@ -269,7 +269,8 @@ impl NodeAdmin {
         generation: u64,
     ) -> Result<bool, Error> {
         let (epoch, cluster_id) = (self.admin.epoch, cluster_id.to_owned());
-        let request = v1::DestroyGenerationRequest { epoch, group_id, cluster_id, generation };
+        let request =
+            v1::DestroyGenerationRequest { epoch, group_id, cluster_id, generation, set_aside: false };
         Ok(self
             .change(request, async |mut admin, request| admin.destroy_generation(request).await)
             .await?
@@ -316,6 +317,10 @@ impl Admin {
             }
         }
         replicas.retain(|status| groups.is_empty() || groups.contains(&status.group_id));
+        // A revival destroys the other replicas of its id.
+        let merged = dtkv_health::merge_groups(replicas.clone(), &BTreeSet::new());
+        let affected = merged.iter().filter(|group| lost_nodes.iter().any(|node| group.involves(*node)));
+        super::generations::check_generations(affected)?;
         let mut proposal = propose(&cluster_id, lost_nodes, &replicas);
         proposal
             .unusable

@@ -139,8 +139,13 @@ nodes have set aside stay.
 
 With --lost, it refuses while those nodes may have the last copy of another group, and names it.
 
+If dtkv status reports rival generations of an id, no command removes a replica of it until you give
+one up with --generation. That destroys only this generation, also of a shard or the catalog, and
+also under an operator. One node first sets its state aside if it can; see dtkv set-aside.
+
 Examples:
   dtkv group destroy 9 --confirm 6f1c0a52-...
+  dtkv group destroy 9 --generation 8316250917403362254 --confirm 6f1c0a52-...
   dtkv group destroy 1000001003 --lost 2,3 --confirm 6f1c0a52-...")]
     Destroy {
         /// Id of the group
@@ -148,6 +153,9 @@ Examples:
         /// Id of the cluster
         #[arg(long, value_name = "CLUSTER_ID")]
         confirm: String,
+        /// Destroy only this generation of the id, as dtkv group members names it, and keep the others
+        #[arg(long, conflicts_with_all = ["lost", "give_up"], value_parser = clap::value_parser!(u64).range(1..))]
+        generation: Option<u64>,
         /// First remove these nodes for good, because their data is gone; all others must answer
         #[arg(long, value_delimiter = ',', value_name = "NODE")]
         lost: Vec<u64>,

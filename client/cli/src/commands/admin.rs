@@ -4,6 +4,7 @@ mod cluster;
 pub mod confirm;
 mod digest;
 mod external;
+mod generation;
 mod grow;
 mod keyspace;
 mod loss;
@@ -27,7 +28,7 @@ use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Error;
-use dtkv_client::admin::{Admin, GiveUp, GroupsReport, NodeInfo};
+use dtkv_client::admin::{Admin, GiveUp, GroupInfo, GroupsReport, NodeInfo};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::GroupPlacement;
 use dtkv_client::v1::failure::Reason;
@@ -70,7 +71,10 @@ pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, Com
         GroupCommand::Transfer { id, to, pin } => transfer(context, id, to, pin).await,
         GroupCommand::Repair(args) => repair::repair(context, args).await,
         GroupCommand::Revive(args) => revive::revive(context, args).await,
-        GroupCommand::Destroy { id, confirm, lost, give_up, despite_operator } => {
+        GroupCommand::Destroy { id, confirm, generation: Some(generation), .. } => {
+            generation::give_up(context, id, generation, &confirm).await
+        }
+        GroupCommand::Destroy { id, confirm, generation: None, lost, give_up, despite_operator } => {
             destroy(context, id, &confirm, &lost, &give_up, despite_operator).await
         }
     }
@@ -89,7 +93,7 @@ async fn create(
             Some(replicas) => replicas as usize,
             None => admin.nodes().await?.iter().filter(|node| belongs(node)).count().min(3),
         };
-        let placement = admin.group_create(id, wanted).await?;
+        let placement = admin.with_default_count(replicas.is_none()).group_create(id, wanted).await?;
         if replicas.is_some() && placement.members.len() != wanted {
             return Err(CommandError::refused(format!(
                 "group {id} exists already, on {}; see dtkv group grow --help",
@@ -205,6 +209,7 @@ async fn change(
     config_index: Option<u64>,
 ) -> Result<Exit, CommandError> {
     let admin = patient(context);
+    admin.check_generations(|group| group.group_id == id).await.map_err(generation::refusal)?;
     // The group may be electing a leader.
     let before = context.admin().with_timeout(context.settings.change_timeout).group_status(id, true).await?;
     let expected = config_index.unwrap_or(before.config_index);
@@ -314,6 +319,16 @@ async fn transfer(
     Ok(Exit::Done)
 }
 
+async fn check_confirmation(admin: &Admin, confirm: &str) -> Result<(), CommandError> {
+    let cluster_id = cluster_id(admin).await?;
+    if confirm != cluster_id {
+        return Err(CommandError::usage(format!(
+            "--confirm names {confirm}, but this is cluster {cluster_id}; nothing was destroyed"
+        )));
+    }
+    Ok(())
+}
+
 async fn destroy(
     context: &Context,
     id: u32,
@@ -323,18 +338,15 @@ async fn destroy(
     despite_operator: bool,
 ) -> Result<Exit, CommandError> {
     let admin = patient(context);
-    let cluster_id = cluster_id(&admin).await?;
-    if confirm != cluster_id {
-        return Err(CommandError::usage(format!(
-            "--confirm names {confirm}, but this is cluster {cluster_id}; nothing was destroyed"
-        )));
-    }
+    check_confirmation(&admin, confirm).await?;
+    let group = admin.groups().await?.groups.into_iter().find(|group| group.group_id == id);
+    group.iter().try_for_each(GroupInfo::check_one_generation).map_err(CommandError::refused)?;
     // Only a shard that has outlived its keyspace or its majority can be destroyed, and no operator removes that.
-    let is_shard = id > CATALOG_GROUP
-        && admin.groups().await?.groups.iter().any(|group| group.group_id == id && !group.is_numbered());
+    let is_shard = id > CATALOG_GROUP && group.as_ref().is_some_and(|group| !group.is_numbered());
     // An operator also leaves it to people to give up a group of which no node reports a replica.
-    let is_missing =
-        id < CATALOG_GROUP && admin.endangered_by(&[]).await?.missing.iter().any(|it| it.0 == id);
+    let is_missing = id < CATALOG_GROUP
+        && group.is_none()
+        && admin.endangered_by(&[]).await?.missing.iter().any(|it| it.0 == id);
     let admin = if is_shard || is_missing || despite_operator { overruling(context).await? } else { admin };
     let admin = admin.with_given_up(given_up);
     let replicas = if lost.is_empty() {

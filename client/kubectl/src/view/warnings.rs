@@ -22,6 +22,7 @@ pub fn of(objects: &Objects, answers: &Answers, view: &ClusterView) -> Vec<Strin
             "the store does not answer, so the numbers are from the operator's last status: {silence}"
         ));
     }
+    warnings.extend(rival_generations(view));
     warnings.extend(stopped_groups(view));
     warnings.extend(missing_groups(view));
     warnings.extend(keyspaces(answers));
@@ -38,6 +39,12 @@ pub fn of(objects: &Objects, answers: &Answers, view: &ClusterView) -> Vec<Strin
     warnings.extend(unhealthy(&view.unhealthy_shards, "shard"));
     warnings.extend(unhealthy(&view.unhealthy, "group"));
     warnings
+}
+
+/// With the advice, because an operator waits for a person's choice.
+fn rival_generations(view: &ClusterView) -> impl Iterator<Item = String> {
+    let rivals = view.findings.iter().filter(|finding| finding.kind == FindingKind::RivalGenerations);
+    rivals.map(|finding| format!("{} {}", finding.text, finding.advice.trim_end_matches('.')))
 }
 
 /// Groups that cannot commit, and why.

@@ -100,7 +100,7 @@ impl Catalog {
             .into_iter()
             .filter(|it| of(*it).all(is_empty))
             .min_by_key(|it| of(*it).count());
-        let both = "two catalogs have entries; stop the nodes of the outdated one, and name them as lost";
+        let both = "two catalogs have entries; dtkv status names them, and how to give up the outdated one";
         let generation = unused.ok_or_else(|| refused(both))?;
         run.has_written = true;
         for replica in &group.replicas {

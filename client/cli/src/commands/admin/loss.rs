@@ -33,7 +33,13 @@ pub async fn accept(
     let mut emptied = Vec::new();
     let mut groups = admin.groups().await?.groups;
     groups.retain(|group| only.is_empty() || only.contains(&group.group_id));
-    for group in groups {
+    for all in groups {
+        // The votes and logs of one generation say nothing about another.
+        if all.replicas.iter().any(|replica| replica.gone_back) {
+            let advice = "Or leave it out with --only. Nothing was changed.";
+            all.check_one_generation().map_err(|why| CommandError::refused(why).then(advice))?;
+        }
+        let group = all.current();
         if group.has_lost_all_data() {
             emptied.push(nothing_is_left(&group));
         } else {

@@ -52,7 +52,11 @@ async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Confirmation
         left.retain(|group| is_member(group, id) || group.replicas.iter().any(|it| it.node_id == id));
         for group in &left {
             let only = if group.voters == [id] { ", the only copy" } else { "" };
-            text += &format!("\n  {}: voters {}{only}", group.name(), nodes(&group.voters));
+            let line = match group.check_one_generation() {
+                Ok(()) => format!("{}: voters {}{only}", group.name(), nodes(&group.voters)),
+                Err(rivals) => rivals,
+            };
+            text += &format!("\n  {line}");
         }
         if !left.is_empty() {
             text += "\nmove these with dtkv cluster rebalance before you stop the node";
@@ -63,6 +67,7 @@ async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Confirmation
 }
 
 fn is_member(group: &GroupInfo, id: u64) -> bool {
+    let group = group.current();
     let current = group.replicas.iter().filter(|it| group.leader.is_none_or(|leader| leader == it.node_id));
     let outgoing = current.flat_map(|replica| &replica.outgoing_voters);
     group.voters.iter().chain(&group.learners).chain(outgoing).any(|member| *member == id)
@@ -89,8 +94,11 @@ pub(super) async fn tombstone(
     if others.is_empty() {
         return Err(CommandError::refused(format!("cannot remove n{id}: there is no other node")));
     }
+    let mut groups = admin.groups().await?.groups;
+    groups.retain(|group| group.involves(id));
+    groups.iter().try_for_each(GroupInfo::check_one_generation).map_err(CommandError::refused)?;
     // Each node checks only its own groups, and one tombstone is enough to stop the node.
-    if let Some(group) = admin.groups().await?.groups.iter().find(|group| is_member(group, id)) {
+    if let Some(group) = groups.iter().find(|group| is_member(group, id)) {
         let message =
             format!("n{id} is still a member of {}; move its replicas to other nodes first", group.name());
         return Err(CommandError::refused(message));

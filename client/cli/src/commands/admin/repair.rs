@@ -23,6 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, CommandError> {
     let RepairArgs { id, from, wait, yes } = args;
     let group = find_group(context, id).await?;
+    group.check_one_generation().map_err(CommandError::refused)?;
     if group.has_lost_all_data() {
         return Err(CommandError::refused(nothing_is_left(&group)).then("Nothing was changed."));
     }

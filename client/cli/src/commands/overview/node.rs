@@ -1,5 +1,6 @@
 //! A node as the command line prints it.
 
+use crate::output::size;
 use dtkv_client::admin::health::Health;
 use dtkv_client::admin::{NodeInfo, NodeView};
 use serde::Serialize;
@@ -14,14 +15,33 @@ pub struct NodeDetails {
     pub memory_limit_bytes: u64,
     /// Whether the memory is nearly full, so that the node refuses writes that need more.
     pub memory_low: bool,
+    /// Its `node.zone`; empty without one, or if it does not answer.
+    pub zone: String,
+    /// How many more bytes of replicas fit into its memory; `None` without a limit, or if it does not report that.
+    pub memory_headroom_bytes: Option<u64>,
+    /// How many more bytes of replicas fit on its disk; `None` if it does not report that.
+    pub disk_headroom_bytes: Option<u64>,
 }
 
 impl NodeDetails {
     pub fn new(info: NodeInfo, health: &Health) -> NodeDetails {
-        let memory =
-            info.identity.as_ref().map(|identity| (identity.memory_limit_bytes, identity.memory_low));
-        let (memory_limit_bytes, memory_low) = memory.unwrap_or_default();
-        NodeDetails { view: NodeView::new(info, health), memory_limit_bytes, memory_low }
+        let identity = info.identity.clone().unwrap_or_default();
+        let headroom = identity.headroom.unwrap_or_default();
+        NodeDetails {
+            view: NodeView::new(info, health),
+            memory_limit_bytes: identity.memory_limit_bytes,
+            memory_low: identity.memory_low,
+            zone: identity.zone,
+            memory_headroom_bytes: headroom.memory_bytes,
+            disk_headroom_bytes: headroom.disk_bytes,
+        }
+    }
+
+    /// The smaller headroom and what limits it, like `1.0 GiB memory`.
+    pub fn headroom(&self) -> Option<String> {
+        let both = [(self.memory_headroom_bytes, "memory"), (self.disk_headroom_bytes, "disk")];
+        let (bytes, limit) = both.into_iter().filter_map(|(bytes, limit)| Some((bytes?, limit))).min()?;
+        Some(format!("{} {limit}", size(bytes)))
     }
 }
 

@@ -96,13 +96,18 @@ impl Report for NodesPage<'_> {
     }
 }
 
+/// Has columns for headroom and zones if any node reports one.
 fn nodes_table(nodes: &[NodeDetails]) -> String {
+    let has_headroom = nodes.iter().any(|node| node.headroom().is_some());
+    let has_zones = nodes.iter().any(|node| !node.zone.is_empty());
     let known = |node: &NodeDetails, text: String| match node.state {
         "down" | "tombstone" => "-".to_string(),
         _ => text,
     };
     let row = |node: &NodeDetails| {
-        [
+        let headroom = node.headroom().unwrap_or_else(|| "-".to_owned());
+        let zone = if node.zone.is_empty() { "-".to_owned() } else { node.zone.clone() };
+        let cells = [
             format!("n{}", node.node_id),
             node.state.to_string(),
             node.client_address.clone(),
@@ -112,10 +117,13 @@ fn nodes_table(nodes: &[NodeDetails]) -> String {
             known(node, node.durability.clone()),
             known(node, age(node.uptime_ms)),
             known(node, node.version.clone()),
-        ]
+        ];
+        cells.into_iter().chain(has_headroom.then_some(headroom)).chain(has_zones.then_some(zone))
     };
-    let header =
-        ["NODE", "STATE", "CLIENTS", "PEERS", "REPLICAS", "LEADERS", "DURABILITY", "UPTIME", "VERSION"];
+    let mut header =
+        vec!["NODE", "STATE", "CLIENTS", "PEERS", "REPLICAS", "LEADERS", "DURABILITY", "UPTIME", "VERSION"];
+    header.extend(has_headroom.then_some("HEADROOM"));
+    header.extend(has_zones.then_some("ZONE"));
     table(&header, &[4, 5], nodes.iter().map(row))
 }
 
@@ -134,7 +142,7 @@ impl Report for StatusPage<'_> {
         let id = if overview.cluster_id.is_empty() { "none yet" } else { &overview.cluster_id };
         let up = overview.nodes.iter().filter(|node| !matches!(node.state, "down" | "tombstone")).count();
         let total = overview.nodes.iter().filter(|node| node.state != "tombstone").count();
-        let leaders = overview.groups.iter().filter(|group| group.leader.is_some()).count();
+        let (leaders, groups) = leaders_and_groups(overview);
         let keys: u64 = overview
             .groups
             .iter()
@@ -145,8 +153,7 @@ impl Report for StatusPage<'_> {
         if !overview.keyspaces.is_empty() {
             text += &format!("{}, ", count(overview.keyspaces.len(), "keyspace"));
         }
-        text +=
-            &format!("{leaders} of {} with a leader, {keys} keys\n", count(overview.groups.len(), "group"));
+        text += &format!("{leaders} of {} with a leader, {keys} keys\n", count(groups, "group"));
         text += &format!("{}\n\n", overview.backups.text);
         text += &nodes_table(&overview.nodes);
         if !overview.keyspaces.is_empty() {
@@ -167,6 +174,16 @@ impl Report for StatusPage<'_> {
         }
         text + &warning_lines(&overview.findings.iter().map(finding_lines).collect::<Vec<_>>())
     }
+}
+
+/// How many groups have a leader, and how many there are. Shards and the catalog count, even if no node reports them.
+fn leaders_and_groups(overview: &Overview) -> (usize, usize) {
+    let shards = overview.keyspaces.iter().flat_map(|keyspace| &keyspace.groups).map(|shard| &shard.group);
+    let reported = overview.groups.iter().chain(shards).chain(&overview.catalog);
+    let leaders = reported.filter(|group| group.leader.is_some()).count();
+    let shards: usize = overview.keyspaces.iter().map(|keyspace| keyspace.shards as usize).sum();
+    let has_catalog = overview.catalog.is_some() || !overview.keyspaces.is_empty();
+    (leaders, overview.groups.len() + shards + usize::from(has_catalog))
 }
 
 /// The text of a finding, and its advice on a second line.
@@ -197,6 +214,8 @@ mod tests {
     use crate::args::Layout;
     use crate::output::render;
     use dtkv_client::admin::{GroupInfo, GroupsReport};
+    use dtkv_client::keyspace::CATALOG_GROUP;
+    use dtkv_client::v1::{Headroom, Keyspace, ListKeyspacesResponse};
 
     #[test]
     fn groups_are_one_line_each() {
@@ -225,7 +244,7 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
 
 1 warning:
   n2 does not respond: connection refused.
-    Check its process or pod, and the network. If its disk is lost, replace the node.
+    Check its process or pod, and the network. If its disk is lost, add a new node with `dtkv cluster add-nodes` and run `dtkv node remove ID`; an operator does that itself.
 ";
         assert_eq!(page.text(), wanted);
         let json: serde_json::Value = serde_json::from_str(&render(&page, Layout::Json)).unwrap();
@@ -233,6 +252,45 @@ GROUP  LEADER  TERM  VOTERS    LEARNERS  COMMIT  LAG  KEYS     TREE      LOG  ST
         assert_eq!(json["groups"][0]["replicas"][0]["role"], "leader");
         assert_eq!(json["warnings"][0], "n2 at 10.0.0.2:9332 does not answer: connection refused");
         assert_eq!(json["findings"][0]["kind"], "node_down");
+    }
+
+    #[test]
+    fn zones_and_headroom_are_shown_once_a_node_reports_them() {
+        let mut first = node_of(1, true);
+        let identity = first.identity.as_mut().unwrap();
+        identity.zone = "east".into();
+        identity.headroom = Some(Headroom { memory_bytes: Some(1 << 20), disk_bytes: Some(1 << 30) });
+        let overview = Overview::of(vec![first, node_of(2, true)], GroupsReport::default());
+        let text = NodesPage(&overview.nodes).text();
+        let ends = ["HEADROOM        ZONE", "1.0 MiB memory  east", "-               -"];
+        assert!(text.lines().zip(ends).all(|(line, end)| line.ends_with(end)), "{text}");
+        let json = serde_json::to_value(&overview.nodes[0]).unwrap();
+        assert_eq!((&json["zone"], &json["disk_headroom_bytes"]), (&"east".into(), &(1 << 30).into()));
+    }
+
+    #[test]
+    fn the_first_line_counts_shards_and_the_catalog() {
+        let carts = Keyspace {
+            name: "carts".into(),
+            number: 1,
+            partition_depth: 1,
+            shards: 2,
+            ..Keyspace::default()
+        };
+        let group = |group_id| {
+            let mut replicas = healthy();
+            replicas[0].of_keyspaces = true;
+            GroupInfo { group_id, ..info_of(replicas) }
+        };
+        let groups = [CATALOG_GROUP, carts.group_id(0)].map(group).to_vec();
+        let report = GroupsReport { groups, ..GroupsReport::default() };
+        let listed = ListKeyspacesResponse { keyspaces: vec![carts], ..ListKeyspacesResponse::default() };
+        let overview = Overview::with_keyspaces(vec![node_of(1, true)], report, listed);
+        let text = StatusPage { overview: &overview, all_groups: false }.text();
+        assert!(
+            text.contains("1 keyspace, 2 of 3 groups with a leader") && overview.groups.is_empty(),
+            "{text}"
+        );
     }
 
     /// The status of groups whose replicas are these of n1, n2 and n3.

@@ -79,6 +79,7 @@
  * @property {number} [disk_free_bytes]
  * @property {number} [memory_bytes]
  * @property {number} [memory_limit_bytes]
+ * @property {string} [zone]
  */
 
 /** @typedef {{ operations_per_second?: number, bytes_per_second?: number }} Rates */

@@ -39,6 +39,9 @@ export function nodeTable({ nodes, node_id, cluster_id }) {
     { title: "Free disk", style: "number", cell: (node) => optional(node.disk_free_bytes, size) },
     { title: "Memory", style: "number", cell: memory },
   ];
+  if (nodes.some((node) => node.zone)) {
+    columns.push({ title: "Zone", style: "wide", cell: (node) => node.zone ?? "–" });
+  }
   return card(
     "Nodes",
     muted([`Connected to n${node_id}`, cluster_id && ` of cluster ${cluster_id}`]),

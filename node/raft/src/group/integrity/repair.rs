@@ -118,8 +118,17 @@ impl Group {
         {
             return Ok(());
         }
+        let reason =
+            self.0.replica.damage().map(|damage| damage.detail).or_else(|| Some(self.verdict()?.detail));
+        self.set_aside(reason.unwrap_or_default()).await
+    }
+
+    /// Writes the stored state to a file, which stays until a person removes it.
+    ///
+    /// # Errors
+    /// When the group has too many such files, or the disk is nearly full or fails.
+    pub async fn set_aside(&self, reason: String) -> Result<(), Failure> {
         let (replica, set_aside) = (self.0.replica.clone(), self.0.integrity.set_aside.clone());
-        let reason = replica.damage().map(|damage| damage.detail).or_else(|| Some(self.verdict()?.detail));
         replica.checkpoint_now().await.map_err(internal)?;
         blocking(move || {
             let (viewed, records) = replica.view();
@@ -127,7 +136,7 @@ impl Group {
             let is_in_memory = replica.damage().is_some_and(|damage| damage.remedy == Remedy::Memory);
             let is_lost = |error: &io::Error| is_in_memory && replica.is_unreadable(error);
             let records = records.take_while(|item| !item.as_ref().is_err_and(is_lost));
-            set_aside.write(replica.id(), viewed, &reason.unwrap_or_default(), records)
+            set_aside.write(replica.id(), viewed, &reason, records)
         })
         .await
     }

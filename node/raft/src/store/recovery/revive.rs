@@ -109,7 +109,14 @@ impl Store {
             return Ok(v1::DestroyGroupResponse { destroyed: false });
         };
         if let Ok(group) = self.group(id) {
-            group.set_aside_if_doubted().await?;
+            if !request.set_aside {
+                group.set_aside_if_doubted().await?;
+            } else if let Err(failure) =
+                group.set_aside(format!("generation {} was given up", request.generation)).await
+            {
+                // A person has named this generation, and a full disk must not keep the rivals from being resolved.
+                tracing::warn!(group = %id, %failure, "cannot set the state aside before it is destroyed");
+            }
         }
         self.destroy(&descriptor, 0, true).await?;
         Ok(v1::DestroyGroupResponse { destroyed: true })

@@ -24,8 +24,11 @@ fn header(state: &v1::BackupHeader, records: &Bytes) -> v1::RestoreHeader {
 }
 
 async fn back_up(cluster: &Cluster) -> (v1::BackupHeader, Bytes) {
-    let request =
-        v1::BackupGroupRequest { group_id: 1, min_index: cluster.status(1, 1).applied_index, generation: 0 };
+    let request = v1::BackupGroupRequest {
+        group_id: 1,
+        min_index: cluster.status(1, 1).applied_index,
+        ..Default::default()
+    };
     let (state, mut chunks) = cluster.store(1).backup_group(request).await.unwrap();
     (state, chunks.next().await.unwrap().unwrap().bytes)
 }
@@ -191,6 +194,7 @@ async fn a_revival_applies_the_rest_of_the_log_once_and_only_as_proposed() {
         group_id: 1,
         cluster_id: "c".into(),
         generation: right.generation,
+        set_aside: false,
     };
     assert!(!cluster.store(1).destroy_generation(late).await.unwrap().destroyed);
     assert!(!cluster.store(1).revive_group(right, 0).await.unwrap().revived);
