@@ -9,8 +9,10 @@
 //! [`ErrorKind::OutcomeUnknown`](crate::ErrorKind::OutcomeUnknown). [`Error::reason`] returns the cause. Each call
 //! lists its own reasons.
 
+mod backoff;
 mod backup;
 mod beginning;
+mod generations;
 mod grow;
 pub mod health;
 mod init;
@@ -18,7 +20,11 @@ mod joining;
 mod keyspaces;
 mod known;
 mod losses;
+#[doc(hidden)]
+pub mod membership;
 mod node;
+#[doc(hidden)]
+pub mod placing;
 #[doc(hidden)]
 pub mod rebalance;
 pub mod revival;
@@ -32,16 +38,17 @@ pub use backup::BackupStream;
 pub use dtkv_contract::history::DATA_FORMAT as HISTORY_DATA_FORMAT;
 #[doc(inline)]
 pub use dtkv_health::{
-    BackupsView, GroupInfo, GroupView, GroupsReport, HistoryView, KeyspaceView, NodeInfo, NodeView,
-    RateLimitsView, ReplicaView, ShardView, backup_history, restore_state,
+    BackupsView, Generation, GroupInfo, GroupView, GroupsReport, HistoryView, KeyspaceView, NodeInfo,
+    NodeView, RateLimitsView, ReplicaView, ShardView, backup_history, restore_state,
 };
 #[doc(hidden)]
 pub use dtkv_health::{can_hide, is_outdated_shard};
+pub use generations::GivenUpGeneration;
 pub use grow::Growth;
 pub use init::{ClusterInit, InitProgress, InitReport};
 #[doc(hidden)]
 pub use keyspaces::Catalog;
-pub use keyspaces::{NewKeyspace, RateLimitChange};
+pub use keyspaces::{NewKeyspace, RateLimitChange, ReplacedShard};
 pub use losses::{Endangered, GiveUp};
 pub use node::{NodeAdmin, Target};
 
@@ -75,6 +82,7 @@ pub struct Admin {
     change_timeout: Duration,
     pin: Option<Duration>,
     lists_shards: bool,
+    has_default_count: bool,
     lost: Arc<[u64]>,
     given_up: Arc<[GiveUp]>,
 }
@@ -88,6 +96,7 @@ impl Admin {
             change_timeout: TIMEOUT,
             pin: None,
             lists_shards: false,
+            has_default_count: false,
             lost: Arc::new([]),
             given_up: Arc::new([]),
         }
@@ -128,6 +137,14 @@ impl Admin {
     #[must_use]
     pub fn with_shards(mut self) -> Admin {
         self.lists_shards = true;
+        self
+    }
+
+    /// Marks the number of replicas of new numbered groups as a default, which is not recorded as a request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_default_count(mut self, is_default: bool) -> Admin {
+        self.has_default_count = is_default;
         self
     }
 

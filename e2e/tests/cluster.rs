@@ -56,6 +56,7 @@ mod cluster {
     }
     /// The administration of groups.
     mod groups {
+        mod convergence;
         mod destroy;
         mod generations;
         mod membership;

@@ -1,25 +1,23 @@
-//! Gives groups the voters that they lack.
+//! Gives groups the voters that they lack. It never removes one.
 
+mod planning;
+
+use super::backoff::Backoff;
 use super::known::Census;
-use super::{Admin, GroupInfo, POLL_INTERVAL};
+use super::membership::{Driver, Outcome, refused};
+use super::{Admin, GroupInfo, situation};
 use crate::error::Error;
 use crate::keyspace::CATALOG_GROUP;
 use crate::text;
-use crate::v1::Integrity;
-use crate::v1::failure::Reason;
-use crate::v1::{GroupStatus, IdentityResponse, Keyspace, KnownGroup, NodeAddress};
-use futures::stream::FuturesUnordered;
+use crate::v1::{Keyspace, NodeAddress};
 use futures::{StreamExt, stream};
-use std::collections::BTreeMap;
-use std::time::Duration;
-use tokio::time::Instant;
+use planning::GrowthPlan;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// A learner that lacks fewer entries gets its vote.
-const LAG_MAX: u64 = 1_000;
-/// How long a learner may get neither a snapshot nor closer to its leader.
-const STALL_MAX: Duration = Duration::from_secs(60);
 /// Each may need a snapshot.
 const GROUPS_AT_ONCE: usize = 4;
+/// A failed learner, or another driver, leads to a new plan.
+const PLANS_MAX: u32 = 5;
 
 /// What [`Admin::grow_groups`] has done for one group.
 #[derive(Clone, Debug)]
@@ -35,232 +33,181 @@ pub struct Growth {
     pub added: Vec<NodeAddress>,
     /// The number of voters that it should have. It is higher if too few nodes take replicas.
     pub wanted: usize,
+    /// Why it has fewer voters than that, and what to do.
+    pub shortfall: Option<String>,
+    /// The name and the replica count of its keyspace, if another number of voters was given for only some of the shards.
+    /// That count stays.
+    pub kept_count: Option<(String, usize)>,
 }
 
-pub(super) fn refused(message: String) -> Error {
-    Error::did_not_happen(Reason::Precondition, message)
-}
-
-/// Chooses the least loaded nodes for each group, but first its learners, which an interrupted run may have left.
-fn plan(census: &Census, groups: &[&GroupInfo], voters: Option<usize>) -> Vec<Growth> {
-    let takes = |node: &&IdentityResponse| !node.draining && !node.disk_low && !node.memory_low;
-    let takers: Vec<&IdentityResponse> = census.nodes.iter().filter(takes).collect();
-    let mut loads: BTreeMap<u64, u32> = takers.iter().map(|node| (node.node_id, node.groups)).collect();
-    let grow = |group: &&GroupInfo| {
-        let wanted = voters.unwrap_or_else(|| census.known.wanted_voters(group));
-        let mut added: Vec<NodeAddress> = takers.iter().filter_map(|node| node.address.clone()).collect();
-        added.retain(|node| !group.voters.contains(&node.node_id));
-        added
-            .sort_by_key(|node| (!group.learners.contains(&node.node_id), loads.get(&node.node_id).copied()));
-        added.truncate(wanted.saturating_sub(group.voters.len()));
-        added.iter().for_each(|node| *loads.entry(node.node_id).or_default() += 1);
-        let mut voters: Vec<u64> =
-            added.iter().map(|node| node.node_id).chain(group.voters.clone()).collect();
-        voters.sort_unstable();
-        Growth { group_id: group.group_id, name: group.name(), voters, added, wanted }
-    };
-    groups.iter().map(grow).collect()
-}
-
-pub(super) fn is_joint(group: &GroupInfo) -> bool {
-    let newest = group.replicas.iter().max_by_key(|status| status.config_index);
-    newest.is_some_and(|status| !status.outgoing_voters.is_empty())
-}
-
-/// Checks that a group gets exactly the number of voters that was asked for.
-fn check_exact(growth: &Growth) -> Result<(), Error> {
-    let Growth { name, voters, wanted, .. } = growth;
-    let why = match voters.len() {
-        count if count > *wanted => "remove voters with dtkv group change first",
-        count if count < *wanted => "add nodes that are neither draining nor full, or bring them back",
-        _ => return Ok(()),
-    };
-    let possible = text::nodes(voters);
-    let wanted = text::count(*wanted, "voter");
-    Err(refused(format!("{name} cannot have {wanted}, because it would be on {possible}; {why}")))
+/// What the plans of one call have done so far.
+#[derive(Default)]
+struct Attempts {
+    /// The nodes that each group with work was to get.
+    tried: BTreeMap<u32, Vec<NodeAddress>>,
+    errors: BTreeMap<u32, Error>,
 }
 
 impl Admin {
     /// Gives groups, shards or the catalog the voters that they lack; without ids, all of them. With `voters`, they get that
-    /// number, and it counts as asked for from then on. It takes as long as the groups are large.
+    /// number, and it becomes their replica count; that of a keyspace only if all its shards are named. It takes as long
+    /// as the groups are large.
     ///
     /// # Errors
     /// `Precondition` if no node reports one of the groups, a group cannot get exactly `voters`, or an operator manages the
-    /// cluster. If one group fails, the others still grow.
+    /// cluster. `GroupNotReady` if all groups are to grow while no majority of the nodes answers. If one group fails, the
+    /// others still grow.
     pub async fn grow_groups(&self, ids: &[u32], voters: Option<usize>) -> Result<Vec<Growth>, Error> {
-        let census = self.census().await?;
+        let (mut backoff, mut attempts) = (Backoff::new(), Attempts::default());
+        let mut plan = planning::plan(self.census_to_grow(ids).await?, ids, voters, &mut backoff)?;
+        if let Some(voters) = voters {
+            plan.growths.iter().try_for_each(check_exact)?;
+            let groups: Vec<&GroupInfo> = planning::named(&plan.census, ids);
+            Box::pin(self.record_replica_count(&plan.census, &groups, voters)).await?;
+        }
+        for number in 1..=PLANS_MAX {
+            let to_plan_again = Box::pin(self.add_planned(&plan, &mut backoff, &mut attempts)).await;
+            if to_plan_again.is_empty() {
+                break;
+            }
+            if number == PLANS_MAX {
+                attempts.give_up(&to_plan_again);
+                break;
+            }
+            let next = self.census_to_grow(ids).await;
+            let next = next.and_then(|census| planning::plan(census, ids, voters, &mut backoff));
+            plan = next.map_err(|error| error.after("some groups may have got voters"))?;
+            // Another driver may have added the voters that this one could not.
+            attempts.errors.retain(|id, _| !plan.is_complete(*id));
+        }
+        attempts.into_result(plan.growths)
+    }
+
+    async fn census_to_grow(&self, ids: &[u32]) -> Result<Census, Error> {
+        let census = Box::pin(self.census()).await?;
         if census.nodes.iter().any(|node| node.operator_epoch > self.epoch) {
             return Err(refused(
                 "an operator manages this cluster, and gives its groups their voters".into(),
             ));
         }
-        if let Some(id) = ids.iter().find(|id| census.group(**id).is_none()) {
-            return Err(refused(format!("no node reports a replica of g{id}; see dtkv status")));
-        }
-        let is_named = |group: &&GroupInfo| ids.is_empty() || ids.contains(&group.group_id);
-        let groups: Vec<&GroupInfo> = census.report.groups.iter().filter(is_named).collect();
-        let planned = plan(&census, &groups, voters);
-        if let Some(voters) = voters {
-            planned.iter().try_for_each(check_exact)?;
-            self.ask_for_voters(&census, &groups, voters).await?;
-        }
-        let grow = |growth: &Growth| {
-            let Growth { group_id, name, added, .. } = growth.clone();
-            async move { self.add_voters(group_id, &added).await.map_err(|error| error.context(name)) }
-        };
-        let has_work = |growth: &&Growth| {
-            !growth.added.is_empty() || census.group(growth.group_id).is_some_and(is_joint)
-        };
-        let steps: Vec<_> = planned.iter().filter(has_work).map(grow).collect();
-        let outcomes: Vec<Result<(), Error>> = stream::iter(steps).buffered(GROUPS_AT_ONCE).collect().await;
-        let grown = outcomes.iter().flatten().count();
-        match outcomes.iter().find_map(|outcome| outcome.as_ref().err()) {
-            Some(error) => Err(error
-                .after(format!("only {grown} of {} got all voters", text::count(outcomes.len(), "group")))),
-            None => Ok(planned),
+        match ids.iter().find(|id| census.group(**id).is_none()) {
+            Some(id) => Err(refused(format!("no node reports a replica of g{id}; see dtkv status"))),
+            None => Ok(census),
         }
     }
 
-    pub(super) async fn ask_for_voters(
+    /// Returns the groups that another plan may help.
+    async fn add_planned(
         &self,
-        census: &Census,
-        groups: &[&GroupInfo],
-        voters: usize,
-    ) -> Result<(), Error> {
-        let record = |group: &&GroupInfo| {
-            let last = census.known.records.get(&group.group_id).map_or(0, |record| record.revision);
-            let revision = last.saturating_add(1);
-            KnownGroup { group_id: group.group_id, voters: voters as u32, revision, destroyed: false }
-        };
-        let changed = groups
-            .iter()
-            .filter(|group| census.known.wanted_voters(group) != voters || group.voters.len() > voters);
-        let records: Vec<KnownGroup> = changed.map(record).collect();
-        if records.is_empty() {
-            return Ok(());
+        plan: &GrowthPlan,
+        backoff: &mut Backoff,
+        attempts: &mut Attempts,
+    ) -> Vec<u32> {
+        let mut work = Vec::new();
+        for growth in plan.growths.iter().filter(|growth| plan.has_work(growth)) {
+            let generation = plan.census.group(growth.group_id).and_then(situation::generation_of);
+            attempts.tried.entry(growth.group_id).or_default().extend(growth.added.iter().cloned());
+            work.push(Box::pin(grow(Driver::new(self, growth.group_id, generation), growth.clone())));
         }
-        let sent = self.send_records(&census.nodes, records).await;
-        sent.map_err(|error| {
-            error.context("no node has recorded the number of voters; upgrade those up to 0.24.0")
-        })
+        let outcomes: Vec<_> = stream::iter(work).buffered(GROUPS_AT_ONCE).collect().await;
+        let mut to_plan_again = Vec::new();
+        for (Growth { group_id, name, .. }, outcome) in outcomes {
+            attempts.errors.remove(&group_id);
+            match outcome {
+                Ok(Outcome::Reached) => {}
+                Ok(Outcome::Outdated) => to_plan_again.push(group_id),
+                Ok(Outcome::LearnerFailed(failure)) => {
+                    backoff.record(group_id, &failure, &plan.picture);
+                    attempts.errors.insert(group_id, failure.into_error().context(name));
+                    to_plan_again.push(group_id);
+                }
+                Err(error) => drop(attempts.errors.insert(group_id, error.context(name))),
+            }
+        }
+        to_plan_again
     }
 
-    /// Applies the number of voters to a keyspace that is ready. The catalog grows with the cluster too.
-    pub(super) async fn grow_keyspace(
-        &self,
-        entry: &Keyspace,
-        voters: Option<usize>,
-        is_new: bool,
-    ) -> Result<(), Error> {
-        let shards = Vec::from_iter(entry.group_ids());
-        match voters {
-            Some(_) if is_new => self.record_groups(&shards, voters).await,
-            Some(_) => drop(self.grow_groups(&shards, voters).await?),
-            None => {}
+    /// Applies a new replica count to a keyspace that is ready. The catalog grows with the cluster too.
+    pub(super) async fn grow_keyspace(&self, entry: &Keyspace, voters: Option<usize>) -> Result<(), Error> {
+        if voters.is_some() {
+            let shards = Vec::from_iter(entry.group_ids());
+            self.grow_groups(&shards, voters).await?;
         }
         // The keyspace serves without that, and a catalog with too few voters is a finding.
         let _ = self.grow_groups(&[CATALOG_GROUP], None).await;
         Ok(())
     }
 
-    /// A few entries can hold all the data, and a learner that does not fit into memory still stores the log.
-    async fn all_serve(&self, leader: &GroupStatus, learners: &[&NodeAddress]) -> bool {
-        for learner in learners {
-            let status = self.node(learner.node_id).group_status(leader.group_id, false).await;
-            if !status.is_ok_and(|it| {
-                it.failure.is_empty()
-                    && it.integrity() != Integrity::Damaged
-                    && it.applied_index >= leader.config_index
-            }) {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Adds these nodes to the voters of a group, once they have its data. It takes as long as the group is large. It
-    /// first completes a change of voters that was interrupted.
+    /// Adds these nodes to the voters of a group, each once it has loaded the data and caught up. It takes as long as the
+    /// group is large. It first completes a change of voters that was interrupted. If another caller adds other voters
+    /// meanwhile, it stops at the number that the group would have had with these nodes.
     ///
     /// # Errors
-    /// `Timeout` if a node stalls or makes no progress for a minute, `Precondition` if it refuses the replica.
+    /// `Timeout` if a node stalls or makes no progress for a minute, `Precondition` if it refuses the replica or cannot
+    /// load it. That node is then no learner any more.
     pub async fn add_voters(&self, group_id: u32, nodes: &[NodeAddress]) -> Result<(), Error> {
-        self.add_voters_for(group_id, nodes, None).await
+        let present = self.group_status(group_id, true).await?.voters;
+        let all: BTreeSet<u64> = nodes.iter().map(|node| node.node_id).chain(present).collect();
+        self.add_voters_up_to(group_id, nodes, all.len()).await
     }
 
-    /// The same, in the place of the voter `old`. A group's only voter stays, because no other could take over from it.
-    pub(super) async fn add_voters_for(
+    /// As [`Admin::add_voters`], for nodes that were chosen earlier to bring a group to this number of voters. Another
+    /// driver may have added some since.
+    ///
+    /// # Errors
+    /// As [`Admin::add_voters`].
+    #[doc(hidden)]
+    pub async fn add_voters_up_to(
         &self,
         group_id: u32,
         nodes: &[NodeAddress],
-        old: Option<u64>,
+        voters: usize,
     ) -> Result<(), Error> {
-        let mut stalls = FuturesUnordered::new();
-        for node in nodes {
-            let node = self.node(node.node_id);
-            stalls.push(async move { node.stalled().await });
+        let mut driver = Driver::new(self, group_id, None);
+        match Box::pin(driver.add_voters(nodes, voters)).await? {
+            Outcome::Reached | Outcome::Outdated => Ok(()),
+            Outcome::LearnerFailed(failure) => Err(failure.into_error()),
         }
-        tokio::select! {
-            biased;
-            outcome = Box::pin(self.promote(group_id, nodes, old)) => outcome,
-            Some(error) = stalls.next() => Err(error),
+    }
+}
+
+async fn grow(mut driver: Driver, growth: Growth) -> (Growth, Result<Outcome, Error>) {
+    let outcome = driver.add_voters(&growth.added, growth.wanted).await;
+    (growth, outcome)
+}
+
+/// Checks that a group gets exactly the number of voters that was asked for.
+fn check_exact(growth: &Growth) -> Result<(), Error> {
+    let Growth { name, voters, wanted, shortfall, .. } = growth;
+    let why = match shortfall {
+        Some(why) => why.as_str(),
+        None if voters.len() > *wanted => "remove voters with dtkv group change first",
+        None => return Ok(()),
+    };
+    let possible = text::nodes(voters);
+    let wanted = text::count(*wanted, "voter");
+    Err(refused(format!("{name} cannot have {wanted}, because it would be on {possible}; {why}")))
+}
+
+impl Attempts {
+    fn give_up(&mut self, ids: &[u32]) {
+        for id in ids {
+            let message = format!("g{id} keeps changing; another command may be changing it");
+            self.errors.entry(*id).or_insert_with(|| refused(message));
         }
     }
 
-    async fn promote(&self, group_id: u32, nodes: &[NodeAddress], old: Option<u64>) -> Result<(), Error> {
-        let (mut least_lag, mut progressed) = (u64::MAX, Instant::now());
-        loop {
-            let status = self.group_status(group_id, true).await?;
-            let GroupStatus { voters, learners, config_index, .. } = &status;
-            let new: Vec<&NodeAddress> =
-                nodes.iter().filter(|node| !voters.contains(&node.node_id)).collect();
-            let is_new = |id: u64| new.iter().any(|node| node.node_id == id);
-            let peers = || status.peers.iter().filter(|peer| is_new(peer.node_id));
-            let lag =
-                peers().map(|peer| status.commit_index.saturating_sub(peer.match_index)).max().unwrap_or(0);
-            if lag < least_lag || peers().any(|peer| peer.snapshot_in_flight) {
-                (least_lag, progressed) = (lag, Instant::now());
-            }
-            if status.config_committed && !status.outgoing_voters.is_empty() {
-                // Only a caller ends a joint configuration, and the one that began it may be gone.
-                let returning = status.outgoing_voters.iter().filter(|id| is_new(**id));
-                let learners = learners.iter().chain(returning).copied().collect();
-                self.change_membership(group_id, *config_index, voters.clone(), learners).await?;
-            } else if status.config_committed {
-                if new.is_empty() {
-                    return Ok(());
-                }
-                if let Some(node) = new.iter().find(|node| !learners.contains(&node.node_id)) {
-                    self.add_learner(group_id, (*node).clone(), Some(*config_index), false).await?;
-                    least_lag = u64::MAX;
-                    continue;
-                }
-                let has_log =
-                    lag < LAG_MAX && peers().filter(|peer| peer.match_index > 0).count() == new.len();
-                if has_log && (old.is_none() || self.all_serve(&status, &new).await) {
-                    if let Some(old) = old.filter(|old| !voters.contains(old)) {
-                        return Err(refused(format!("another change has removed n{old} from g{group_id}")));
-                    }
-                    let voters = Vec::from_iter(
-                        voters.iter().copied().filter(|id| Some(*id) != old || voters.len() == 1),
-                    );
-                    let (promoted, learners): (Vec<u64>, _) = learners.iter().partition(|id| is_new(**id));
-                    self.change_membership(
-                        group_id,
-                        *config_index,
-                        [&voters[..], &promoted].concat(),
-                        learners,
-                    )
-                    .await?;
-                    return Ok(());
-                }
-            }
-            if progressed.elapsed() > STALL_MAX {
-                let message = format!(
-                    "the new members of g{group_id} made no progress for {STALL_MAX:?}; see their logs"
-                );
-                return Err(Error::outcome_unknown(Reason::Timeout, message));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+    /// `growths` are those of the last plan.
+    fn into_result(self, mut growths: Vec<Growth>) -> Result<Vec<Growth>, Error> {
+        if let Some(error) = self.errors.values().next() {
+            let (grown, all) = (self.tried.len() - self.errors.len(), text::count(self.tried.len(), "group"));
+            return Err(error.after(format!("only {grown} of {all} got all voters")));
         }
+        for growth in &mut growths {
+            let tried = self.tried.get(&growth.group_id).map(Vec::as_slice).unwrap_or_default();
+            let address = |id: &u64| tried.iter().find(|node| node.node_id == *id).cloned();
+            growth.added = growth.voters.iter().filter_map(address).collect();
+        }
+        Ok(growths)
     }
 }

@@ -1,24 +1,40 @@
-//! Turns what the nodes report into the input of the planner.
+//! Turns what the nodes report into the input of the planner, and decides which groups may change.
 
 use super::GroupInfo;
-use super::grow::is_joint;
+use super::known::Census;
+use crate::error::Error;
 use crate::keyspace::numbers_of;
-use crate::v1::{GroupStatus, IdentityResponse, Integrity};
-use dtkv_planner::room::memory_room;
+use crate::text;
+use crate::v1::failure::Reason;
+use crate::v1::keyspace::State;
+use crate::v1::{GroupStatus, IdentityResponse, Integrity, Keyspace};
+use dtkv_contract::capacity;
 use dtkv_planner::{Picture, Placed, Site};
 
-pub(super) const VOTERS_DEFAULT: usize = 3;
 /// As the operator's default.
 const TOLERANCE_PERCENT: u32 = 10;
+/// The obstacle of a group that [`is_of_unfinished_keyspace`].
+pub(super) const UNFINISHED_KEYSPACE: &str = "belongs to a keyspace that is being created, restored or destroyed; if that command has ended, repeat it";
 
-/// `absent` nodes are silent or empty. They keep their replicas, but take no more.
-pub(super) fn picture(nodes: &[IdentityResponse], absent: &[u64], groups: &[GroupInfo]) -> Picture {
+/// Every group has the number of replicas that plans aim at.
+pub(super) fn picture(census: &Census) -> Picture {
+    let absent = absent_members(&census.silent, &census.empty, &census.report.groups);
+    let mut picture = picture_of(&census.nodes, &absent, &census.report.groups);
+    for group in &census.report.groups {
+        let replicas = census.known.replica_count(group).target(group.voters.len());
+        picture.groups.entry(group.group_id).and_modify(|placed| placed.replicas = replicas);
+    }
+    picture
+}
+
+/// Every group keeps its present number of voters. `absent` nodes are silent or empty: they keep their replicas, but
+/// take no more.
+pub(super) fn picture_of(nodes: &[IdentityResponse], absent: &[u64], groups: &[GroupInfo]) -> Picture {
     let absent =
         absent.iter().map(|id| (*id, Site { keeps: true, is_place_unknown: true, ..Site::default() }));
     Picture {
         sites: nodes.iter().map(|node| (node.node_id, site(node, groups))).chain(absent).collect(),
         groups: groups.iter().map(|group| (group.group_id, placed(group))).collect(),
-        replicas: VOTERS_DEFAULT,
         tolerance_percent: TOLERANCE_PERCENT,
         by_bytes: true,
         ..Picture::default()
@@ -29,18 +45,14 @@ fn site(node: &IdentityResponse, groups: &[GroupInfo]) -> Site {
     let replicas = || groups.iter().flat_map(|group| &group.replicas).filter(|it| it.node_id == node.node_id);
     let data: u64 = replicas().map(|replica| replica.tree_bytes).sum();
     let used = data + replicas().map(|replica| replica.log_bytes).sum::<u64>();
-    let room =
-        if node.memory_low { 0 } else { memory_room(node.memory_limit_bytes, node.memory_bytes, data) };
     Site {
         zone: node.zone.clone(),
         // Other programs may share the disk.
-        capacity: if node.disk_free_bytes == 0 {
-            0
-        } else {
-            used + node.disk_free_bytes.saturating_sub(node.disk_reserve_bytes)
+        capacity: match node.disk_free_bytes {
+            0 => 0,
+            free => used + free.saturating_sub(node.disk_reserve_bytes),
         },
-        used,
-        memory_room: (node.memory_limit_bytes > 0).then_some(room),
+        headroom: capacity::of_node(node, data),
         keeps: !node.draining,
         open: !node.draining && !node.disk_low && !node.memory_low,
         leads: !node.evicting_leaders,
@@ -49,39 +61,138 @@ fn site(node: &IdentityResponse, groups: &[GroupInfo]) -> Site {
 }
 
 fn placed(group: &GroupInfo) -> Placed {
-    let memory = leader_of(group).map_or(0, |leader| leader.tree_bytes);
+    // An unloaded replica has no tree, and a new one only a part of it.
+    let size = |replica: &GroupStatus| replica.tree_bytes.max(replica.unloaded_bytes);
+    let memory = group.replicas.iter().map(size).max().unwrap_or(0);
+    let loaded = |node: u64| replica_on(group, node).map_or(0, |replica| replica.tree_bytes);
+    let unloaded = group.replicas.iter().filter(|replica| replica.unloaded_bytes > 0);
     Placed {
         voters: group.voters.iter().copied().collect(),
+        replicas: group.voters.len(),
+        learners: group.learners.iter().map(|node| (*node, loaded(*node))).collect(),
+        unloaded: unloaded.map(|replica| replica.node_id).collect(),
         leader: group.leader,
         // Logs come and go, and plans would change with them.
         bytes: memory,
         memory,
         keyspace: numbers_of(group.group_id).filter(|_| !group.is_numbered()).map(|(keyspace, _)| keyspace),
         movable: is_healthy(group) && !is_joint(group),
+        ..Placed::default()
     }
+}
+
+fn replica_on(group: &GroupInfo, node: u64) -> Option<&GroupStatus> {
+    group.replicas.iter().find(|replica| replica.node_id == node)
+}
+
+pub(super) fn is_joint(group: &GroupInfo) -> bool {
+    let newest = group.replicas.iter().max_by_key(|status| status.config_index);
+    newest.is_some_and(|status| !status.outgoing_voters.is_empty())
 }
 
 pub(super) fn is_healthy(group: &GroupInfo) -> bool {
-    obstacle(group).is_none() && unhealthy_voters(group).next().is_none()
+    obstacle(group).is_none() && unhealthy_voters(group).is_empty()
 }
 
+/// The leader, if it serves.
 pub(super) fn leader_of(group: &GroupInfo) -> Option<&GroupStatus> {
-    group.replicas.iter().find(|replica| Some(replica.node_id) == group.leader && replica.ready)
+    leading_replica(group).filter(|leader| leader.ready)
 }
 
-pub(super) fn unhealthy_voters(group: &GroupInfo) -> impl Iterator<Item = u64> {
-    let serves =
-        |node: &u64| group.replicas.iter().any(|it| it.node_id == *node && it.ready && it.failure.is_empty());
-    group.voters.iter().copied().filter(move |node| !serves(node))
+fn leading_replica(group: &GroupInfo) -> Option<&GroupStatus> {
+    replica_on(group, group.leader?)
 }
 
-/// Why the members of a group must not change now.
-pub(super) fn obstacle(group: &GroupInfo) -> Option<&'static str> {
-    if !group.is_numbered() && numbers_of(group.group_id).is_some() && group.shard().is_none() {
-        return Some("is still being created, as by a split; try again when dtkv keyspace show lists it");
+/// The generation for which a change is planned; unknown without a leader.
+pub(super) fn generation_of(group: &GroupInfo) -> Option<u64> {
+    leading_replica(group).map(|leader| leader.generation)
+}
+
+pub(super) fn unhealthy_voters(group: &GroupInfo) -> Vec<u64> {
+    let current = group.current();
+    let serves = |node: u64| replica_on(&current, node).is_some_and(|it| it.ready && it.failure.is_empty());
+    group.voters.iter().copied().filter(|node| !serves(*node)).collect()
+}
+
+pub(super) fn is_member(status: &GroupStatus, node: u64) -> bool {
+    [&status.voters, &status.learners, &status.outgoing_voters].iter().any(|members| members.contains(&node))
+}
+
+/// Whether a removed replica of this generation may be destroyed. Any other may be the last copy of another group.
+pub(super) fn may_destroy(leader: &GroupStatus, generation: u64) -> bool {
+    let replaced = leader.origin.as_ref().map(|origin| origin.replaced_generation);
+    generation == leader.generation || generation != 0 && replaced == Some(generation)
+}
+
+/// The nodes that still have a replica, although they are no members.
+pub(super) fn leftovers(group: &GroupInfo) -> Vec<u64> {
+    let Some(leader) = leading_replica(group) else { return Vec::new() };
+    let is_left = |it: &&GroupStatus| !is_member(leader, it.node_id) && may_destroy(leader, it.generation);
+    group.replicas.iter().filter(is_left).map(|replica| replica.node_id).collect()
+}
+
+/// Why the members of a group cannot change now. Continues a sentence that begins with the name of the group.
+pub(super) fn obstacle(group: &GroupInfo) -> Option<String> {
+    // An unloaded replica serves no keys, but leads if no other can, and then sends its records to a learner.
+    let has_leader = leading_replica(group).is_some_and(|leader| leader.ready || leader.unloaded_bytes > 0);
+    lasting_obstacle(group).or_else(|| (!has_leader).then(|| "has no leader; see dtkv status".to_owned()))
+}
+
+/// An obstacle that no election ends.
+pub(super) fn lasting_obstacle(group: &GroupInfo) -> Option<String> {
+    if let Err(sentence) = group.check_one_generation() {
+        return Some(sentence.trim_start_matches(group.name().as_str()).trim_start().to_owned());
     }
-    let Some(leader) = leader_of(group) else { return Some("has no leader; see dtkv status") };
-    let differs =
-        |it: &GroupStatus| it.integrity() == Integrity::Disputed || it.generation != leader.generation;
-    group.replicas.iter().any(differs).then_some("has replicas that differ; see dtkv status")
+    if is_being_created(group) {
+        return Some(
+            "is still being created, as by a split; try again when dtkv keyspace show lists it".to_owned(),
+        );
+    }
+    let is_disputed = group.replicas.iter().any(|replica| replica.integrity() == Integrity::Disputed);
+    is_disputed.then(|| "has replicas that differ; see dtkv status".to_owned())
+}
+
+/// Whether it is a shard that has not been defined yet.
+pub(super) fn is_being_created(group: &GroupInfo) -> bool {
+    !group.is_numbered() && numbers_of(group.group_id).is_some() && group.shard().is_none()
+}
+
+/// The command that creates or restores a keyspace gives its shards their voters, so other drivers leave them alone.
+pub(super) fn is_of_unfinished_keyspace(census: &Census, group: &GroupInfo) -> bool {
+    entry_of(census, group).is_some_and(|entry| entry.state() != State::Ready)
+}
+
+/// Whether it is the parent or the child of a split in progress.
+pub(super) fn is_splitting(census: &Census, group: &GroupInfo) -> bool {
+    let Some(entry) = entry_of(census, group) else { return false };
+    let Some(child) = entry.split().map(|split| split.shard) else { return false };
+    let parent = entry.parent_of(child).map(|parent| parent.number);
+    parent.into_iter().chain([child]).any(|shard| entry.group_id(shard) == group.group_id)
+}
+
+fn entry_of<'a>(census: &'a Census, group: &GroupInfo) -> Option<&'a Keyspace> {
+    let (number, _) = numbers_of(group.group_id).filter(|_| !group.is_numbered())?;
+    census.keyspaces.iter().find(|entry| entry.number == number)
+}
+
+/// Refuses to give replicas to more nodes while a majority may be elsewhere. With those replicas, a minority and its new
+/// nodes would pass for a majority, and could create a group again that the absent nodes have.
+pub(super) fn check_majority(census: &Census) -> Result<(), Error> {
+    let absent = absent_members(&census.silent, &census.empty, &census.report.groups);
+    // A tie is safe: the absent nodes alone could not have created a group either.
+    if absent.is_empty() || census.nodes.len() > absent.len() && census.witnesses() >= absent.len() {
+        return Ok(());
+    }
+    let message = format!(
+        "no majority of the nodes answers, so no replica moves: {} may have groups that the others do not know of. \
+         Bring these nodes back or, if they are gone for good, remove them with dtkv node remove",
+        text::nodes(&absent)
+    );
+    Err(Error::did_not_happen(Reason::GroupNotReady, message))
+}
+
+/// The silent nodes, and the voters that have lost their disk. Any other empty node may not have been added yet.
+pub(super) fn absent_members(silent: &[u64], empty: &[u64], groups: &[GroupInfo]) -> Vec<u64> {
+    let is_voter = |node: &&u64| groups.iter().any(|group| group.voters.contains(*node));
+    silent.iter().chain(empty.iter().filter(is_voter)).copied().collect()
 }

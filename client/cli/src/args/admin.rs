@@ -78,11 +78,13 @@ Examples:
     /// Give groups, shards and the catalog the voters that they lack
     #[command(after_help = "\
 A group should have as many voters as were asked for. By default that is 3, or all nodes if there
-are fewer, and at least as many as it had before a restore or a revival. The new voters go to the
-least loaded nodes. The exit code is 1 if there are too few nodes. You can repeat the command safely.
+are fewer, and at least as many as it had before a restore or a revival. The new voters go to nodes
+with enough headroom, spread over zones. If one fits nowhere, the command says what is missing, and
+the exit code is 1. You can repeat the command safely.
 
-With --replicas, the groups get exactly that number, and dtkv status expects it from then on. The
-command never removes a voter; dtkv group change does.
+With --replicas, the groups get exactly that number, and it becomes their replica count. A keyspace
+has one count, which changes only if you name all its shards; see dtkv keyspace set. The command
+never removes a voter; dtkv group change and dtkv cluster rebalance do.
 
 Examples:
   dtkv group grow
@@ -173,8 +175,12 @@ pub enum NodeCommand {
     /// Move all replicas away from nodes, and remove the nodes for good
     #[command(after_help = "\
 The nodes may be running or lost. The command shows a plan and asks; if it is interrupted, run it
-again. It changes nothing if a group would lose a voter without a replacement: add a node first, or
-ask for fewer voters. A node that was removed can only join again with a new id and an empty disk.
+again. It moves what can move, and removes the nodes only if no group needs them any more. Otherwise
+it says what is missing, and the exit code is 1. A node that was removed can only join again with a
+new id and an empty disk.
+
+No group goes below its replica count unless you give --replicas. If that number is all the nodes
+that remain, the counts stay, and groups grow again with new nodes. A lower one is the new count.
 
 Examples:
   dtkv node remove 3
@@ -327,6 +333,10 @@ Examples:
 The plan empties draining nodes, gives each group, shard and the catalog its number of voters, and
 spreads replicas by number, memory, disk and node.zone. The command shows it and asks; if it is
 interrupted, run it again. Replicas of a node that is down stay there until dtkv node remove.
+--replicas sets the replica count of every group and keyspace from now on.
+
+Missing and unloaded replicas come first. A group that cannot move blocks no other: the command says
+what it lacks, and the exit code is 1. Nothing moves while no majority of the nodes answers.
 
 With --follow it keeps doing that without asking, and also splits the shards of keyspaces that have
 --max-shards. Run one such command for a cluster, as a service. Under an operator, use DtKvRebalance.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 #[derive(Debug, Args)]
 pub struct PlanArgs {
-    /// Give every group this number of voters from now on
+    /// Give every group this number of voters
     #[arg(short, long, value_parser = value_parser!(u8).range(1..=9))]
     pub replicas: Option<u8>,
     /// Do not ask

@@ -348,6 +348,25 @@ fn the_timeout_ends_the_wait_for_the_leaders_of_new_groups() {
 }
 
 #[test]
+fn nothing_moves_to_new_nodes_while_no_majority_answers() {
+    let user = User::new();
+    let [_second, _third, fourth, fifth] = [2, 3, 4, 5].map(|id| {
+        user.world.cluster_ids.lock().insert(id, CLUSTER_ID.into());
+        FakeNode::start(id, &user.world, 0)
+    });
+    fourth.settings().loses_list_of_nodes = true;
+    fifth.settings().identity.draining = true;
+    let ran = user.run("cluster rebalance --dry-run");
+    assert!(ran.code == 0 && ran.out.contains("g1: add n2"), "n4 alone is no majority either: {ran:?}");
+    fifth.settings().loses_list_of_nodes = true;
+    for line in ["cluster rebalance --yes", "node remove 2 --yes", "group grow"] {
+        user.fails(line, 3, "no majority of the nodes answers");
+    }
+    let ran = user.run("node remove 4 5 --give-up unknown --dry-run");
+    assert!(ran.code == 0 && ran.out.contains("then remove n4 n5 for good"), "{ran:?}");
+}
+
+#[test]
 fn a_rebalance_waits_only_once_for_a_stalled_node() {
     let user = User::new();
     let stalled = FakeNode::start(2, &user.world, 0);

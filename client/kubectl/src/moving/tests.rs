@@ -5,6 +5,7 @@ use crate::store::fake;
 use dtkv_client::v1::GroupStatus;
 use dtkv_fake_node::FakeNode;
 use http::Method;
+use std::time::Duration;
 
 /// Repeats a move of g1 from n3 to n2, of which only the removal of the replica is left.
 async fn last_step(api: &Fake, generation: u64) -> (Result<Exit, CommandError>, Vec<FakeNode>) {
@@ -44,6 +45,18 @@ async fn a_move_removes_the_old_replica_unless_it_is_of_another_generation() {
     let error = moved.expect_err("it may be the last copy");
     assert!(error.message.contains("of another generation\nThe cluster stays paused"), "{error}");
     assert_eq!((error.exit, nodes[2].calls(), pauses(&api)), (Exit::Unknown, vec![], vec![true]));
+}
+
+#[tokio::test]
+async fn no_replica_of_an_id_with_two_generations_moves() {
+    let (world, nodes, store) = fake::start(global().timeout());
+    world.members.lock().insert(1, vec![1]);
+    for (node, node_id) in nodes[1..].iter().zip(2..) {
+        let twin = GroupStatus { group_id: 1, node_id, generation: node_id, ..Default::default() };
+        node.settings().leftovers = vec![GroupStatus { voters: vec![node_id], ..twin }];
+    }
+    let error = check_one_generation(&store, 1).await.expect_err("either may be the last copy");
+    assert!(error.exit == Exit::Refused && error.message.contains("last copy"), "{error}");
 }
 
 #[tokio::test]

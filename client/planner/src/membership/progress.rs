@@ -8,6 +8,9 @@ use dtkv_contract::v1::GroupStatus;
 const STALL_MS: u64 = 60_000;
 /// Nothing shows while a learner installs a snapshot, so it gets a millisecond more for each of this many bytes.
 const INSTALLED_BYTES_PER_MS: u64 = 10_000;
+/// A leader up to 0.25.0 does not report how much of a snapshot it has sent. Such a snapshot counts as progress for as
+/// long as it would take at this rate.
+const SENT_BYTES_PER_MS_MIN: u64 = 10;
 /// How long a learner may be unloaded. Its node loads it again if the memory was short only during the copy.
 const UNLOADED_MS: u64 = 10_000;
 
@@ -18,6 +21,7 @@ pub struct Progress {
     least_unstored: u64,
     least_unapplied: u64,
     most_sent: u64,
+    began_at: u64,
     progressed_at: u64,
     /// It counts from the first time, because a learner that does not fit may be loaded and unloaded in turns.
     unloaded_since: Option<u64>,
@@ -31,6 +35,7 @@ impl Progress {
             least_unstored: u64::MAX,
             least_unapplied: u64::MAX,
             most_sent: 0,
+            began_at: now,
             progressed_at: now,
             unloaded_since: None,
         }
@@ -52,13 +57,16 @@ impl Progress {
                 Learner::Loading
             };
         }
-        if self.has_progressed(leader, node, own) {
-            self.progressed_at = now;
-        }
         let state = Learner::of(leader, own);
         let is_ready = state == Learner::Loaded && super::has_log(leader, node);
-        let timeout = STALL_MS + leader.tree_bytes / INSTALLED_BYTES_PER_MS;
-        if !is_ready && now.saturating_sub(self.progressed_at) > timeout { Learner::Stalled } else { state }
+        let bytes = leader.tree_bytes.max(leader.unloaded_bytes);
+        let may_be_sending = is_sent_by_older_node(leader, node)
+            && now.saturating_sub(self.began_at) <= STALL_MS + bytes / SENT_BYTES_PER_MS_MIN;
+        if self.has_progressed(leader, node, own) || is_ready || may_be_sending {
+            self.progressed_at = now;
+        }
+        let timeout = STALL_MS + bytes / INSTALLED_BYTES_PER_MS;
+        if now.saturating_sub(self.progressed_at) > timeout { Learner::Stalled } else { state }
     }
 
     fn has_progressed(&mut self, leader: &GroupStatus, node: NodeId, own: Option<&GroupStatus>) -> bool {
@@ -68,11 +76,17 @@ impl Progress {
             (self.term, self.most_sent) = (leader.term, 0);
         }
         let before = *self;
+        if let Some(sent) = peer.snapshot_sent_bytes.filter(|sent| *sent > self.most_sent) {
+            // The log grows during a snapshot, so the learner catches up from further behind than it was before.
+            (self.most_sent, self.least_unstored, self.least_unapplied) = (sent, u64::MAX, u64::MAX);
+        }
         let applied = own.map_or(0, |own| own.applied_index);
         self.least_unstored = self.least_unstored.min(leader.commit_index.saturating_sub(peer.match_index));
         self.least_unapplied = self.least_unapplied.min(leader.commit_index.saturating_sub(applied));
-        self.most_sent = self.most_sent.max(peer.snapshot_sent_bytes.unwrap_or(0));
-        let is_sent_by_older_node = peer.snapshot_in_flight && peer.snapshot_sent_bytes.is_none();
-        *self != before || is_sent_by_older_node
+        *self != before
     }
+}
+
+fn is_sent_by_older_node(leader: &GroupStatus, node: NodeId) -> bool {
+    peer(leader, node).is_some_and(|peer| peer.snapshot_in_flight && peer.snapshot_sent_bytes.is_none())
 }

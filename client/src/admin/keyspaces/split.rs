@@ -1,7 +1,7 @@
 //! Asks for splits. The planner chooses the nodes, one write to the catalog names them, and the nodes do the rest.
 
 use super::{Catalog, Run, check_ready, not_yet, refused};
-use crate::admin::situation::{is_healthy, leader_of, picture};
+use crate::admin::situation::{absent_members, is_healthy, leader_of, picture_of};
 use crate::admin::{Admin, POLL_INTERVAL};
 use crate::error::Error;
 use crate::keyspace::{check_name, check_shape};
@@ -79,7 +79,15 @@ impl Admin {
             catalog.publish().await;
             return Ok(Some(entry.clone()));
         }
-        match catalog.situation().plan_split(entry, format!("{shards} shards were asked for")) {
+        let mut situation = catalog.situation(|other| other.number == entry.number);
+        if let Some(parent) = entry.parent_of(entry.shards).map(|parent| entry.group_id(parent.number))
+            && situation.shards.contains_key(&parent)
+        {
+            // Only a confirmed status has the sample of the half that moves.
+            let status = self.group_status(parent, true).await?;
+            situation.shards.insert(parent, (&status).into());
+        }
+        match situation.plan_split(entry, format!("{shards} shards were asked for")) {
             Verdict::NoRoom(why) | Verdict::Refuse(why) => {
                 Err(refused(format!("keyspace {name} stays at {}: {why}", entry.shards)))
             }
@@ -116,19 +124,16 @@ impl Admin {
     #[doc(hidden)]
     pub async fn split_where_needed(&self, rule: SplitRule) -> Result<Vec<Keyspace>, Error> {
         let catalog = Catalog::open(self).await?;
-        let mut situation = Situation { rule, ..catalog.situation() };
+        let mut situation = Situation { rule, ..catalog.situation(|entry| entry.max_shards > 0) };
         for (at, entry) in catalog.listed.keyspaces.iter().enumerate() {
-            if situation.judge(entry, 0) != Verdict::Stay {
-                // Only a confirmed status names partitions, and it would wake every idle shard.
-                for id in entry
-                    .group_ids()
-                    .filter(|id| situation.picture.groups.get(id).is_some_and(|it| it.leader.is_some()))
-                {
-                    match self.group_status(id, true).await {
-                        Ok(status) => situation.shards.insert(id, (&status).into()),
-                        Err(_) => situation.shards.remove(&id),
-                    };
-                }
+            // Only a confirmed status has the samples of the halves, and names partitions.
+            let mut ids = situation.shards_to_confirm(entry, 0);
+            ids.retain(|id| situation.shards.contains_key(id));
+            for id in ids {
+                match self.group_status(id, true).await {
+                    Ok(status) => situation.shards.insert(id, (&status).into()),
+                    Err(_) => situation.shards.remove(&id),
+                };
             }
             if let Some(changed) = situation.judge(entry, 0).applied_to(entry) {
                 catalog.swap(Some(entry), Some(&changed)).await?;
@@ -152,11 +157,17 @@ fn check_growth(entry: &Keyspace, shards: u32) -> Result<(), Error> {
 }
 
 impl Catalog {
-    fn situation(&self) -> Situation {
-        let mut picture = picture(&self.nodes, &[&self.silent[..], &self.empty].concat(), &self.groups);
+    fn situation(&self, may_split: impl Fn(&Keyspace) -> bool) -> Situation {
+        let absent = absent_members(&self.silent, &self.empty, &self.groups);
+        let mut picture = picture_of(&self.nodes, &absent, &self.groups);
         // An interrupted change of voters may last until somebody repeats it, and does not disturb a split.
         for group in &self.groups {
             picture.groups.entry(group.group_id).or_default().movable = is_healthy(group);
+        }
+        // A child gets the count of its keyspace, and not the extra or missing voters of its parent.
+        for entry in self.listed.keyspaces.iter().filter(|entry| may_split(entry)) {
+            let count = self.replica_count(entry).count;
+            picture.groups.range_mut(entry.group_ids()).for_each(|(_, shard)| shard.replicas = count);
         }
         Situation {
             picture,
@@ -199,5 +210,26 @@ impl Catalog {
             ))),
             None => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::not_found;
+    use super::*;
+    use std::time::Duration;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_splits_of_a_destroyed_keyspace_are_not_worth_repeating() {
+        let mut run = Run {
+            timeout: Duration::ZERO,
+            deadline: Instant::now(),
+            attempts: 0,
+            number: Some(1),
+            has_written: true,
+            unfinished: "keyspace carts does not have 2 shards yet".into(),
+        };
+        assert!(!run.pause_after(not_yet("no leader")).await.unwrap_err().is_definite());
+        assert!(run.pause_after(not_found("carts")).await.unwrap_err().is_definite());
     }
 }

@@ -236,7 +236,7 @@ async fn shards_split_by_themselves_or_say_why_not() -> Result<()> {
     cluster.node_mut(1).terminate(PATIENCE).await?;
     cluster.node(1).set("node.memory_bytes", "150MiB")?;
     cluster.restart(1).await?;
-    shell.fails("dtkv keyspace set fixed --shards 2", 1, "free memory").await?;
+    shell.fails("dtkv keyspace set fixed --shards 2", 1, "of memory for it").await?;
     cluster.finish()
 }
 

@@ -1,0 +1,99 @@
+//! `cluster rebalance --follow`: rebalances and splits in rounds, as a service.
+
+use super::display;
+use crate::args::RebalanceArgs;
+use crate::commands::admin::keyspace::explained;
+use crate::commands::admin::report::Confirmation;
+use crate::context::Context;
+use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
+use dtkv_client::Error;
+use dtkv_client::admin::Admin;
+use dtkv_client::admin::rebalance::{Plan, SplitRule, Step};
+use dtkv_client::v1::failure::Reason;
+use futures::future::join_all;
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
+/// The service plans again after so many steps, so that a long plan holds up no split.
+const ROUND_STEPS_MAX: usize = 16;
+
+/// Prints each step, and each message when it is new.
+pub async fn follow(context: &Context, admin: &Admin, args: &RebalanceArgs) -> Result<Exit, CommandError> {
+    let rule = SplitRule {
+        bytes: args.split_size,
+        memory_percent: args.split_memory_percent,
+        busy_seconds: args.split_busy.as_secs(),
+    };
+    // Each plan passes the failed learners on to the next one.
+    let mut last: Option<Plan> = None;
+    let (mut shown, mut is_first) = (BTreeSet::new(), true);
+    loop {
+        let planned = match &last {
+            Some(last) => admin.plan_again(last).await,
+            None => first_plan(admin, args.plan.replicas.map(usize::from)).await,
+        };
+        let mut done = Vec::new();
+        let messages = match planned {
+            Err(error) if last.is_none() && error.reason() == Reason::Forbidden => {
+                return Err(CommandError::refused(error.message()));
+            }
+            Err(error) if is_first && error.reason() == Reason::Precondition => return Err(explained(error)),
+            Err(error) => failures(&error),
+            Ok(plan) => round(admin, last.insert(plan), rule, &mut done).await,
+        };
+        for step in &done {
+            context.print(&Confirmation::new(display::line(step), display::json_of(step)))?;
+        }
+        for message in messages.iter().filter(|message| !shown.contains(*message)) {
+            context.print(&Confirmation::new(message, json!({ "note": message })))?;
+        }
+        (shown, is_first) = (messages.into_iter().collect(), false);
+        if done.is_empty() {
+            tokio::time::sleep(ROUND_INTERVAL).await;
+        }
+    }
+}
+
+/// A service without the right to operate would seem to work until it is needed.
+async fn first_plan(admin: &Admin, replicas: Option<usize>) -> Result<Plan, Error> {
+    let nodes = admin.nodes().await?;
+    let ask = |id: u64| async move { admin.node(id).who_am_i().await };
+    let answering = nodes.iter().filter(|node| node.identity.is_ok());
+    let callers = join_all(answering.map(|node| ask(node.address.node_id))).await;
+    // A local caller may have the right on only one node.
+    let best = callers.into_iter().flatten().max_by_key(|caller| caller.may_operate);
+    if let Some(caller) = best.filter(|caller| !caller.may_operate) {
+        let message = format!(
+            "moving replicas and splitting shards needs the right to operate, which {} lacks; use the certificate of \
+             the operator, or credentials with a rule for operate",
+            caller.identity
+        );
+        return Err(Error::did_not_happen(Reason::Forbidden, message));
+    }
+    admin.plan_rebalance(&[], replicas).await
+}
+
+/// Takes the first steps of a plan, and begins a split if one is needed. Returns what the user should know.
+async fn round(admin: &Admin, plan: &mut Plan, rule: SplitRule, done: &mut Vec<Step>) -> Vec<String> {
+    plan.steps.truncate(ROUND_STEPS_MAX);
+    let mut messages = display::remarks(plan);
+    if let Err(error) = admin.rebalance(plan, |step| done.push(step.clone())).await {
+        messages.extend(failures(&error));
+    }
+    match admin.split_where_needed(rule).await {
+        Ok(entries) => {
+            for entry in entries {
+                messages.extend(entry.growth_note().map(|text| format!("keyspace {}: {text}", entry.name)));
+            }
+        }
+        Err(error) => messages.extend(failures(&error)),
+    }
+    messages
+}
+
+fn failures(error: &Error) -> Vec<String> {
+    error.message().lines().map(|line| format!("{line}; trying again")).collect()
+}

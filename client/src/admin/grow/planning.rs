@@ -1,0 +1,126 @@
+//! Asks the planner for the nodes of the voters that groups lack, and for no other change.
+
+use super::Growth;
+use crate::admin::GroupInfo;
+use crate::admin::backoff::Backoff;
+use crate::admin::known::Census;
+use crate::admin::situation::{self, UNFINISHED_KEYSPACE};
+use crate::error::Error;
+use crate::keyspace::numbers_of;
+use dtkv_planner::{Board, Margin, Picture};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+pub(super) struct GrowthPlan {
+    pub census: Census,
+    /// The cluster before any group has grown.
+    pub picture: Picture,
+    /// One for each named group, by id.
+    pub growths: Vec<Growth>,
+}
+
+impl GrowthPlan {
+    /// Whether a group gets voters, or has an interrupted change to complete.
+    pub fn has_work(&self, growth: &Growth) -> bool {
+        let can_complete =
+            |group: &GroupInfo| situation::is_joint(group) && situation::lasting_obstacle(group).is_none();
+        !growth.added.is_empty() || self.census.group(growth.group_id).is_some_and(can_complete)
+    }
+
+    /// Whether a group has its voters already.
+    pub fn is_complete(&self, id: u32) -> bool {
+        let mut growths = self.growths.iter().filter(|growth| growth.group_id == id);
+        growths.all(|growth| growth.shortfall.is_none() && !self.has_work(growth))
+    }
+}
+
+/// Without ids, all groups.
+pub(super) fn named<'a>(census: &'a Census, ids: &[u32]) -> Vec<&'a GroupInfo> {
+    let is_named = |group: &&GroupInfo| ids.is_empty() || ids.contains(&group.group_id);
+    census.report.groups.iter().filter(is_named).collect()
+}
+
+pub(super) fn plan(
+    census: Census,
+    ids: &[u32],
+    voters: Option<usize>,
+    backoff: &mut Backoff,
+) -> Result<GrowthPlan, Error> {
+    let mut picture = situation::picture(&census);
+    backoff.apply_to(&mut picture, &census.nodes);
+    let groups = named(&census, ids);
+    let whole = census.known.whole_keyspaces(&groups.iter().map(|group| group.group_id).collect());
+    let mut growths = Vec::new();
+    for group in groups {
+        let wanted = voters.unwrap_or_else(|| wanted_voters(&census, &picture, group));
+        let is_left_alone = ids.is_empty() && situation::is_of_unfinished_keyspace(&census, group);
+        let unfinished = is_left_alone.then(|| UNFINISHED_KEYSPACE.to_owned());
+        let obstacle = situation::lasting_obstacle(group).or(unfinished);
+        growths.push(Growth {
+            group_id: group.group_id,
+            name: group.name(),
+            voters: group.voters.clone(),
+            added: Vec::new(),
+            wanted,
+            shortfall: obstacle.filter(|_| group.voters.len() < wanted).map(|why| format!("it {why}")),
+            kept_count: voters.and_then(|voters| kept_count(&census, group, &whole, voters)),
+        });
+        if let Some(voters) = voters {
+            picture.groups.entry(group.group_id).and_modify(|placed| placed.replicas = voters);
+        }
+    }
+    choose_nodes(&census, &picture, &mut growths);
+    if ids.is_empty() && growths.iter().any(|growth| !growth.added.is_empty()) {
+        situation::check_majority(&census)?;
+    }
+    Ok(GrowthPlan { census, picture, growths })
+}
+
+/// A group with the default count lacks nothing if it is on all nodes, unless it had more voters before a restore or a
+/// revival.
+fn wanted_voters(census: &Census, picture: &Picture, group: &GroupInfo) -> usize {
+    let count = census.known.replica_count(group);
+    if count.is_requested {
+        return count.count;
+    }
+    let leaves = |node: &&u64| picture.sites.get(*node).is_none_or(|site| !site.keeps);
+    let possible = picture.keeping_nodes() + group.voters.iter().filter(leaves).count();
+    let origins = group.replicas.iter().filter_map(|replica| replica.origin.as_ref());
+    let before = origins.map(|origin| origin.voters as usize).max().unwrap_or(0);
+    count.count.min(possible.max(before))
+}
+
+/// `whole` are the keyspaces of which all shards are named.
+fn kept_count(
+    census: &Census,
+    group: &GroupInfo,
+    whole: &BTreeSet<u32>,
+    voters: usize,
+) -> Option<(String, usize)> {
+    let (shard, (number, _)) = (group.shard()?, numbers_of(group.group_id)?);
+    let count = census.known.replica_count(group).count;
+    (!whole.contains(&number) && count != voters).then(|| (shard.keyspace.clone(), count))
+}
+
+/// Every group gets its second copy before any takes the headroom for a third. Large ones go first, because they fit on
+/// the fewest nodes.
+fn choose_nodes(census: &Census, picture: &Picture, growths: &mut [Growth]) {
+    let address = |id: u64| census.nodes.iter().find(|node| node.node_id == id)?.address.clone();
+    let mut by_size: Vec<&mut Growth> = growths.iter_mut().collect();
+    by_size.sort_by_key(|growth| Reverse(picture.groups[&growth.group_id].memory));
+    let mut board = Board::new(picture);
+    let is_open = |growth: &Growth| growth.shortfall.is_none() && growth.voters.len() < growth.wanted;
+    while let Some(fewest) = by_size.iter().filter(|it| is_open(it)).map(|it| it.voters.len()).min() {
+        for growth in by_size.iter_mut().filter(|it| is_open(it) && it.voters.len() == fewest) {
+            let id = growth.group_id;
+            let Some(node) = board.repair_target(id, None, |_| false).and_then(address) else {
+                growth.shortfall = Some(board.shortfall(id, None, Margin::Use).to_string());
+                continue;
+            };
+            board.apply(id, None, Some(node.node_id));
+            growth.voters.push(node.node_id);
+            growth.voters.sort_unstable();
+            growth.added.push(node);
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Decides which groups the planner may change, and turns its result into steps and obstacles.
+
+use super::request::Request;
+use super::{FewCopies, Plan, Step};
+use crate::admin::GroupInfo;
+use crate::admin::backoff::Backoff;
+use crate::admin::known::Census;
+use crate::admin::membership::Goal;
+use crate::admin::situation::{self, UNFINISHED_KEYSPACE};
+use crate::text;
+use dtkv_planner::{
+    Cause, Change, Members, MembersPlan, Need, Picture, Placed, REPLICAS_DEFAULT, Shortfall, plan_members,
+};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) fn plan(census: Census, request: Request, backoff: Arc<Mutex<Backoff>>) -> Plan {
+    let mut planning = Planning {
+        census: &census,
+        request: &request,
+        picture: request.picture(&census),
+        members: BTreeMap::new(),
+        obstacles: Vec::new(),
+    };
+    backoff.lock().apply_to(&mut planning.picture, &census.nodes);
+    census.report.groups.iter().for_each(|group| planning.add_group(group));
+    let planned = plan_members(&planning.picture, &planning.members, true);
+    planning.add_unmet(&planned);
+
+    let mut steps = planning.steps(&planned);
+    // A service takes only the first steps of each plan, so a group that keeps failing must not come first.
+    let failed_groups = backoff.lock().failed_groups.clone();
+    steps.sort_by_key(|step| failed_groups.contains(&step.change.group));
+    let few_copies = planning.few_copies(&planned.after);
+    let Planning { picture, obstacles, .. } = planning;
+    Plan { steps, obstacles, few_copies, request, census, picture, backoff }
+}
+
+struct Planning<'a> {
+    census: &'a Census,
+    request: &'a Request,
+    picture: Picture,
+    /// The groups that may change.
+    members: BTreeMap<u32, Members>,
+    obstacles: Vec<(GroupInfo, String)>,
+}
+
+impl Planning<'_> {
+    fn add_group(&mut self, group: &GroupInfo) {
+        let count = self.request.count_of(self.census, group);
+        let is_unfinished = situation::is_of_unfinished_keyspace(self.census, group);
+        // The command that would finish or destroy such a keyspace may wait for the removal of a lost node.
+        let only_leaves = is_unfinished && self.request.concerns(group);
+        let placed = self.picture.groups.entry(group.group_id).or_default();
+        placed.replicas = count.target(group.voters.len());
+        placed.movable &= !is_unfinished && !situation::is_splitting(self.census, group);
+        if only_leaves {
+            placed.replicas = placed.replicas.min(group.voters.len());
+        }
+        let unfinished = (is_unfinished && !only_leaves).then(|| UNFINISHED_KEYSPACE.to_owned());
+        match situation::obstacle(group).or(unfinished) {
+            Some(why) if self.is_due(group) => self.obstacles.push((group.clone(), why)),
+            Some(_) => {}
+            None => {
+                let replicas_min = self.request.voters_min(group, count);
+                let unhealthy = situation::unhealthy_voters(group).into_iter().collect();
+                self.members.insert(group.group_id, Members { replicas_min, unhealthy });
+            }
+        }
+    }
+
+    /// Whether a group that cannot change keeps the request from being met.
+    fn is_due(&self, group: &GroupInfo) -> bool {
+        let placed = &self.picture.groups[&group.group_id];
+        let stays = |node: &u64| self.picture.sites.get(node).is_some_and(|site| site.keeps);
+        let fewest = placed.replicas.min(self.picture.keeping_nodes());
+        let needs_change = !(fewest..=placed.replicas).contains(&placed.voters.len())
+            || !group.voters.iter().chain(&group.learners).all(stays)
+            || !placed.unloaded.is_empty()
+            || group.generations().len() > 1;
+        needs_change && (self.request.leaving.is_empty() || self.request.concerns(group))
+    }
+
+    fn add_unmet(&mut self, planned: &MembersPlan) {
+        let (census, leaving) = (self.census, &self.request.leaving);
+        for (id, &(need, shortfall)) in &planned.unmet {
+            let after = &planned.after.groups[id];
+            let is_due = leaving.is_empty() || leaving.iter().any(|node| after.voters.contains(node));
+            if let Some(group) = census.group(*id).filter(|_| is_due) {
+                self.obstacles.push((group.clone(), explain(need, shortfall, after)));
+            }
+        }
+    }
+
+    /// Interrupted changes come first, because their leftover replicas take headroom.
+    fn steps(&self, planned: &MembersPlan) -> Vec<Step> {
+        let may_change = |group: &&GroupInfo| self.members.contains_key(&group.group_id);
+        let is_interrupted =
+            |group: &&GroupInfo| situation::is_joint(group) || !situation::leftovers(group).is_empty();
+        let completion = |group: &GroupInfo| {
+            let change = Change { group: group.group_id, remove: None, add: None, cause: Cause::Replicas };
+            (change, Goal::default())
+        };
+        let step = |(change, goal): (Change, Goal)| Step {
+            name: self.census.group(change.group).map(GroupInfo::name).unwrap_or_default(),
+            bytes: change.add.map_or(0, |_| self.picture.groups[&change.group].bytes),
+            change,
+            goal,
+        };
+        let interrupted = self.census.report.groups.iter().filter(may_change).filter(is_interrupted);
+        interrupted.map(completion).chain(planned.changes.iter().copied()).map(step).collect()
+    }
+
+    fn few_copies(&self, after: &Picture) -> Vec<FewCopies> {
+        let few_copies = |group: &GroupInfo| {
+            let voters = after.groups.get(&group.group_id)?.voters.len();
+            let is_finished = !situation::is_being_created(group)
+                && !situation::is_of_unfinished_keyspace(self.census, group);
+            let few = FewCopies { group_id: group.group_id, name: group.name(), voters };
+            (is_finished && (1..REPLICAS_DEFAULT).contains(&voters)).then_some(few)
+        };
+        self.census.report.groups.iter().filter_map(few_copies).collect()
+    }
+}
+
+/// Continues a sentence that begins with the name of the group. `after` is the group after all steps.
+fn explain(need: Need, shortfall: Shortfall, after: &Placed) -> String {
+    let (voters, wanted) = (after.voters.len(), text::count(after.replicas, "voter"));
+    match need {
+        Need::MoreVoters => format!("stays at {voters} of {wanted}: {shortfall}"),
+        Need::FewerVoters => format!("should have {wanted}, but keeps {voters}: {shortfall}"),
+        Need::Leave(node) if shortfall == Shortfall::Nodes => format!(
+            "cannot leave n{node}: {shortfall}, or accept fewer voters with dtkv node remove --replicas"
+        ),
+        Need::Leave(node) => format!("cannot leave n{node}: {shortfall}"),
+        Need::Reload(node) => {
+            format!("does not fit into the memory of n{node}, and cannot move: {shortfall}")
+        }
+        Need::OtherZone(node) => format!("keeps too many voters in the zone of n{node}: {shortfall}"),
+    }
+}

@@ -1,0 +1,133 @@
+//! Takes the steps of a plan. A step that fails ends only the later steps of its own group.
+
+use super::{Plan, Step};
+use crate::admin::membership::{Driver, Fault, Outcome};
+use crate::admin::{Admin, GroupInfo, situation};
+use crate::error::Error;
+use crate::text;
+use crate::v1::failure::Reason;
+use dtkv_planner::ReplicaCount;
+use futures::future::join_all;
+use std::collections::BTreeSet;
+
+/// So many steps of different groups run at once, if together they copy no more than this.
+const STEPS_AT_ONCE: usize = 8;
+const BYTES_AT_ONCE: u64 = 16 << 20;
+/// An error names at most so many failed steps.
+const FAILURES_NAMED_MAX: usize = 8;
+
+impl Admin {
+    /// Carries out a plan, and calls `done` after each step. It takes as long as the groups are large. A step that
+    /// another driver has outdated is skipped, so only [`Admin::plan_again`] shows whether anything is left to do.
+    ///
+    /// # Errors
+    /// After all other groups have taken their steps: those that have failed, a line each. The error is definite if the
+    /// outcome of all these steps is known.
+    pub async fn rebalance(&self, plan: &Plan, mut done: impl FnMut(&Step) + Send) -> Result<(), Error> {
+        Box::pin(self.record_count(plan)).await?;
+        let (mut rest, mut failures) = (plan.steps.clone(), Vec::new());
+        while !rest.is_empty() {
+            let count = together(&rest);
+            let steps: Vec<Step> = rest.drain(..count).collect();
+            let running: Vec<_> = steps.iter().map(|step| Box::pin(self.take_step(plan, step))).collect();
+            let outcomes = join_all(running).await;
+            for (step, outcome) in steps.iter().zip(outcomes) {
+                let blocked = blocked_groups(step, &outcome, &rest);
+                rest.retain(|later| !blocked.contains(&later.change.group));
+                match record_outcome(plan, step, outcome) {
+                    Ok(true) => done(step),
+                    Ok(false) => {}
+                    Err(error) if error.reason() == Reason::Forbidden => return Err(error),
+                    Err(error) => failures.push(error.context(&step.name)),
+                }
+            }
+        }
+        combined(&failures).map_or(Ok(()), Err)
+    }
+
+    /// A service carries out a plan every few seconds, so it writes only if a group has another count.
+    async fn record_count(&self, plan: &Plan) -> Result<(), Error> {
+        let (census, Some(count)) = (&plan.census, plan.request.count) else { return Ok(()) };
+        let groups: Vec<&GroupInfo> = census.report.groups.iter().collect();
+        let is_recorded = groups.iter().all(|group| {
+            census.known.replica_count(group) == ReplicaCount::requested(count)
+                || situation::is_of_unfinished_keyspace(census, group)
+        });
+        if is_recorded { Ok(()) } else { self.record_replica_count(census, &groups, count).await }
+    }
+
+    async fn take_step(&self, plan: &Plan, step: &Step) -> Result<Outcome, Error> {
+        let Some(group) = plan.census.group(step.change.group) else { return Ok(Outcome::Outdated) };
+        let answering = |id: Option<u64>| plan.census.nodes.iter().find(|node| Some(node.node_id) == id);
+        let new = answering(step.change.add).and_then(|node| node.address.clone());
+        let removed = match step.is_completion() {
+            true => situation::leftovers(group),
+            false => Vec::from_iter(answering(step.change.remove).map(|node| node.node_id)),
+        };
+        let mut driver = Driver::new(self, group.group_id, situation::generation_of(group));
+        let outcome = driver.reach(step.goal, new.as_ref()).await?;
+        if matches!(outcome, Outcome::Reached) {
+            for node in removed {
+                driver.destroy_removed(node).await?;
+            }
+        }
+        Ok(outcome)
+    }
+}
+
+/// The groups whose later steps must wait for the next plan.
+fn blocked_groups(step: &Step, outcome: &Result<Outcome, Error>, rest: &[Step]) -> BTreeSet<u32> {
+    let mut blocked = BTreeSet::from([step.change.group]);
+    match outcome {
+        Ok(Outcome::Reached) => blocked.clear(),
+        // A leftover replica that stays must not hold up a repair.
+        Err(_) if step.is_completion() => blocked.clear(),
+        // Each of these steps would wait for the node again.
+        Ok(Outcome::LearnerFailed(failure)) if failure.fault == Fault::NodeStalled => {
+            let to_node = rest.iter().filter(|later| later.change.add == Some(failure.node));
+            blocked.extend(to_node.map(|later| later.change.group));
+        }
+        _ => {}
+    }
+    blocked
+}
+
+/// Keeps a failure for the next plans. Returns whether the step is done.
+fn record_outcome(plan: &Plan, step: &Step, outcome: Result<Outcome, Error>) -> Result<bool, Error> {
+    let (mut backoff, id) = (plan.backoff.lock(), step.change.group);
+    backoff.failed_groups.remove(&id);
+    match outcome {
+        Ok(Outcome::Reached) => Ok(true),
+        Ok(Outcome::Outdated) => Ok(false),
+        Ok(Outcome::LearnerFailed(failure)) => {
+            backoff.record(id, &failure, &plan.picture);
+            Err(failure.into_error())
+        }
+        Err(error) => {
+            backoff.failed_groups.insert(id);
+            Err(error)
+        }
+    }
+}
+
+fn combined(failures: &[Error]) -> Option<Error> {
+    let worst = failures.iter().min_by_key(|error| error.is_definite())?;
+    let named = failures.iter().take(FAILURES_NAMED_MAX);
+    let mut lines: Vec<String> = named.map(|error| error.message().to_owned()).collect();
+    if failures.len() > lines.len() {
+        lines.push(format!("{} failed too", text::count(failures.len() - lines.len(), "more step")));
+    }
+    Some(match worst.is_definite() {
+        true => Error::did_not_happen(worst.reason(), lines.join("\n")),
+        false => Error::outcome_unknown(worst.reason(), lines.join("\n")),
+    })
+}
+
+/// How many of the first steps can run at once. A large one may need the headroom that the one before it frees.
+fn together(steps: &[Step]) -> usize {
+    let joins = |at: &usize| {
+        steps[..=*at].iter().map(|step| step.bytes).sum::<u64>() <= BYTES_AT_ONCE
+            && steps[..*at].iter().all(|earlier| earlier.change.group != steps[*at].change.group)
+    };
+    1 + (1..steps.len().min(STEPS_AT_ONCE)).take_while(joins).count()
+}

@@ -1,0 +1,183 @@
+//! `cluster rebalance`, `node remove` and `group grow` bring every group to its replica count, on nodes that suit it.
+
+use crate::cluster::backups::command::{Shell, fill, finish};
+use crate::cluster::security::callers::rules;
+use anyhow::{Context, Result, ensure};
+use dtkv_client::admin::GroupInfo;
+use dtkv_e2e::checker::promise;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+
+/// Shard 0 of the first keyspace.
+const SHARD: u32 = 1_000_001_000;
+/// A node with this limit cannot load so much data.
+const SMALL_MEMORY: &str = "96MiB";
+const DATA_MIB: usize = 80;
+
+async fn add(cluster: &mut Cluster, shell: &Shell, nodes: &[u64]) -> Result<()> {
+    for node in nodes {
+        cluster.start_stranger(*node).await?;
+        shell.run(&format!("dtkv cluster add-nodes {}", cluster.node(*node).client_address())).await?;
+    }
+    Ok(())
+}
+
+async fn groups(cluster: &Cluster) -> Result<Vec<GroupInfo>> {
+    Ok(cluster.client().admin().with_shards().groups().await?.groups)
+}
+
+async fn voters(cluster: &Cluster, id: u32) -> Result<Vec<u64>> {
+    Ok(cluster.client().admin().group_status(id, true).await?.voters)
+}
+
+/// Waits until the groups from this id on have so many voters that serve, and no other replica.
+async fn wait_for_copies(cluster: &Cluster, first: u32, copies: usize) -> Result<()> {
+    wait_until("the replicas of each group", PATIENCE, async || {
+        for group in groups(cluster).await?.iter().filter(|group| group.group_id >= first) {
+            let ready = group.replicas.iter().filter(|replica| replica.ready).count();
+            ensure!([group.voters.len(), group.replicas.len(), ready] == [copies; 3], "{group:?}");
+        }
+        Ok(Some(()))
+    })
+    .await
+}
+
+async fn limit_memory(cluster: &mut Cluster, node: u64) -> Result<()> {
+    cluster.node_mut(node).terminate(PATIENCE).await?;
+    cluster.node(node).set("node.memory_bytes", SMALL_MEMORY)?;
+    cluster.restart(node).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_request_changes_a_replica_count() -> Result<()> {
+    let mut cluster =
+        Cluster::start("requested-counts", "the test adds and removes nodes", ClusterOptions::new(1, 1))
+            .await?;
+    let shell = Shell::new(&cluster)?;
+    shell.run("dtkv keyspace create carts --partition-depth 1 --shards 2; dtkv -K carts put key v").await?;
+
+    // The request counts, although it is for all the nodes that there are.
+    shell.run("dtkv cluster rebalance --replicas 1 -y").await?;
+    add(&mut cluster, &shell, &[2]).await?;
+    let said = shell.run("dtkv cluster rebalance -y").await?;
+    ensure!(said.contains("only one copy") && said.contains("shard 1 of carts"), "{said}");
+    wait_for_copies(&cluster, 1, 1).await?;
+    ensure!(groups(&cluster).await?.iter().any(|group| group.voters == [2]), "no only voter has moved");
+
+    // An interrupted removal leaves a draining node, and two voters.
+    shell.run("dtkv cluster rebalance --replicas 2 -y").await?;
+    wait_for_copies(&cluster, 1, 2).await?;
+    shell.fails("dtkv node remove 2 -y", 1, "nothing was changed").await?;
+    shell.run("dtkv node drain 2").await?;
+    shell.fails("dtkv cluster rebalance -y", 1, "cannot leave n2").await?;
+    shell.run("dtkv node remove 2 -y").await?;
+
+    // Fewer nodes do not lower the count.
+    add(&mut cluster, &shell, &[3, 4]).await?;
+    shell.run("dtkv cluster rebalance --replicas 3 -y").await?;
+    wait_for_copies(&cluster, 1, 3).await?;
+    shell.run("dtkv node remove 4 --replicas 2 -y").await?;
+    add(&mut cluster, &shell, &[5]).await?;
+    shell.run("dtkv cluster rebalance -y").await?;
+    wait_for_copies(&cluster, 1, 3).await?;
+
+    // Neither does a number for one shard.
+    let said =
+        shell.run(&format!("dtkv group change {SHARD} --voters 1; dtkv group grow {SHARD} -r 1")).await?;
+    ensure!(said.contains("the replica count of keyspace carts stays at 3"), "{said}");
+    shell.run("dtkv cluster rebalance -y").await?;
+    wait_for_copies(&cluster, 1, 3).await?;
+    promise!(shell.run("dtkv -K carts get key").await? == "v\n", "the key is lost");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn zones_apply_to_each_group_and_two_drivers_leave_no_extra_voter() -> Result<()> {
+    let options = ClusterOptions { replicas: 5, ..ClusterOptions::new(5, 2) };
+    let mut cluster = Cluster::start("zones-and-drivers", "its nodes have zones", options).await?;
+    let shell = Shell::new(&cluster)?;
+    shell.run("dtkv group create 9 --members 1,2,3").await?;
+    cluster.kill_all()?;
+    for (node, zone) in (1..).zip(["a", "a", "b", "b", "c"]) {
+        cluster.node(node).set("node.zone", zone)?;
+    }
+    cluster.restart_all().await?;
+    wait_for_copies(&cluster, 9, 3).await?;
+    cluster.wait_ready().await?;
+    shell.run("dtkv cluster rebalance -y").await?;
+    let spread = voters(&cluster, 9).await?;
+    promise!(matches!(spread[..], [1 | 2, 3 | 4, 5]), "a zone has the majority of {spread:?}");
+
+    shell.run("dtkv keyspace create a --partition-depth 1 --shards 4; dtkv -K a put key v").await?;
+    shell.run("dtkv backup create b; dtkv group create 10 --members 1").await?;
+    let mut service = shell.start("exec dtkv cluster rebalance --follow")?;
+    let others = [
+        "dtkv backup restore b/latest --keyspaces a --as copy",
+        "dtkv group grow 10 --replicas 3",
+        "dtkv group grow 10 --replicas 3",
+    ];
+    let running = others.into_iter().map(|line| shell.start(line)).collect::<Result<Vec<_>>>()?;
+    for command in running {
+        finish(command).await?.success()?;
+    }
+    wait_for_copies(&cluster, 9, 3).await?;
+    service.kill().await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_goes_only_where_it_fits_and_an_unloaded_one_moves() -> Result<()> {
+    let mut cluster =
+        Cluster::start("small-nodes", "the test limits the memory of nodes", ClusterOptions::new(1, 1))
+            .await?;
+    let shell = Shell::new(&cluster)?;
+    shell.run("dtkv keyspace create large").await?;
+    fill(&cluster.client().keyspace("large"), DATA_MIB).await?;
+    add(&mut cluster, &shell, &[2, 3]).await?;
+    limit_memory(&mut cluster, 2).await?;
+
+    shell.fails("dtkv group grow", 1, "n2 lacks").await?;
+    promise!(voters(&cluster, SHARD).await? == [1, 3], "the shard is not on the two large nodes");
+
+    // The group that cannot leave blocks no other.
+    let said = shell.fails("dtkv node remove 3 --replicas 2 -y", 1, "cannot be removed yet").await?;
+    ensure!(said.contains("cannot leave n3: n2 lacks"), "{said}");
+    promise!(voters(&cluster, 1).await? == [1, 2] && voters(&cluster, SHARD).await? == [1, 3], "{said}");
+    shell.run("dtkv node undrain 3").await?;
+
+    limit_memory(&mut cluster, 3).await?;
+    wait_until("an unloaded replica", PATIENCE, async || {
+        let is_led = cluster.status(1, SHARD).await?.ready && cluster.leader(SHARD).await? == 1;
+        Ok(is_led && cluster.status(3, SHARD).await?.unloaded_bytes > 0)
+    })
+    .await?;
+    add(&mut cluster, &shell, &[4]).await?;
+    shell.fails("dtkv cluster rebalance -y", 1, "stays at 2 of 3 voters").await?;
+    promise!(voters(&cluster, SHARD).await? == [1, 4], "the unloaded replica has not moved");
+    let store = cluster.client().keyspace("large").with_timeout(PATIENCE);
+    store.put("new", "v").await.context("a write after the move")?;
+
+    // A program may choose a node without asking the planner.
+    let admin = cluster.client().admin().with_timeout(PATIENCE);
+    let added = admin.add_voters(SHARD, &[cluster.address(2)]).await;
+    let status = admin.group_status(SHARD, true).await?;
+    promise!(added.is_err() && status.voters == [1, 4] && status.learners.is_empty(), "{status:?}");
+    ensure!(cluster.status(2, SHARD).await.is_err(), "n2 keeps the replica that it cannot load");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_right_to_operate_is_named_at_once() -> Result<()> {
+    let cluster =
+        Cluster::start("no-operate", "it has rules", ClusterOptions::new(1, 1).with_rules()).await?;
+    let mut shell = Shell::new(&cluster)?;
+    shell.run("dtkv keyspace create carts --partition-depth 1").await?;
+    let token = cluster.keys().token("shop")?;
+    let text = rules("enforce", &[("token:shop", "", "read write")], &[&token]) + "keyspaces = ['carts']";
+    cluster.set_rules(&text).await?;
+    shell.set("DTKV_CREDENTIALS", cluster.keys().path("shop"));
+    for line in ["dtkv cluster rebalance --follow", "dtkv keyspace set carts --shards 2"] {
+        shell.fails(line, 1, "needs the right to operate").await?;
+    }
+    cluster.finish()
+}
