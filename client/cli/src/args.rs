@@ -4,6 +4,7 @@ mod admin;
 mod backup;
 mod bench;
 mod credentials;
+mod effects;
 mod flood;
 mod history;
 mod integrity;

@@ -23,12 +23,14 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 pub fn main() -> Exit {
     let cli = args::parse();
     let _flush = is_service(&cli.command).then(output::log_without_blocking);
-    report(run(cli))
+    let only_reads = cli.command.only_reads();
+    report(run(cli), only_reads)
 }
 
 /// Prints a failure on standard error and returns its exit code.
-pub fn report(result: Result<Exit, CommandError>) -> Exit {
+pub fn report(result: Result<Exit, CommandError>, only_reads: bool) -> Exit {
     result.unwrap_or_else(|error| {
+        let error = error.of_command(only_reads);
         output::log(&error.message);
         error.exit
     })
@@ -51,7 +53,8 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
         // The allocator keeps freed parts for each thread that has had one.
         runtime.worker_threads(1).max_blocking_threads(3);
     }
-    let runtime = runtime.enable_all().build()?;
+    let runtime =
+        runtime.enable_all().build().map_err(|error| CommandError::from(error).without_changes())?;
     let result = execute(&runtime, settings, cli.command);
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result

@@ -1,6 +1,6 @@
 //! Parses the command line, runs the command and returns its exit code.
 
-use crate::args::{Cli, Command, Global};
+use crate::args::{BackupCommand, Cli, Command, Global, RebalanceCommand, RecoveryCommand};
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::{
@@ -8,13 +8,35 @@ use crate::{
     restart, rotate_ca, status, transfer, volumes,
 };
 use clap::{CommandFactory, Parser};
+use std::io::Write;
 
 pub fn main() -> Exit {
     let cli = Cli::parse();
+    let only_reads = only_reads(&cli.command);
     run(cli).unwrap_or_else(|error| {
-        eprintln!("kubectl dtkv: {error}");
+        let error = error.of_command(only_reads);
+        // Standard error may be on the same full disk, and the exit code must still be right.
+        let _ = writeln!(std::io::stderr(), "kubectl dtkv: {error}");
         error.exit
     })
+}
+
+/// A command that is not listed may change something.
+fn only_reads(command: &Command) -> bool {
+    match command {
+        Command::Volumes(args) => args.command.is_none(),
+        Command::Status { .. }
+        | Command::Nodes(_)
+        | Command::Keyspaces { .. }
+        | Command::Groups { .. }
+        | Command::Rebalance(RebalanceCommand::Show { .. })
+        | Command::Backup(BackupCommand::Ls | BackupCommand::Show { .. })
+        | Command::Recovery(RecoveryCommand::Show { .. })
+        | Command::Console { .. }
+        | Command::Bundle(_)
+        | Command::Completions { .. } => true,
+        _ => false,
+    }
 }
 
 fn run(cli: Cli) -> Result<Exit, CommandError> {
@@ -29,7 +51,8 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
         output::write(script)?;
         return Ok(Exit::Done);
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| CommandError::from(error).without_changes())?;
     let exit = runtime.block_on(async {
         let kubernetes = Kubernetes::connect(&cli.global).await?;
         Box::pin(dispatch(&kubernetes, &cli.global, cli.command)).await
@@ -73,5 +96,20 @@ async fn dispatch(kubernetes: &Kubernetes, global: &Global, command: Command) ->
         }
         Command::Bundle(args) => bundle::run(kubernetes, global, args).await,
         Command::Completions { .. } => Ok(Exit::Done),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::process::ExitCode;
+
+    #[test]
+    fn a_failed_output_is_a_definite_failure_only_if_the_command_changes_nothing() {
+        for (word, code) in [("status", 3), ("volumes", 3), ("pause", 4), ("rotate-ca", 4)] {
+            let command = Cli::parse_from(["kubectl-dtkv", word]).command;
+            let error = CommandError::from(std::io::Error::other("full")).of_command(only_reads(&command));
+            assert_eq!(ExitCode::from(error.exit), ExitCode::from(code), "{word}");
+        }
     }
 }

@@ -103,6 +103,9 @@ pub struct GroupOptions {
     /// Once it is set, this replica panics at every start.
     #[cfg(test)]
     pub panics_at_start: Arc<OnceLock<(NodeId, GroupId)>>,
+    /// Once it is set, a task of this group panics during every start.
+    #[cfg(test)]
+    pub task_panics_at_start: Arc<OnceLock<GroupId>>,
 }
 
 impl Default for GroupOptions {
@@ -126,6 +129,8 @@ impl Default for GroupOptions {
             watch: WatchOptions::default(),
             #[cfg(test)]
             panics_at_start: Arc::default(),
+            #[cfg(test)]
+            task_panics_at_start: Arc::default(),
         }
     }
 }

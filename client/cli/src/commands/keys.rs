@@ -297,7 +297,10 @@ fn value(text: &str, literal: bool) -> Result<Bytes, CommandError> {
                 "cannot read {path}: {e}; use --literal for a value that begins with @"
             ))),
         },
-        None if text == "-" => Ok(source::read_value(std::io::stdin().lock())?.into()),
+        None if text == "-" => match source::read_value(std::io::stdin().lock()) {
+            Ok(value) => Ok(value.into()),
+            Err(error) => Err(CommandError::from(error).without_changes()),
+        },
         None => Ok(Bytes::copy_from_slice(text.as_bytes())),
     }
 }

@@ -48,7 +48,10 @@ pub fn run(runtime: &Runtime, settings: Settings) -> Result<Exit, CommandError> 
             Line::UseKeyspace(name) => context.settings.keyspace = Some(name),
             Line::Help => eprint!("{}", help()),
             Line::Print(text) => eprint!("{text}"),
-            Line::Command(cli) => last = run::report(execute(runtime, &context, *cli)),
+            Line::Command(cli) => {
+                let only_reads = cli.command.only_reads();
+                last = run::report(execute(runtime, &context, *cli), only_reads);
+            }
         }
     }
     input.save_history();

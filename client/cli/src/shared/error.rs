@@ -44,6 +44,21 @@ impl CommandError {
         CommandError::unfinished(error.message()).at(done)
     }
 
+    /// No change can have been sent, so an error of input or output is a definite failure.
+    #[must_use]
+    pub fn without_changes(self) -> CommandError {
+        if self.exit == Exit::Io { CommandError::failed(self.message) } else { self }
+    }
+
+    /// Completes the error with which a command ends.
+    #[must_use]
+    pub fn of_command(self, only_reads: bool) -> CommandError {
+        if self.exit == Exit::Io && !only_reads {
+            return self.then("The command may have made its changes. Check that before you repeat it.");
+        }
+        self.without_changes()
+    }
+
     /// Prefixes the message with where it failed.
     #[must_use]
     pub fn at(self, place: impl fmt::Display) -> CommandError {
@@ -91,7 +106,7 @@ impl From<dtkv_credentials::Problem> for CommandError {
 
 impl From<std::io::Error> for CommandError {
     fn from(error: std::io::Error) -> CommandError {
-        CommandError::failed(format!("input or output failed: {error}"))
+        CommandError { exit: Exit::Io, message: format!("input or output failed: {error}") }
     }
 }
 

@@ -15,6 +15,8 @@ pub enum Exit {
     Usage,
     /// 3: definite failure.
     Failed,
+    /// 4: input or output has failed, perhaps after a change. See `CommandError::without_changes`.
+    Io,
     /// 4: unknown outcome.
     Unknown,
     /// The exit code of a program that the command ran.
@@ -28,7 +30,7 @@ impl From<Exit> for ExitCode {
             Exit::Refused => 1,
             Exit::Usage => 2,
             Exit::Failed => 3,
-            Exit::Unknown => 4,
+            Exit::Io | Exit::Unknown => 4,
             Exit::Program(code) => code,
         })
     }

@@ -199,3 +199,23 @@ fn command_that_writes_once_leaves_no_session_behind() {
     user.done("put a 1 --owner 000102030405060708090a0b0c0d0e0f");
     assert_eq!(numbered(), 3);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_failed_output_never_denies_a_write_that_has_happened() {
+    let user = User::new();
+    let into_full_disk = |line: &[&str]| {
+        let mut command = user.bare(line);
+        let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+        command.env("DTKV_ENDPOINTS", &user.fake.address).stdout(full);
+        finish(command, b"")
+    };
+    for line in
+        [&["put", "a", "me", "-o", "json"][..], &["cas", "b", "--absent", "--set", "me", "-o", "json"]]
+    {
+        let ran = into_full_disk(line);
+        assert!(ran.code == 4 && ran.err.contains("may have made its changes"), "{ran:?}");
+        assert_eq!(user.done(&format!("get {}", line[1])), "me\n");
+    }
+    assert_eq!(into_full_disk(&["get", "a"]).code, 3);
+}

@@ -9,7 +9,7 @@ use dtkv_node_base::peer_v1::{JournalHead, Period, Point};
 
 // These numbers decide what the head contains, so a change needs a new data format.
 /// The skew may vary by this much within a period.
-const SKEW_RANGE_MS: i64 = 500;
+pub(super) const SKEW_RANGE_MS: i64 = 500;
 /// Beyond this many periods, two are merged.
 const PERIODS_MAX: usize = 128;
 

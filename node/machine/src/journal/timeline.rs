@@ -7,11 +7,11 @@
 //!   skew then rises to the earlier level again, either one may have been wrong.
 //!
 //! A rise alone looks like a restart. Only within a term is it a step of the clock, and the times that it skips are unusable.
-//! Soon after a restart, a step may correct a clock that was behind by less than the downtime.
+//! Soon after a restart or the start of the history, steps may correct a clock that was behind. Their sum counts.
 //!
 //! Nothing of this is stored, so each verdict is revised when the clock is corrected.
 
-use super::periods::{clock_of, first_of, new_period, signed};
+use super::periods::{SKEW_RANGE_MS, clock_of, first_of, new_period, signed};
 use dtkv_contract::history::CLOCK_TOLERANCE_MS;
 use dtkv_node_base::peer_v1::period::Kind;
 use dtkv_node_base::peer_v1::{JournalHead, Period, Point};
@@ -20,6 +20,8 @@ use std::ops::Range;
 pub(super) const TOLERANCE_MS: i64 = CLOCK_TOLERANCE_MS.cast_signed();
 /// A monotonic clock gains at most this fraction on the true time.
 const DRIFT_DIVISOR: i64 = 1_000;
+/// A skew that creeps up by less than this fraction of the time shows a slow monotonic clock, not a correction.
+const SLOW_DRIFT_DIVISOR: i64 = 50;
 /// The restarts around an excursion may have lost this fraction of the jump that ends it.
 const LOSS_DIVISOR: i64 = 4;
 /// A clock that is wrong from a restart on is expected to be corrected within this time. A later step forward is more
@@ -298,9 +300,8 @@ fn measured_span(periods: &[Period], verdicts: &[Verdict], at: usize) -> Span {
         span.behind_ms = corrected_after_restart(periods, verdicts, at);
         return span;
     }
-    let has_lost_no_time = periods[at + 1..=after].iter().all(|period| period.kind() == Kind::Stepped);
     let lowest_skew_ms = match before {
-        _ if has_lost_no_time => periods[after].skew_min_ms,
+        _ if has_lost_no_time(periods, at, after) => periods[after].skew_min_ms,
         Some(before) => periods[before].skew_min_ms.min(periods[after].skew_min_ms),
         None => -UNBOUNDED_MS,
     };
@@ -320,18 +321,34 @@ fn lasting_step_at(periods: &[Period], verdicts: &[Verdict], at: usize) -> Optio
     (is_trusted && periods[at].kind() == Kind::Stepped && step_ms > TOLERANCE_MS).then_some(step_ms)
 }
 
-/// By how much later steps may have corrected the clock that a period has had since its restart.
+/// By how much later steps may have corrected the clock that a period has had since its restart, or since the history began.
 fn corrected_after_restart(periods: &[Period], verdicts: &[Verdict], at: usize) -> i64 {
-    let Some(restart) = (1..=at).rfind(|other| periods[*other].kind() == Kind::Resumed) else {
+    let Some(restart) = (0..=at).rfind(|other| periods[*other].kind() == Kind::Resumed) else {
         return 0;
     };
     let is_soon =
         |later: &usize| clock_of(&periods[*later]) - clock_of(&periods[restart]) <= CORRECTED_WITHIN_MS;
-    let steps = (at + 1..periods.len()).take_while(is_soon);
-    steps
-        .filter_map(|later| lasting_step_at(periods, verdicts, later))
-        .fold(0, i64::saturating_add)
-        .min(UNBOUNDED_MS)
+    let soon = (at..periods.len()).take_while(is_soon);
+    let trusted = Vec::from_iter(soon.filter(|other| verdicts[*other] == Verdict::Trusted));
+    let (mut stepped_ms, mut drifted_ms) = (0_i64, 0_i64);
+    for pair in trusted.windows(2).filter(|pair| has_lost_no_time(periods, pair[0], pair[1])) {
+        let (earlier, later) = (&periods[pair[0]], &periods[pair[1]]);
+        // A range beyond that of one period comes from merged restarts.
+        let rise_ms = later.skew_min_ms - earlier.skew_min_ms.max(earlier.skew_max_ms - SKEW_RANGE_MS);
+        let drift_max_ms =
+            ((clock_of(later) - clock_of(earlier)) / SLOW_DRIFT_DIVISOR).min(2 * SKEW_RANGE_MS);
+        if (0..=drift_max_ms).contains(&rise_ms) {
+            drifted_ms += rise_ms;
+        } else {
+            stepped_ms = stepped_ms.saturating_add(rise_ms);
+        }
+    }
+    if stepped_ms > TOLERANCE_MS { stepped_ms.min(UNBOUNDED_MS) + drifted_ms } else { 0 }
+}
+
+/// Whether no restart lies between two periods.
+fn has_lost_no_time(periods: &[Period], earlier: usize, later: usize) -> bool {
+    periods[earlier + 1..=later].iter().all(|period| period.kind() == Kind::Stepped)
 }
 
 /// No entry came after one with a higher index.

@@ -321,7 +321,8 @@ impl Group {
     /// Reads the records from the disk, with pauses. The replica is damaged if they are not those that it wrote.
     pub async fn read_back(&self) {
         let replica = self.0.replica.clone();
-        if let Ok(Err(error)) = dtkv_host::thread::spawn_blocking(move || replica.read_back()).await {
+        let read = self.0.replica.tasks.run_blocking("read-back", move || replica.read_back());
+        if let Err(error) = read.await.flatten() {
             tracing::warn!(group = %self.id(), %error, "reading the records back has failed");
         }
     }
@@ -336,14 +337,17 @@ impl Group {
         let replica = self.0.replica.clone();
         replica.checkpoint_now().await.map_err(internal)?;
         replica.check_sound()?;
-        blocking(move || replica.digest_of_stored_state()).await
+        // It changes nothing, so a panic fails only this request.
+        let digest = dtkv_host::thread::spawn_blocking(move || replica.digest_of_stored_state());
+        digest.await.map_err(io::Error::other).flatten().map_err(internal)
     }
-}
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, Failure> {
-    dtkv_host::thread::spawn_blocking(work).await.map_err(io::Error::other).flatten().map_err(internal)
+    async fn run_repair_step<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        self.0.replica.tasks.run_blocking("repair", work).await.flatten().map_err(internal)
+    }
 }
 
 fn internal(error: io::Error) -> Failure {

@@ -27,6 +27,8 @@ pub const LAG_MAX: u64 = 4;
 /// How long a piece waits for that voter, and how often it checks.
 const LAG_PATIENCE: Duration = Duration::from_secs(2);
 const LAG_INTERVAL: Duration = Duration::from_millis(10);
+/// A voter that has been silent for this long is down, not behind a narrow link.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The machine is locked for this much of a piece at a time.
 const SLICE_BYTES: usize = 128 << 10;
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
@@ -272,6 +274,14 @@ impl Group {
             tokio::time::sleep(LAG_INTERVAL).await;
         }
         self.check_voters_follow()
+    }
+
+    /// The size of the entries that the slowest voter lacks, among those that this leader hears.
+    pub fn lag_bytes(&self) -> u64 {
+        let is_heard =
+            |node| self.0.transport.last_contact(node).is_some_and(|silence| silence < SILENCE_MAX);
+        let heard = self.member_nodes().into_iter().filter(|node| *node != self.node_id() && is_heard(*node));
+        heard.map(|node| self.stored_by(node)).min().map_or(0, |index| self.0.log.bytes_after(index))
     }
 
     fn check_voters_follow(&self) -> Result<(), Failure> {

@@ -98,8 +98,12 @@ impl Handler {
         match child.wait_for_voters().await {
             Ok(()) => Ok(self.throttle.admit(child, bytes, piece.is_urgent).await),
             Err(lag) if lag.reason == Reason::GroupNotReady => {
-                let deferral =
-                    Deferral { reason: lag.message, missing_bytes: 0, missing_entries: lag_of(child) };
+                let deferral = Deferral {
+                    reason: lag.message,
+                    missing_bytes: 0,
+                    missing_entries: lag_of(child),
+                    lag_bytes: child.lag_bytes(),
+                };
                 Ok(ChildProgress { deferral: Some(deferral), ..ChildProgress::default() })
             }
             Err(failure) => Err(failure),

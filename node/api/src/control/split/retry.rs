@@ -7,6 +7,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::Deferral;
 use dtkv_node_raft::group::Group;
+use dtkv_node_raft::group::split::time_to_carry;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -55,8 +56,10 @@ impl StallTimer {
 
     /// Fails with the reason of the deferral once the timeout has expired.
     pub fn check(&mut self, deferral: &Deferral, now: Instant) -> Result<(), Failure> {
+        // A voter reports no progress within an entry, which may take long on a narrow link.
+        let transfer_time = time_to_carry(usize::try_from(deferral.lag_bytes).unwrap_or(usize::MAX));
         let (least, missing, timeout) = match deferral.missing_bytes {
-            0 => (&mut self.least_missing_entries, deferral.missing_entries, STALL_TIMEOUT),
+            0 => (&mut self.least_missing_entries, deferral.missing_entries, STALL_TIMEOUT + transfer_time),
             bytes => (&mut self.least_missing_bytes, bytes, SHORTAGE_TIMEOUT),
         };
         if missing < *least - *least / PROGRESS_DIVISOR {
@@ -82,7 +85,7 @@ mod tests {
         let mut timer = StallTimer::new(began);
         (0..1_000).find(|second| {
             let (missing_bytes, missing_entries) = missing(*second);
-            let deferral = Deferral { reason: String::new(), missing_bytes, missing_entries };
+            let deferral = Deferral { missing_bytes, missing_entries, ..Deferral::default() };
             timer.check(&deferral, began + Duration::from_secs(*second)).is_err()
         })
     }
@@ -93,6 +96,16 @@ mod tests {
         assert_eq!(expires_at(|second| (0, 7 - second.min(20) / 10)), Some(35));
         assert_eq!(expires_at(|_| (1 << 20, 0)), Some(30));
         assert_eq!(expires_at(|second| (1 << (20 - second.min(100) / 25), 0)), Some(130));
+    }
+
+    #[test]
+    fn a_voter_gets_the_time_that_a_narrow_link_needs_for_what_it_lacks() {
+        let began = clock::now();
+        let mut timer = StallTimer::new(began);
+        let deferral = Deferral { missing_entries: 5, lag_bytes: 1_000_000, ..Deferral::default() };
+        let waits =
+            [0, 54, 55].map(|second| timer.check(&deferral, began + Duration::from_secs(second)).is_ok());
+        assert_eq!(waits, [true, true, false]);
     }
 
     #[test]

@@ -184,7 +184,11 @@ fn disk_margin(reserve_bytes: u64) -> u64 {
 /// None if enough bytes are available. `reason` gets the number of those that are missing.
 fn deferral(needed: u64, available: u64, reason: impl FnOnce(u64) -> String) -> Option<Deferral> {
     let missing_bytes = needed.saturating_sub(available);
-    (missing_bytes > 0).then(|| Deferral { reason: reason(missing_bytes), missing_bytes, missing_entries: 0 })
+    (missing_bytes > 0).then(|| Deferral {
+        reason: reason(missing_bytes),
+        missing_bytes,
+        ..Deferral::default()
+    })
 }
 
 #[cfg(test)]

@@ -7,10 +7,12 @@ use dtkv_node_base::clock;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::supervisor::{Scope, catch_panic, catch_panic_in};
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::metrics::RaftServerMetrics;
+use parking_lot::Mutex;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -31,7 +33,12 @@ pub struct FatalError {
 #[derive(Default)]
 pub(in crate::group) struct ReplicaTasks {
     group: OnceLock<Weak<Inner>>,
+    /// The first panic. One during the replay of a start comes before there is a group to stop.
+    panic: Mutex<Option<String>>,
     has_panicked: AtomicBool,
+    /// The blocking work of this name panics.
+    #[cfg(test)]
+    panics_in: OnceLock<&'static str>,
 }
 
 impl ReplicaTasks {
@@ -49,12 +56,33 @@ impl ReplicaTasks {
         }))
     }
 
+    /// Like [`ReplicaTasks::spawn`], for work with a result. Its panic is also an error for the caller.
+    pub fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        name: &'static str,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> BoxFuture<'static, io::Result<T>> {
+        let tasks = self.clone();
+        let work = catch_panic(work)
+            .map(move |outcome| outcome.inspect_err(|panic| tasks.stop_replica(name, panic)));
+        let task = tokio::spawn(work);
+        Box::pin(async move { task.await.map_err(io::Error::other)?.map_err(io::Error::other) })
+    }
+
     /// Runs work on a blocking thread. Its panic stops the replica, and is an error for the caller.
     pub async fn run_blocking<T: Send + 'static>(
         &self,
         name: &'static str,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
+        #[cfg(test)]
+        let work = {
+            let panics = self.panics_in.get() == Some(&name);
+            move || {
+                assert!(!panics, "a test wants it");
+                work()
+            }
+        };
         let outcome = dtkv_host::thread::spawn_blocking(work).await;
         if let Some(panic) = outcome.as_ref().err().filter(|error| error.is_panic()) {
             self.stop_replica(name, &panic.to_string());
@@ -62,9 +90,20 @@ impl ReplicaTasks {
         outcome.map_err(io::Error::other)
     }
 
+    /// Fails once a task has panicked, because it may have left the state half changed.
+    pub fn check_no_panic(&self) -> io::Result<()> {
+        self.panic.lock().clone().map_or(Ok(()), |cause| Err(io::Error::other(cause)))
+    }
+
     fn stop_replica(&self, name: &str, panic: &str) {
-        if let Some(inner) = self.group.get().and_then(Weak::upgrade) {
-            Group(inner).stop_after_panic(name, panic);
+        self.panic.lock().get_or_insert_with(|| format!("its task {name} panicked: {panic}"));
+        self.stop_if_panicked();
+    }
+
+    fn stop_if_panicked(&self) {
+        let panic = self.panic.lock().clone();
+        if let Some((cause, inner)) = panic.zip(self.group.get().and_then(Weak::upgrade)) {
+            Group(inner).stop_after_panic(cause);
         }
     }
 }
@@ -85,15 +124,15 @@ impl Group {
         if !self.0.raft.tasks.has_panicked.load(Ordering::Relaxed)
             && let Err(panic) = catch_panic_in(work)
         {
-            self.stop_after_panic(name, &panic);
+            self.0.raft.tasks.stop_replica(name, &panic);
         }
     }
 
-    fn stop_after_panic(&self, name: &str, panic: &str) {
+    fn stop_after_panic(&self, cause: String) {
         if self.0.raft.tasks.has_panicked.swap(true, Ordering::Relaxed) {
             return;
         }
-        self.record_fatal_error(format!("its task {name} panicked: {panic}"), self.0.contact.age());
+        self.record_fatal_error(cause, self.0.contact.age());
         let group = self.clone();
         tokio::spawn(async move { group.shutdown().await });
     }
@@ -116,6 +155,7 @@ impl Group {
     pub(in crate::group) fn watch_raft(&self) -> watch::Receiver<Option<u64>> {
         let (group, woken) = (Arc::downgrade(&self.0), clock::now());
         self.0.raft.tasks.group.get_or_init(|| group.clone());
+        self.0.raft.tasks.stop_if_panicked();
         let (raft, is_dismissed) = self.0.raft.get_with_dismissal();
         let (mut changes, last) = (raft.server_metrics(), raft.metrics());
         drop(raft);
@@ -161,6 +201,12 @@ impl Group {
     #[cfg(test)]
     pub async fn panic_in_task(&self) {
         self.spawn("test", async { panic!("a test wants it") }).await.expect("the panic is caught");
+    }
+
+    /// Makes the blocking work of this name panic.
+    #[cfg(test)]
+    pub fn panic_in_blocking(&self, name: &'static str) {
+        self.0.raft.tasks.panics_in.get_or_init(|| name);
     }
 
     /// Makes the task that applies entries panic.

@@ -1,6 +1,6 @@
 //! Gets a sound state for a damaged replica. Its log and its vote stay as they are.
 
-use super::{ASK_TIMEOUT, blocking, internal};
+use super::{ASK_TIMEOUT, internal};
 use crate::group::Group;
 use crate::group::consensus::network::snapshot_header;
 use crate::group::consensus::types::SnapshotMeta;
@@ -53,7 +53,7 @@ impl Group {
         let begun = async {
             if damage.remedy == Remedy::Memory {
                 let replica = self.0.replica.clone();
-                blocking(move || replica.check_room_to_store(replica.loaded_bytes())).await?;
+                self.run_repair_step(move || replica.check_room_to_store(replica.loaded_bytes())).await?;
             }
             // First, so that no copy is sent in vain.
             if !damage.is_only_unreadable() {
@@ -130,7 +130,7 @@ impl Group {
     pub async fn set_aside(&self, reason: String) -> Result<(), Failure> {
         let (replica, set_aside) = (self.0.replica.clone(), self.0.integrity.set_aside.clone());
         replica.checkpoint_now().await.map_err(internal)?;
-        blocking(move || {
+        self.run_repair_step(move || {
             let (viewed, records) = replica.view();
             // The machine has everything that comes after a damaged block.
             let is_in_memory = replica.damage().is_some_and(|damage| damage.remedy == Remedy::Memory);
@@ -258,7 +258,7 @@ impl Group {
         }
         let replica = self.0.replica.clone();
         let storing = self.0.integrity.set_aside.storing.lock().await;
-        let (meta, received) = blocking(move || store(&replica)).await?;
+        let (meta, received) = self.run_repair_step(move || store(&replica)).await?;
         drop(storing);
         let replaced = self.replace_state(&meta, received).await;
         if self.0.replica.epoch() != received.epoch {

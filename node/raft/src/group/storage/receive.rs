@@ -169,7 +169,7 @@ impl SnapshotReceiver {
     async fn read_back(&self) -> io::Result<(StreamSum, Tally)> {
         self.engine.settle(self.mark).await?;
         let (engine, database, id, epoch) = (self.engine.clone(), self.database, self.group.id(), self.epoch);
-        let read = dtkv_host::thread::spawn_blocking(move || {
+        let read = self.group.0.replica.tasks.run_blocking("snapshot-read-back", move || {
             let (mut sum, mut tally) = (StreamSum::default(), Tally::default());
             for item in database.records(&engine, id, epoch) {
                 let (key, record) = item?;
@@ -178,7 +178,7 @@ impl SnapshotReceiver {
             }
             Ok((sum, tally))
         });
-        read.await.map_err(io::Error::other)?
+        read.await?
     }
 
     async fn check_and_install(mut self, end: pb::SnapshotEnd) -> Result<pb::SnapshotReply, Failure> {
@@ -262,8 +262,8 @@ impl SnapshotSink for SnapshotReceiver {
     ) -> BoxFuture<'static, Result<pb::SnapshotReply, Failure>> {
         // Runs as a task of its own. If the caller went away during the installation, the records must not be
         // deleted.
-        let group = self.group.id();
-        let install = tokio::spawn(self.check_and_install(end));
+        let (group, tasks) = (self.group.id(), self.group.0.replica.tasks.clone());
+        let install = tasks.run("installation", self.check_and_install(end));
         Box::pin(async move { install.await.unwrap_or_else(|_| Err(Failure::stopping(group))) })
     }
 

@@ -91,6 +91,7 @@ impl Setup {
             watch: WatchOptions::default(),
             supervisor: Default::default(),
             panics_at_start: Arc::default(),
+            task_panics_at_start: Arc::default(),
         };
         Setup {
             seed,

@@ -65,3 +65,26 @@ async fn a_replica_that_panics_soon_after_every_start_leaves_the_others_serving(
     eventually("g1 is back", || async { cluster.put(1, 1, "a", "1").await.ok() }).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_of_a_task_during_the_start_stops_the_replica() {
+    let mut cluster = node_with_two_groups().await;
+    cluster.store(1).0.options.group.task_panics_at_start.set(GroupId(1)).unwrap();
+    cluster.restart(1).await;
+    let fatal_error = cluster.store(1).group(GroupId(1)).unwrap().fatal_error().cloned();
+    assert!(fatal_error.is_some_and(|it| it.cause.contains("its task test panicked")));
+    assert_second_group_serves(&cluster).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_in_the_read_back_stops_the_replica() {
+    let cluster = node_with_two_groups().await;
+    let group = cluster.store(1).group(GroupId(1)).unwrap();
+    group.panic_in_blocking("read-back");
+    group.read_back().await;
+    assert!(group.fatal_error().is_some_and(|it| it.cause.contains("its task read-back panicked")));
+    drop(group);
+    assert_second_group_serves(&cluster).await;
+    cluster.stop().await;
+}

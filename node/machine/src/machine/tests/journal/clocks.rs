@@ -194,6 +194,7 @@ fn changes_are_listed_at_their_true_times_after_a_correction() {
 #[test]
 fn the_times_that_a_clock_has_skipped_are_refused_until_it_is_corrected() {
     let mut lone = Lone::new(30 * DAY);
+    lone.pass(2 * HOUR);
     let before = lone.write();
     lone.set_clock(YEAR.cast_signed());
     let during = lone.write();
@@ -269,6 +270,7 @@ fn a_clock_that_is_behind_by_an_earlier_downtime_gives_no_wrong_answer() {
 #[test]
 fn a_clock_that_a_restart_has_put_behind_gives_no_wrong_answer_once_it_is_corrected() {
     let mut lone = Lone::new(30 * DAY);
+    lone.pass(2 * HOUR);
     let before = lone.write();
     lone.crash(HOUR, -60_000);
     let affected = [(); 12].map(|()| lone.write());
@@ -276,6 +278,39 @@ fn a_clock_that_a_restart_has_put_behind_gives_no_wrong_answer_once_it_is_correc
     let after = lone.write();
     assert!(affected.iter().all(|ms| lone.is_refused(*ms)));
     assert!([before, before + HOUR / 2, after].iter().all(|ms| lone.is_exact(*ms)));
+}
+
+#[test]
+fn a_clock_that_is_behind_from_the_start_gives_no_wrong_answer_however_it_is_corrected() {
+    for (restarts, step_ms) in [(false, 6_000), (false, 1_500), (true, 1_500), (true, 600)] {
+        let mut lone =
+            Lone::starting(30 * DAY, if restarts { 0 } else { -6_000 }, disk_format::FORMAT_VERSION);
+        if restarts {
+            lone.pass(2 * HOUR);
+            lone.crash(7 * SECOND, -6_000);
+        }
+        let began_ms = lone.true_ms;
+        lone.write();
+        while lone.error_ms < 0 {
+            lone.write();
+            lone.set_clock(lone.error_ms + step_ms);
+        }
+        let after = lone.write();
+        for time_ms in (began_ms..after).step_by(500) {
+            assert!(lone.is_right_or_refused(time_ms), "{restarts} {step_ms} {}", time_ms - began_ms);
+        }
+        assert!(lone.is_exact(after), "{restarts} {step_ms}");
+    }
+}
+
+#[test]
+fn a_group_clock_that_runs_slow_costs_no_moment() {
+    let (mut lone, mut moments) = (Lone::new(30 * DAY), Vec::new());
+    for _ in 0..100 {
+        lone.true_ms += 100;
+        moments.push(lone.write());
+    }
+    assert!(moments.iter().all(|ms| lone.is_exact(*ms)));
 }
 
 #[test]

@@ -121,7 +121,7 @@ impl Replica {
     pub async fn checkpoint_now(self: &Arc<Self>) -> io::Result<()> {
         let (replica, index) = (self.clone(), self.applied_index());
         // A task of its own, which keeps `disk` locked even if the caller goes away.
-        let task = tokio::spawn(async move {
+        let task = self.tasks.run("checkpoint", async move {
             loop {
                 // Locked first: taking changes in again and again could keep a checkpoint from ever ending.
                 let disk = replica.disk.lock().await;
@@ -138,7 +138,7 @@ impl Replica {
                 }
             }
         });
-        task.await.map_err(io::Error::other)?
+        task.await?
     }
 
     /// Like [`Replica::checkpoint_now`], but returns false if the disk has no room for the checkpoint.
@@ -163,6 +163,8 @@ impl Replica {
 
     /// Returns whether there was something to write.
     async fn write_locked(self: &Arc<Self>) -> io::Result<bool> {
+        // A checkpoint that has panicked has taken changes out of the machine, and has not written them.
+        self.tasks.check_no_panic()?;
         // An earlier checkpoint may have taken the changes in, or a snapshot may have replaced the machine.
         let frozen_bytes = self.state.read().frozen.as_ref().map(|frozen| frozen.bytes);
         let Some(frozen_bytes) = frozen_bytes.filter(|_| !self.is_closed()) else { return Ok(false) };
@@ -261,7 +263,7 @@ impl Replica {
                 return Ok(());
             }
             let (engine, id) = (self.engine.clone(), self.id);
-            let copy = dtkv_host::thread::spawn_blocking(move || {
+            let copy = self.tasks.run_blocking("state-move", move || {
                 // The stored state still has the keys that were removed since the last checkpoint.
                 let stored = database.records(&engine, id, epoch);
                 let sizes =
@@ -277,7 +279,7 @@ impl Replica {
                 });
                 copied.transpose()
             });
-            let Some(mark) = copy.await.map_err(io::Error::other)?? else { return Ok(()) };
+            let Some(mark) = copy.await?? else { return Ok(()) };
             self.engine.settle(mark).await?;
             self.engine.write(stored_state::leave_log_ops(self.id, epoch)).await?;
         }
@@ -292,6 +294,27 @@ mod tests {
     use crate::group::metrics::ReplicaMetrics;
     use dtkv_node_base::ids::GroupId;
     use dtkv_node_engine::{DiskSize, Engine, EngineMetrics, EngineOptions};
+
+    #[tokio::test]
+    async fn no_checkpoint_follows_a_panic_during_the_start() {
+        let (directory, registry) = (tempfile::tempdir().unwrap(), prometheus::Registry::new());
+        let engine =
+            Engine::open(EngineOptions::new(directory.path()), EngineMetrics::register(&registry)).unwrap();
+        let metrics = ReplicaMetrics::register(&registry).unwrap();
+        let replica = Replica::open(
+            engine,
+            GroupId(1),
+            0,
+            &Default::default(),
+            Arc::default(),
+            Arc::default(),
+            metrics,
+        );
+        let replica = Arc::new(replica.unwrap());
+        replica.tasks.spawn("test", async { panic!("a test wants it") }).await.unwrap();
+        let error = replica.write_checkpoint().await.unwrap_err();
+        assert!(error.to_string().contains("panicked"), "{error}");
+    }
 
     #[tokio::test]
     async fn a_stored_state_moves_only_if_the_disk_has_room() {

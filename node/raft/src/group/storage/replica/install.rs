@@ -89,8 +89,8 @@ impl Replica {
             Loaded::Machine(machine) => {
                 let replica = self.clone();
                 let replay =
-                    dtkv_host::thread::spawn_blocking(move || replica.catch_up(*machine, &log, from));
-                replay.await.map_err(io::Error::other)?
+                    self.tasks.run_blocking("repair", move || replica.catch_up(*machine, &log, from));
+                replay.await?
             }
             Loaded::TooLarge(bytes) => {
                 self.mark_unloaded(&mut self.state.write(), bytes);
@@ -184,7 +184,7 @@ impl Replica {
             switch.push(WriteOp::delete_range(database.family(), disk_format::epochs_after(id, epoch)));
         }
         let account = self.account.clone();
-        let load = dtkv_host::thread::spawn_blocking(move || {
+        let load = self.tasks.run_blocking("installation", move || {
             planted::pause(Spot::Installation);
             let spares = database.spares(&engine, id, epoch, old)?;
             account.set(0);
@@ -195,7 +195,7 @@ impl Replica {
             }
             io::Result::Ok((loaded, database.write_with_progress(&engine, switch, || None)?))
         });
-        let (mut loaded, mark) = load.await.map_err(io::Error::other)??;
+        let (mut loaded, mark) = load.await??;
         if let Loaded::Machine(machine) = &mut loaded {
             machine.tree.limit_events(self.history_bytes_max);
         }

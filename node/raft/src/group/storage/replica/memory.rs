@@ -59,7 +59,7 @@ impl Replica {
             machine
         };
         self.close_hub();
-        dtkv_host::thread::spawn_blocking(move || drop(machine)).await.map_err(io::Error::other)?;
+        self.tasks.run_blocking("unload", move || drop(machine)).await?;
         self.account.set(0);
         self.memory().look();
         Ok(())

@@ -1,0 +1,39 @@
+//! Which commands change nothing. Only those may report a failed output as a definite failure.
+
+use super::{BackupCommand, Command, GroupCommand, KeyspaceCommand, SetAsideCommand};
+
+impl Command {
+    /// A command that is not listed may change something.
+    pub fn only_reads(&self) -> bool {
+        match self {
+            Command::History(args) => args.command.is_none(),
+            Command::Backup(args) => matches!(
+                args.command,
+                BackupCommand::Ls { .. }
+                    | BackupCommand::Show { .. }
+                    | BackupCommand::Verify { .. }
+                    | BackupCommand::LsKeys(_)
+                    | BackupCommand::Get(_)
+            ),
+            Command::Get(_)
+            | Command::Ls(_)
+            | Command::Diff(_)
+            | Command::Watch(_)
+            | Command::Export(_)
+            | Command::Owned(_)
+            | Command::Render(_)
+            | Command::Groups
+            | Command::Nodes
+            | Command::Status { .. }
+            | Command::Digest(_)
+            | Command::Console(_)
+            | Command::Limits
+            | Command::Whoami
+            | Command::Completions { .. }
+            | Command::Keyspace(KeyspaceCommand::Ls | KeyspaceCommand::Show { .. })
+            | Command::Group(GroupCommand::Members { .. })
+            | Command::SetAside(SetAsideCommand::Ls | SetAsideCommand::Show { .. }) => true,
+            _ => false,
+        }
+    }
+}
