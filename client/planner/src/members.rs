@@ -100,6 +100,14 @@ pub fn plan_members(picture: &Picture, members: &BTreeMap<GroupId, Members>, bal
     MembersPlan { changes: planning.changes, unmet, after: planning.picture }
 }
 
+/// The condition of a voter, the worst first. An unloaded one still votes and stores the log.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Condition {
+    Down,
+    Unloaded,
+    Serving,
+}
+
 struct Planning {
     picture: Picture,
     board: Board,
@@ -189,12 +197,18 @@ impl Planning {
     /// The lowest goes first. Among equals, that is the largest replica, which fits on the fewest nodes.
     fn urgency(&self, id: GroupId) -> (usize, Reverse<u64>) {
         let group = &self.picture.groups[&id];
-        let copies = group.voters.iter().filter(|node| self.serves(id, **node)).count();
+        let copies = group.voters.iter().filter(|node| self.condition(id, **node) == Condition::Serving).count();
         (copies, Reverse(group.memory >> 20))
     }
 
-    fn serves(&self, id: GroupId, node: NodeId) -> bool {
-        !self.members[&id].unhealthy.contains(&node) && !self.picture.groups[&id].unloaded.contains(&node)
+    fn condition(&self, id: GroupId, node: NodeId) -> Condition {
+        if self.picture.groups[&id].unloaded.contains(&node) {
+            Condition::Unloaded
+        } else if self.members[&id].unhealthy.contains(&node) {
+            Condition::Down
+        } else {
+            Condition::Serving
+        }
     }
 
     /// What a group needs for its redundancy, the most urgent first.
@@ -205,7 +219,7 @@ impl Planning {
         }
         let (mut leaving, staying): (Vec<NodeId>, Vec<NodeId>) =
             group.voters.iter().partition(|node| self.leaves(**node));
-        leaving.sort_by_key(|node| self.serves(id, *node));
+        leaving.sort_by_key(|node| self.condition(id, *node));
         let unloaded = staying.iter().copied().filter(|node| group.unloaded.contains(node));
         let mut needs =
             Vec::from_iter(leaving.into_iter().map(Need::Leave).chain(unloaded.map(Need::Reload)));
@@ -236,20 +250,18 @@ impl Planning {
         }
     }
 
+    /// One whose node leaves if there is any, because it has to go anyway. Among those, one in the worst condition.
     fn surplus_voter(&self, id: GroupId) -> Result<NodeId, Shortfall> {
-        let unhealthy = self.board.least_wanted(id, |node| !self.serves(id, node));
-        let leaving = self.board.least_wanted(id, |node| self.leaves(node));
-        let both = self.board.least_wanted(id, |node| self.leaves(node) && !self.serves(id, node));
-        // Removing an unhealthy voter would not bring a group nearer to its goal while a leaving one is left.
-        let voter = both.or(leaving).or(unhealthy).or_else(|| self.board.least_wanted(id, |_| true));
-        voter.ok_or(Shortfall::Nodes)
+        let rank = |node: NodeId| (!self.leaves(node), self.condition(id, node));
+        let first = self.picture.groups[&id].voters.iter().map(|node| rank(*node)).min();
+        self.board.least_wanted(id, |node| Some(rank(node)) == first).ok_or(Shortfall::Nodes)
     }
 
-    /// A group does not give up a voter that serves while it has one that does not.
+    /// A group does not give up a voter while it keeps one in a worse condition.
     fn removal(&self, id: GroupId, node: NodeId) -> Result<Change, Shortfall> {
-        let unhealthy = self.picture.groups[&id].voters.iter().find(|voter| !self.serves(id, **voter));
-        if let Some(&unhealthy) = unhealthy.filter(|_| self.serves(id, node)) {
-            return Err(Shortfall::Unhealthy { node: unhealthy });
+        let is_worse = |voter: &&NodeId| self.condition(id, **voter) < self.condition(id, node);
+        if let Some(&worse) = self.picture.groups[&id].voters.iter().find(is_worse) {
+            return Err(Shortfall::Unhealthy { node: worse });
         }
         let cause = if self.leaves(node) { Cause::Drain } else { Cause::Replicas };
         Ok(Change { group: id, remove: Some(node), add: None, cause })

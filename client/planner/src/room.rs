@@ -91,11 +91,15 @@ impl Board {
         self.fill_with(card, slot) > TIGHT.max(self.fill(slot, 0.0, 0.0) + NOTICEABLE / 2.0)
     }
 
-    /// Whether a move would leave its target tight, and fuller than its source.
+    /// Whether a move would leave its target tight, without relieving a source that is even fuller. The move that
+    /// relieves the target would then undo it.
     pub(crate) fn tightens(&self, card: usize, from: usize, to: usize) -> bool {
-        self.by_bytes
-            && self.is_tight_with(card, to)
-            && self.fill_with(card, to) > self.fill_without(card, from)
+        if !self.by_bytes || !self.is_tight_with(card, to) {
+            return false;
+        }
+        let source = self.fill_without(card, from);
+        let relieves_source = source <= self.fill(from, 0.0, 0.0) - NOTICEABLE;
+        !relieves_source || self.fill_with(card, to) > source
     }
 
     /// The move that evens out the fullest tight node best, as (card, from, to).

@@ -131,7 +131,8 @@ impl Model {
             voters: group.voters.clone(),
             replicas: group.count.target(group.voters.len()),
             learners: group.learners.iter().map(|node| (*node, group.bytes)).collect(),
-            unloaded: group.unloaded.clone(),
+            // A dead node reports nothing.
+            unloaded: group.unloaded.iter().copied().filter(|node| !self.nodes[node].is_dead).collect(),
             excluded: BTreeSet::new(),
             leader: self.leader(group),
             bytes: group.bytes,
@@ -227,13 +228,6 @@ impl Model {
             (&after.voters - &before.voters).is_disjoint(&after.unloaded),
             "g{id} promotes an unloaded learner"
         );
-        let least = |had: usize| had.min(before.count.count);
-        assert!(after.voters.len() >= least(before.voters.len()), "g{id} loses a voter that it needs");
-        let has_extra_voter = before.voters.len() == 2 && after.voters.len() == 1;
-        assert!(
-            has_extra_voter || self.serving(&after).len() >= least(self.serving(&before).len()),
-            "g{id} loses a copy that it needs"
-        );
         self.groups.insert(id, after);
     }
 
@@ -245,6 +239,10 @@ impl Model {
                 return;
             }
             let after = &self.groups[&change.group];
+            let least = |had: usize| had.min(before.count.count);
+            assert!(after.voters.len() >= least(before.voters.len()), "{change:?} removes a voter that is needed");
+            let copies = |group: &Group| self.serving(group).len();
+            assert!(copies(after) >= least(copies(&before)), "{change:?} removes a copy that is needed");
             if after.voters.len() < before.voters.len() && !before.count.is_requested {
                 assert!(self.nodes[&change.remove.unwrap()].is_leaving, "{change:?} was not asked for");
             }
@@ -271,7 +269,7 @@ impl Model {
         let staying = self.nodes.values().filter(|node| !node.is_leaving).count();
         assert!(group.voters.len() >= group.count.count.min(staying), "g{id} lacks voters");
         assert!(group.voters.len() <= group.count.target(group.voters.len()), "g{id} has too many");
-        assert!(group.unloaded.is_empty(), "g{id} is unloaded");
+        assert!(self.placed(group).unloaded.is_empty(), "g{id} is unloaded");
         assert!(!self.nodes.iter().any(|(node, it)| it.is_leaving && group.has(*node)), "g{id} has not left");
     }
 
