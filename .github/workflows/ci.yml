@@ -94,6 +94,7 @@ jobs:
         include:
           - command: e2e/simulate --for 30m --keep-going
           - command: e2e/simulate --for 30m --load light --mix --keep-going
+          - command: e2e/simulate --for 30m --with rebalancing --keep-going
     env: *environment
     steps:
       - *checkout

@@ -1,8 +1,9 @@
-//! The rules for nodes. `messages` and `waste` check everything that they send each other; the others look at their states
-//! once a second. The answers that clients get are checked in `clients`.
+//! The rules for nodes. `messages` and `waste` check everything that they send each other, and `members` each change of
+//! voters; the others look at their states once a second. The answers that clients get are checked in `clients`.
 
 mod bounds;
 mod clones;
+mod members;
 mod messages;
 mod owed;
 mod progress;
@@ -26,6 +27,7 @@ pub(crate) struct Checks {
     pub progress: progress::Progress,
     bounds: bounds::Bounds,
     clones: clones::Clones,
+    members: members::Members,
     owed: owed::Owed,
 }
 
@@ -44,6 +46,11 @@ impl Checks {
         self.progress.check(cluster, &self.replicas, &self.owed);
         self.bounds.check(cluster, &self.replicas);
         self.clones.check(cluster, &self.owed);
+    }
+
+    /// To be called before each tick, and before its faults.
+    pub fn check_members(&mut self, cluster: &Cluster) {
+        self.members.check(cluster, &self.replicas);
     }
 
     /// What slow links and disks add to the limit of a wait that began at this time.

@@ -13,6 +13,7 @@ mod locks;
 mod place;
 pub(crate) mod probes;
 mod quiet;
+mod rebalancing;
 mod recovery;
 mod registers;
 mod repeats;
@@ -62,6 +63,7 @@ pub(crate) struct Records {
     pub probes: RefCell<probes::Probes>,
     pub admin: RefCell<admin::State>,
     pub lives: RefCell<keyspaces::Lives>,
+    pub rebalancing: RefCell<rebalancing::State>,
     registers: RefCell<registers::Registers>,
     watches: RefCell<watches::Watches>,
     leases: RefCell<Vec<leases::Lease>>,
@@ -87,6 +89,7 @@ impl Records {
             probes: RefCell::default(),
             admin: RefCell::default(),
             lives: RefCell::default(),
+            rebalancing: RefCell::default(),
             registers: RefCell::default(),
             watches: RefCell::default(),
             leases: RefCell::default(),
@@ -262,6 +265,9 @@ pub(crate) async fn read_all(program: Program) {
         time::sleep(200).await;
     }
     while program.records.is_filling.get() || splits::are_awaited(program.setup()) {
+        time::sleep(200).await;
+    }
+    while program.records.rebalancing.borrow().is_running {
         time::sleep(200).await;
     }
     registers::read_all(&program).await;

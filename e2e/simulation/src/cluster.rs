@@ -21,6 +21,9 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// All data of a seed fits into this.
+const RAISED_MEMORY: ByteSize = ByteSize::mib(64);
+
 pub(crate) struct Machine {
     process: Option<Process>,
     node: Option<Rc<node::Node>>,
@@ -201,6 +204,18 @@ impl Cluster {
             process.kill(machine.node.take());
             machine.disk.crash();
             machine.pauses.clear();
+        }
+    }
+
+    /// Restarts all nodes with enough memory, if the administrator has asked for that. No fault may end afterwards.
+    pub fn raise_memory_if_asked(&mut self) {
+        if !std::mem::take(&mut self.records.rebalancing.borrow_mut().needs_memory) {
+            return;
+        }
+        trace::event(&format!("all nodes restart with {RAISED_MEMORY} of memory"));
+        for node in self.records.setup.nodes() {
+            self.kill(node);
+            self.machine(node).memory = Some((usize::MAX, RAISED_MEMORY));
         }
     }
 

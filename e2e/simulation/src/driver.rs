@@ -93,6 +93,7 @@ impl Args {
             dtkv_node_base::planted::ENABLED,
             "this build has no debug assertions; run e2e/simulate"
         );
+        Addition::check_together(&self.additions)?;
         let tuned =
             || std::env::var_os("DTKV_TUNED_SIMULATION").context("--tuned works only through e2e/simulate");
         let like = Job {

@@ -151,6 +151,7 @@ impl Nemesis {
         }
         let is_quiet = self.active.is_empty() && cluster.records.admin.borrow().busy == 0;
         let needs_quiet = self.older_copy.restore_if_due(cluster, replicas, is_quiet);
+        cluster.records.rebalancing.borrow_mut().must_wait = needs_quiet;
         let has_clones = cluster.records.setup.has(Addition::Clones);
         let may_clone = has_clones && self.clones.may_start(cluster);
         let begins = |(fault, _): &mut (Fault, _)| {

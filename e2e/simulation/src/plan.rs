@@ -2,6 +2,7 @@
 
 mod additions;
 mod faults;
+mod rebalancing;
 mod setup;
 mod shrink;
 pub mod suites;

@@ -18,8 +18,8 @@ use std::rc::Rc;
 
 /// The last reads begin when the last calls of the clients are over.
 const READS_BEGIN: Ms = WORK_END + 2_000;
-/// The cluster must have recovered from everything this long after the work, or after the last split. Splits that faults
-/// have held up run one after the other, and each takes dozens of round trips.
+/// The cluster must have recovered from everything this long after the work, the last split or the rebalancer. Splits
+/// that faults have held up run one after the other, and each takes dozens of round trips.
 const SETTLED_WITHIN: Ms = 180_000;
 
 /// The result of a run.
@@ -67,7 +67,8 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
                 false => Some("the last reads, watches or expiries have not ended".to_owned()),
             };
             let Some(why) = unsettled else { break };
-            let deadline = WORK_END.max(records.last_split_at.get()) + SETTLED_WITHIN;
+            let last_change = records.last_split_at.get().max(records.rebalancing.borrow().end);
+            let deadline = WORK_END.max(last_change) + SETTLED_WITHIN;
             require!(
                 now < deadline + checks.allowance(WORK_END),
                 "a cluster without faults settles",
@@ -96,6 +97,8 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
             }),
             _ => {}
         }
+        checks.check_members(&cluster);
+        cluster.raise_memory_if_asked();
         nemesis.act(&mut cluster, &checks.replicas);
         checks::check_waste(&cluster);
         cluster.run_until(now + tick);

@@ -22,6 +22,14 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 /// A group and its generation.
 pub(super) type Life = (u32, u64);
 
+/// An entry with a joint configuration.
+pub(super) struct VoterChange {
+    pub life: Life,
+    pub id: pb::LogId,
+    pub old: Vec<u64>,
+    pub new: Vec<u64>,
+}
+
 #[derive(Default)]
 struct Seen {
     /// By term.
@@ -38,6 +46,8 @@ struct Seen {
     acknowledged: FxHashMap<(Life, u64), u64>,
     /// By follower: the term of the last leader that it accepted, and until when that one may rely on it.
     leases: FxHashMap<(Life, u64), (u64, Ms)>,
+    /// Those that have not been taken yet.
+    voter_changes: Vec<VoterChange>,
 }
 
 thread_local! {
@@ -61,6 +71,11 @@ pub(super) fn note_leader(life: Life, term: u64, node: u64) {
         trace::event(&format!("n{node} leads g{} in term {term}", life.0));
         trace::reach_on(node as trace::ProcessId, reach::LEADER_ELECTED);
     }
+}
+
+/// The changes that were first sent since the last call.
+pub(super) fn take_voter_changes() -> Vec<VoterChange> {
+    SEEN.with_borrow_mut(|seen| std::mem::take(&mut seen.voter_changes))
 }
 
 fn note_vote(life: Life, term: u64, voter: u64, candidate: u64) {
@@ -122,9 +137,12 @@ fn note_entries(seen: &mut Seen, life: Life, append: &pb::AppendRequest) {
         {
             trace::print(Detail::All, format_args!("g{} entry {}: {}", life.0, id.index, describe(commands)));
         }
-        if is_new && matches!(&entry.payload, Some(Payload::Membership(members)) if members.configs.len() > 1)
+        if let Some(Payload::Membership(members)) = &entry.payload
+            && is_new
+            && let [.., old, new] = &members.configs[..]
         {
             trace::reach(reach::MEMBERS_CHANGING);
+            seen.voter_changes.push(VoterChange { life, id, old: old.nodes.clone(), new: new.nodes.clone() });
         }
         if is_new && seen.sent.insert((life, id.index), id.term).is_some() {
             trace::reach(reach::ENTRY_REPLACED);

@@ -160,6 +160,11 @@ impl Replicas {
         leaders.max_by_key(|(_, status)| status.term).map(|(node, _)| node)
     }
 
+    /// A status with the newest configuration that is known to be committed.
+    pub(super) fn committed(&self, group: u32) -> Option<&GroupStatus> {
+        self.committed.get(&group)
+    }
+
     /// All sets of voters of which a quorum may need a majority.
     pub fn electorates(&self, group: u32) -> Vec<ProcessSet> {
         let Some(committed) = self.committed.get(&group) else { return Vec::new() };

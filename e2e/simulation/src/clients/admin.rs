@@ -1,8 +1,8 @@
 //! Sets the cluster up, and administers it as a person would: every step may fail, and nobody cleans up after it.
 
 use super::{
-    Program, accounts, filling, imports, keyspaces, leases, locks, noted, probes, quiet, recovery, registers,
-    steady,
+    Program, accounts, filling, imports, keyspaces, leases, locks, noted, probes, quiet, rebalancing,
+    recovery, registers, steady,
 };
 use crate::plan::pick;
 use crate::time::{self, Ms};
@@ -47,6 +47,11 @@ pub(crate) enum Task {
         node: ProcessId,
         lasts: Ms,
     },
+    DrainReplicas {
+        node: ProcessId,
+        lasts: Ms,
+    },
+    RequestReplicas,
     RecreateGroup,
     SwitchFormat {
         node: ProcessId,
@@ -103,6 +108,9 @@ impl Program {
         }
         if self.setup().has(crate::plan::Addition::History) {
             tokio::task::spawn_local(super::history::administer(self.clone()));
+        }
+        if self.setup().has(crate::plan::Addition::Rebalancing) {
+            tokio::task::spawn_local(rebalancing::run(self.clone()));
         }
         if let Some(group) = self.setup().filled_group() {
             self.records.is_filling.set(true);
@@ -197,6 +205,8 @@ impl Program {
             Task::Drain { node, lasts } => {
                 self.node(node).set_leader_eviction(time::ms(lasts)).await.map(drop)
             }
+            Task::DrainReplicas { node, lasts } => rebalancing::drain(&self, node, lasts).await,
+            Task::RequestReplicas => Box::pin(rebalancing::request(&self, &mut rng)).await,
             Task::RecreateGroup => self.recreate_group(&mut rng).await,
             Task::SwitchFormat { node } => self.node(node).tombstone(ABSENT as u64).await,
             Task::Import { group, lasts } => imports::import(&self, group, lasts, &mut rng).await,

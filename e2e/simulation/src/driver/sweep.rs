@@ -96,7 +96,8 @@ impl Totals {
     fn missed(&self, options: Options) -> Vec<&'static str> {
         let is_large = self.seeds >= SEEDS_FOR_ALL_PATHS;
         let mut required = Vec::new();
-        if is_large {
+        // These seeds neither restore nor destroy groups.
+        if is_large && !self.additions.contains_key(&Addition::Rebalancing) {
             required.extend(reach::all());
         }
         if is_large || options.requires_conditions {

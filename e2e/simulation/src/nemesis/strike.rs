@@ -167,6 +167,8 @@ impl<'a> Strike<'a> {
             Kind::Transfer => return self.administer(Task::Transfer { group, to: node }),
             Kind::ChangeMembers => return self.administer(Task::ChangeMembers { group }),
             Kind::Drain => return self.administer(Task::Drain { node, lasts }),
+            Kind::DrainReplicas => return self.administer(Task::DrainReplicas { node, lasts }),
+            Kind::RequestReplicas => return self.administer(Task::RequestReplicas),
             Kind::RecreateGroup => return self.administer(Task::RecreateGroup),
             Kind::SwitchFormat => return self.administer(Task::SwitchFormat { node }),
         };

@@ -1,7 +1,7 @@
 //! What `--with` adds to a seed. All of it is drawn from numbers of its own, so a seed without additions keeps its course.
 
 use super::setup::lasting_keyspace;
-use super::{FAULTS_BEGIN, FAULTS_FREEZE, Fault, Kind, Setup, pick, spread};
+use super::{FAULTS_BEGIN, FAULTS_FREEZE, Fault, Kind, Setup, pick, rebalancing, spread};
 use crate::machine::disk::Volume;
 use crate::machine::network::Links;
 use crate::time::Ms;
@@ -58,14 +58,36 @@ pub enum Addition {
     SlowLookups,
     /// Copies of disks that run beside their originals, at other addresses
     Clones,
+    /// The rebalancer on small nodes in zones, while nodes are drained and replica counts change
+    Rebalancing,
 }
 
 impl Addition {
+    /// Those that go with all others. The rebalancer needs its own sizes of memory, and may move any group.
+    fn mixable() -> Vec<Addition> {
+        Addition::value_variants().iter().copied().filter(|it| *it != Addition::Rebalancing).collect()
+    }
+
+    /// Checks that a seed can have all of these.
+    ///
+    /// # Errors
+    /// If one of them contradicts `rebalancing`.
+    pub fn check_together(additions: &[Addition]) -> anyhow::Result<()> {
+        use Addition::{Drift, NoDial, Rebalancing, SlowLookups, SlowSyncs, Splits};
+        let fits =
+            |it: &Addition| matches!(it, Rebalancing | Drift | NoDial | SlowLookups | SlowSyncs | Splits);
+        anyhow::ensure!(
+            !additions.contains(&Rebalancing) || additions.iter().all(fits),
+            "rebalancing goes only with drift, no-dial, slow-lookups, slow-syncs and splits; run the others without it"
+        );
+        Ok(())
+    }
+
     /// Three to five additions, which the seed chooses. Their order is fixed, because it affects the settings.
     pub fn mix(seed: u64) -> Vec<Addition> {
         let mut rng = SmallRng::seed_from_u64(seed ^ MIX_STREAM);
         let count = rng.random_range(3..=5);
-        let mut chosen = Addition::value_variants().to_vec();
+        let mut chosen = Addition::mixable();
         chosen.shuffle(&mut rng);
         chosen.truncate(count);
         chosen.sort();
@@ -81,6 +103,11 @@ impl Addition {
 /// Changes the cluster. Must run before the faults are chosen.
 pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
     setup.additions = additions.to_vec();
+    // First, because the others depend on the number of nodes.
+    if setup.has(Addition::Rebalancing) {
+        let mut rng = Addition::Rebalancing.rng(setup.seed);
+        rebalancing::change_setup(setup, &mut rng);
+    }
     for addition in additions {
         let rng = &mut addition.rng(setup.seed);
         match addition {
@@ -97,7 +124,7 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
             Addition::History => keep_history(setup, rng),
             Addition::SlowLookups => advertise_names(setup),
             Addition::SlowSyncs => fit_slow_syncs(setup),
-            Addition::NoDial | Addition::Clones => {}
+            Addition::NoDial | Addition::Clones | Addition::Rebalancing => {}
         }
     }
 }
@@ -172,7 +199,7 @@ fn fit_greedy(setup: &mut Setup) {
 /// Replaces all groups but one with a keyspace that begins with one shard.
 fn let_grow(setup: &mut Setup) {
     setup.holds_format = false;
-    setup.has_passing_keyspace |= setup.seed.is_multiple_of(4);
+    setup.has_passing_keyspace |= setup.seed.is_multiple_of(4) && !setup.has(Addition::Rebalancing);
     setup.layout.truncate(1);
     setup.keyspace = Some(lasting_keyspace(GROWN_SHARDS));
     setup.unborn.set(GROWN_SHARDS - 1);
@@ -261,8 +288,11 @@ pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
         return;
     }
     let mut rng = SmallRng::seed_from_u64(setup.seed ^ STREAM);
-    // Few rules of the history need them.
-    let parts = if setup.additions == [Addition::History] { [0.2, 1.0, 1.0] } else { [0.05, 0.2, 1.0] };
+    // Few rules of these need them.
+    let parts = match setup.additions[..] {
+        [Addition::History | Addition::Rebalancing] => [0.2, 1.0, 1.0],
+        _ => [0.05, 0.2, 1.0],
+    };
     let kept = pick(&mut rng, &parts);
     let in_splits = faults_in_splits(setup, faults);
     faults.retain(|_| rng.random_bool(kept));
@@ -274,6 +304,9 @@ pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
         fault.kind = Kind::WrongClock;
     }
     faults.extend(setup.additions.iter().flat_map(|addition| faults_of(*addition, setup)));
+    if setup.has(Addition::Rebalancing) {
+        rebalancing::change_faults(faults, &mut rng);
+    }
     faults.sort_by_key(|fault| fault.begins);
     for (number, fault) in (1..).zip(faults) {
         fault.number = number;
@@ -289,7 +322,7 @@ mod tests {
     #[test]
     fn additions_stay_within_what_the_product_supports() {
         for seed in 0..200 {
-            let Plan { setup, faults } = Plan::new(seed, None, Addition::value_variants());
+            let Plan { setup, faults } = Plan::new(seed, None, &Addition::mixable());
             let longest = 2 * (setup.links.delay + setup.tick + setup.latency_max);
             assert!(longest <= 400, "seed {seed} has round trips of {longest} ms");
             assert!((125_000..=12_500_000).contains(&setup.links.bytes_per_second.unwrap()));
@@ -304,12 +337,19 @@ mod tests {
         let mixes = Vec::from_iter((0..200).map(Addition::mix));
         assert_eq!(BTreeSet::from_iter(mixes.iter().map(Vec::len)), BTreeSet::from([3, 4, 5]));
         assert!(mixes.iter().all(|mix| mix.is_sorted_by(|one, next| one < next)));
-        for one in Addition::value_variants() {
-            for other in Addition::value_variants() {
+        assert!(mixes.iter().all(|mix| Addition::check_together(mix).is_ok()));
+        for one in &Addition::mixable() {
+            for other in &Addition::mixable() {
                 let has_both = |mix: &Vec<Addition>| mix.contains(one) && mix.contains(other);
                 assert!(mixes.iter().any(has_both), "{one:?} and {other:?}");
             }
         }
+    }
+
+    #[test]
+    fn rebalancing_is_refused_beside_an_addition_that_needs_other_nodes() {
+        assert!(Addition::check_together(&[Addition::Splits, Addition::Rebalancing]).is_ok());
+        assert!(Addition::check_together(&[Addition::Greedy, Addition::Rebalancing]).is_err());
     }
 
     #[test]
@@ -318,6 +358,7 @@ mod tests {
             let Plan { setup, faults } = Plan::new(7, None, additions);
             let has = |kind| faults.iter().any(|fault| fault.kind == kind);
             let has_few_watches = setup.config(1).watch.watches_max == FEW_WATCHES;
+            let has_zones = setup.config(1).node.zone.is_some();
             [
                 setup.links.round_trip > 0,
                 setup.links.bytes_per_second.is_some(),
@@ -329,13 +370,14 @@ mod tests {
                 !setup.volumes.is_empty(),
                 has_few_watches,
                 setup.unborn.get() > 0,
-                setup.keyspace.is_some() && setup.unborn.get() == 0,
+                setup.keyspace.is_some() && setup.unborn.get() == 0 && !has_zones,
                 has(Kind::SlowSyncs) && has(Kind::LeaderDeath),
                 has(Kind::SlowLookups) && setup.config(1).listen.advertised_peer.is_some(),
                 has(Kind::Clones),
+                has_zones && has(Kind::DrainReplicas),
             ]
         };
-        assert_eq!(added(&[]), [false; 14]);
+        assert_eq!(added(&[]), [false; 15]);
         for (position, addition) in Addition::value_variants().iter().enumerate() {
             assert_eq!(added(&[*addition]), std::array::from_fn(|at| at == position), "{addition:?}");
         }

@@ -53,6 +53,9 @@ pub(crate) enum Kind {
     SlowLookups,
     FailingLookups,
     Clones,
+    /// A node is to have no replicas for some time.
+    DrainReplicas,
+    RequestReplicas,
 }
 
 /// Each kind with the percentage of seeds that have it, and its weight there.

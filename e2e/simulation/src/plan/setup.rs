@@ -46,7 +46,7 @@ pub struct Setup {
     pub(crate) has_passing_keyspace: bool,
     /// Whether the nodes stay on the first data format until a fault releases them.
     pub(crate) holds_format: bool,
-    /// Whether n1 has little memory, and faults lower the limits of nodes.
+    /// Whether n1 or others have little memory, and faults lower the limits of nodes.
     pub(crate) has_small_node: bool,
     /// Whether a change of members may leave one or two voters. Then no fault destroys what a disk has stored.
     pub(crate) has_few_voters: bool,
@@ -254,7 +254,7 @@ impl Setup {
     }
 }
 
-fn listen_on(config: &mut Config, machine: ProcessId) {
+pub(super) fn listen_on(config: &mut Config, machine: ProcessId) {
     let listen = &mut config.listen;
     for socket in [&mut listen.peer, &mut listen.client, &mut listen.http] {
         *socket = address(machine, socket.port());
@@ -311,6 +311,10 @@ impl fmt::Display for Setup {
         )?;
         if !self.additions.is_empty() {
             write!(f, "; {}; clocks lose {:?} millionths", self.links, self.drifts)?;
+        }
+        for Config { node, .. } in self.configs.iter().filter(|_| self.has(Addition::Rebalancing)) {
+            let zone = node.zone.as_deref().unwrap_or_default();
+            write!(f, "; a node with {} in {zone}", node.memory_bytes.unwrap_or(ByteSize(0)))?;
         }
         for Volume { total_bytes, bytes_per_second } in &self.volumes {
             write!(f, "; a disk of {} KiB with {} MB/s", total_bytes >> 10, bytes_per_second / 1_000_000)?;

@@ -39,6 +39,12 @@ pub(crate) const FIRST_LOOKUP_SLOW: &str = "first lookup of a name answered late
 pub(crate) const LOOKUP_FAILED: &str = "lookup failed";
 pub(crate) const CLONE_REFUSED: &str = "clone refused";
 pub(crate) const ORIGINAL_RESTARTED: &str = "original restarted beside its clone";
+pub(crate) const LEARNER_CREATED: &str = "empty replica created";
+pub(crate) const REPLICA_MOVED: &str = "replica moved by the rebalancer";
+pub(crate) const MEMORY_SHORTFALL: &str = "plan with a shortfall of memory";
+pub(crate) const TWO_DRIVERS: &str = "two drivers at once";
+pub(crate) const DRIVER_CANCELLED: &str = "driver cancelled in its steps";
+pub(crate) const UNLOADED_LEARNER_REMOVED: &str = "learner that could not load removed";
 
 /// The steps of a split, each with a part of the line that a node logs for it.
 pub(crate) const SPLIT_STEPS: [(&str, &str); 3] = [
@@ -80,5 +86,14 @@ pub fn of(addition: Addition) -> &'static [&'static str] {
         Addition::SlowSyncs => &[VOTE_ON_SLOW_DISK],
         Addition::SlowLookups => &[FIRST_LOOKUP_SLOW, LOOKUP_FAILED],
         Addition::Clones => &[CLONE_REFUSED, ORIGINAL_RESTARTED],
+        Addition::Rebalancing => &[
+            LEARNER_CREATED,
+            REPLICA_MOVED,
+            MEMORY_SHORTFALL,
+            TWO_DRIVERS,
+            DRIVER_CANCELLED,
+            UNLOADED_LEARNER_REMOVED,
+            SPLIT_SWITCHED,
+        ],
     }
 }
