@@ -77,6 +77,8 @@ struct Claim {
     term: u64,
     /// The leader named itself.
     by_itself: bool,
+    /// It also said that it is ready, which a deposed leader soon is not.
+    is_ready: bool,
     address: Address,
 }
 
@@ -130,7 +132,8 @@ impl Topology {
             status.term > known.term || (status.term == known.term && by_itself && !known.by_itself)
         });
         if let (true, Some(address)) = (newer, address) {
-            route.leader = Some(Claim { term: status.term, by_itself, address });
+            let is_ready = by_itself && status.ready;
+            route.leader = Some(Claim { term: status.term, by_itself, is_ready, address });
         }
     }
 
@@ -143,7 +146,7 @@ impl Topology {
         let address = self.learn_node(leader).or_else(|| self.nodes.get(&leader.node_id).cloned())?;
         let route = self.groups.entry(group).or_default();
         let term = route.leader.as_ref().map_or(0, |claim| claim.term);
-        route.leader = Some(Claim { term, by_itself: false, address: address.clone() });
+        route.leader = Some(Claim { term, by_itself: false, is_ready: false, address: address.clone() });
         Some(address)
     }
 

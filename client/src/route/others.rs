@@ -16,13 +16,15 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(100);
 const ALIVE_MAX: Duration = Duration::from_millis(500);
 
 impl Topology {
-    /// Follows these answers for groups whose leader is silent.
+    /// Follows these answers for groups whose leader is silent. An earlier term may be that of a deposed leader which has
+    /// answered first, or that of a group which has begun anew. Only the leader of the latter is ready.
     fn follow(&mut self, answers: Topology, silent: &FxHashSet<Address>) {
         for (group, answer) in answers.groups {
             let known = self.groups.get_mut(&group).and_then(|route| route.leader.as_mut());
             if let (Some(known), Some(next)) = (known, answer.leader)
                 && silent.contains(&known.address)
                 && next.address != known.address
+                && (next.term >= known.term || next.is_ready)
             {
                 *known = next;
             }
@@ -86,7 +88,7 @@ pub(crate) async fn is_hung(channels: &Channels, address: &Address) -> bool {
 mod tests {
     use super::super::tests::{leader, status, topology};
     use super::*;
-    use crate::v1::Role;
+    use crate::v1::{GroupStatus, Role};
 
     fn followed(answers: Topology, silent: &str) -> Option<String> {
         let mut known = topology(&[status(1, Role::Leader, 7, 1)]);
@@ -128,5 +130,13 @@ mod tests {
     fn a_deposed_leader_is_not_followed() {
         let old = topology(&[status(3, Role::Leader, 6, 3), status(2, Role::Follower, 7, 1)]);
         assert_eq!(followed(old, "n1:9332").as_deref(), Some("n1:9332"));
+        let only_answer = topology(&[status(3, Role::Leader, 6, 3)]);
+        assert_eq!(followed(only_answer, "n1:9332").as_deref(), Some("n1:9332"));
+    }
+
+    #[test]
+    fn the_leader_of_a_group_that_has_begun_anew_is_followed() {
+        let anew = topology(&[GroupStatus { ready: true, ..status(3, Role::Leader, 1, 3) }]);
+        assert_eq!(followed(anew, "n1:9332").as_deref(), Some("n3:9332"));
     }
 }
