@@ -43,14 +43,19 @@ impl Reader<'_> {
             Err(error) if error.code() == Some(Code::NotFound) => Vec::new(),
             found => self.program.answered("a read of the history by time", found).ok()?,
         };
-        // A journal has nothing to compare the clock with that dates its beginning.
-        let may_have_begun = |from| self.diary.borrow().limits.borrow().may_have_been_off(from);
-        if self.clocks().misdating_from().is_some_and(may_have_begun) && self.may_be_affected(diaries, at) {
+        if self.may_have_begun_misdated(0) && self.may_be_affected(diaries, at) {
             return None;
         }
         diaries.iter().for_each(|diary| self.check_near(&diary.borrow(), at, &nodes));
         trace::count(conditions::READ_BESIDE_WRONG_CLOCK);
         Some(())
+    }
+
+    /// Whether the journal may have begun after this time, by a wrong clock. It has nothing to compare that clock with.
+    fn may_have_begun_misdated(&self, since: Ms) -> bool {
+        let may_have_begun =
+            |from: Ms| self.diary.borrow().limits.borrow().may_have_been_off(from.max(since));
+        self.clocks().misdating_from().is_some_and(may_have_begun)
     }
 
     fn window_around(&self, at: Ms) -> (Ms, Ms) {
@@ -90,7 +95,9 @@ impl Reader<'_> {
         at: Ms,
         refusal: &Error,
     ) -> Option<()> {
-        if self.may_be_affected(diaries, at) {
+        // Such a journal lacks the moment, but cannot know that: its first clock may have been right before a suspension,
+        // or a restart may have taken any time.
+        if self.may_be_affected(diaries, at) || self.may_have_begun_misdated(at) {
             return None;
         }
         require!(!refusal.to_string().contains(MISDATED), REFUSALS, "{dir} at {}: {refusal}", time::show(at));
