@@ -3,7 +3,8 @@
 //! A write that fails for lack of space ends the process, so growth has to stop earlier. The reserve is what the node still
 //! has to write for the data that it has taken, and a margin for votes, removes and the writes that are on their way. A
 //! filling disk stops the growth of its groups first, then takes no entries that grow the data, and at last no snapshots.
-//! Renewals and removes are never refused, so a checkpoint that they have made large waits until it fits.
+//! Renewals and removes are never refused, and a follower cannot foresee the answers that it will have to remember. So a
+//! checkpoint that these have made large waits until it fits.
 //!
 //! The rules for the reserve are in [`dtkv_contract::capacity`], because planners need them too.
 

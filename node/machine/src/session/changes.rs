@@ -72,6 +72,13 @@ impl Sessions {
         changes.fixed += 1;
     }
 
+    /// The size of the sessions with large answers that the next frozen set will have. Each is written as a whole.
+    pub fn large_changed_bytes(&self) -> u64 {
+        let large = self.large.iter().filter_map(|(_, id)| self.clients.get(id));
+        let changed = large.filter(|client| client.generation == self.changes.generation());
+        changed.map(|client| client.bytes() as u64).sum()
+    }
+
     /// Recomputes the size of a small table. A large one would block the group.
     fn debug_assert_totals(&self) {
         const SESSIONS_MAX: usize = 1_024;

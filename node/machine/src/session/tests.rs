@@ -53,6 +53,22 @@ fn a_frame_that_comes_again_gets_its_first_answer() {
 }
 
 #[test]
+fn large_answers_count_for_each_checkpoint_that_writes_them() {
+    let mut sessions = Sessions::new(Bounds::default());
+    let answers = |sessions: &Sessions| sessions.large_changed_bytes() / 100_000;
+    for (index, client) in [(1, ME), (2, OTHER)] {
+        run(&mut sessions, at(index), scope(client, 1), &vec![1; 100_000]);
+    }
+    assert_eq!(answers(&sessions), 2);
+    sessions.freeze_dirty();
+    assert_eq!(answers(&sessions), 0);
+    run(&mut sessions, at(3), scope(ME, 2), b"small");
+    assert_eq!(answers(&sessions), 1);
+    run(&mut sessions, at(4), Scope { acknowledged_below: 3, ..scope(ME, 3) }, b"small");
+    assert_eq!(answers(&sessions), 0);
+}
+
+#[test]
 fn frames_may_come_in_any_order() {
     let mut sessions = Sessions::new(Bounds::default());
     let arrivals = [(11, 3), (12, 1), (13, 4), (14, 2)];

@@ -10,7 +10,7 @@ use crate::group::consensus::types::{
 };
 use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::storage::catch_up::CatchUp;
-use crate::group::storage::snapshot::SnapshotHandle;
+use crate::group::storage::snapshot::{Records, SnapshotHandle};
 use appends::{AppendStream, Sent, append_result, append_to_pb};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -255,16 +255,18 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let SnapshotHandle::Outgoing(records, state_bytes) = snapshot.snapshot else {
-            let text = format!("{:?} contains no records to send", snapshot.snapshot);
-            return Err(StreamingError::Unreachable(Unreachable::from_string(text)));
-        };
+        if matches!(snapshot.snapshot, SnapshotHandle::Checkpointed) {
+            return Err(unsendable("the replica has no records to send"));
+        }
+        // openraft continues at this index, also after a deferred snapshot with more entries.
         let index = snapshot.meta.last_log_id.map_or(0, |id| id.index());
         let kept_log = self.network.catch_up.sending(self.target, index);
-        let header = snapshot_header(self.network.group, self.network.generation, &snapshot.meta);
-        let header = pb::SnapshotHeader { vote: Some(vote_to_pb(&vote)), state_bytes, ..header };
-        let (transport, target, began) = (&self.network.transport, self.target, clock::now());
+        let (transport, target) = (&self.network.transport, self.target);
         let sending = async {
+            let (meta, records, state_bytes) = outgoing(snapshot.meta, snapshot.snapshot).await?;
+            let header = snapshot_header(self.network.group, self.network.generation, &meta);
+            let header = pb::SnapshotHeader { vote: Some(vote_to_pb(&vote)), state_bytes, ..header };
+            let began = clock::now();
             let reply = transport.send_snapshot(target, header, records).await;
             drop(kept_log);
             match reply {
@@ -320,6 +322,28 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         let delays = [20, 50, 100, 200, 300, 500, 1_000, 2_000].into_iter().chain(std::iter::repeat(5_000));
         Some(Backoff::new(delays.map(Duration::from_millis)))
     }
+}
+
+/// What to send for a snapshot, with the size of its state. openraft will assume that the follower has all of `announced`.
+async fn outgoing(
+    announced: SnapshotMeta,
+    handle: SnapshotHandle,
+) -> Result<(SnapshotMeta, Records, u64), StreamingError<TypeConfig>> {
+    let snapshot = match handle {
+        SnapshotHandle::Deferred(later) => {
+            let later = later.await.map_err(|error| unsendable(&error.to_string()))?;
+            later.filter(|(meta, _)| meta.last_log_id >= announced.last_log_id)
+        }
+        handle => Some((announced, handle)),
+    };
+    match snapshot {
+        Some((meta, SnapshotHandle::Outgoing(records, state_bytes))) => Ok((meta, records, state_bytes)),
+        _ => Err(unsendable("the replica has lost the records to send")),
+    }
+}
+
+fn unsendable(cause: &str) -> StreamingError<TypeConfig> {
+    StreamingError::Unreachable(Unreachable::from_string(cause))
 }
 
 /// The header of a snapshot, without a vote.

@@ -86,11 +86,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotHandle>>, io::Error> {
-        let current = self.replica.current_snapshot().await?;
-        // A disputed state would make its own majority, and replace a state that could have decided the dispute.
-        let sent =
-            |snapshot| if self.replica.is_disputed() { SnapshotHandle::Checkpointed } else { snapshot };
-        Ok(current.map(|(meta, snapshot)| openraft::storage::Snapshot { meta, snapshot: sent(snapshot) }))
+        let current = self.replica.snapshot_for_follower().await?;
+        Ok(current.map(|(meta, snapshot)| openraft::storage::Snapshot { meta, snapshot }))
     }
 }
 

@@ -620,6 +620,29 @@ impl Replica {
         self.is_loaded.store(true, Ordering::Release);
     }
 
+    /// Like [`Replica::current_snapshot`], but the sender waits for a running checkpoint: openraft applies no entry during
+    /// this call, and repeats it for as long as a follower is down.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub async fn snapshot_for_follower(
+        self: &Arc<Self>,
+    ) -> io::Result<Option<(SnapshotMeta, SnapshotHandle)>> {
+        let replica = self.clone();
+        let snapshot = async move {
+            let current = replica.current_snapshot().await?;
+            // A disputed state would make its own majority, and replace a state that could have decided the dispute.
+            let sent = |handle| if replica.is_disputed() { SnapshotHandle::Checkpointed } else { handle };
+            Ok(current.map(|(meta, handle)| (meta, sent(handle))))
+        };
+        let meta = self.checkpoint_meta();
+        let must_wait = self.is_loaded.load(Ordering::Acquire) && self.disk.try_lock().is_err();
+        if must_wait && meta.last_log_id.is_some() {
+            return Ok(Some((meta, SnapshotHandle::Deferred(snapshot.boxed()))));
+        }
+        snapshot.await
+    }
+
     /// The last checkpoint as a snapshot to send; None before the first one. That of a damaged replica has no records.
     ///
     /// # Errors

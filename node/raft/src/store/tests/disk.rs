@@ -98,6 +98,29 @@ async fn remembered_answers_count_for_the_disk_of_a_member_before_their_checkpoi
     eventually("a refusal of answers", || async { admit_answer().is_err_and(names_n3) }).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checkpoint_of_remembered_answers_waits_until_it_fits() {
+    let (cluster, free) = with_options_and_small_disk(Options::no_checkpoints(), 3).await;
+    cluster.put(1, 1, "stored", &"v".repeat(250_000)).await.unwrap();
+    for client in 0..10 {
+        cluster.frame(1, 1, remembered_read(client, b"stored"), 1).await.unwrap();
+    }
+    let replica = |node| cluster.store(node).group(GroupId(1)).unwrap();
+    eventually("n3 has applied them", || async { replica(3).applied_index() >= replica(1).applied_index() })
+        .await;
+    let set_free = |bytes| {
+        free.store(bytes, Ordering::Relaxed);
+        cluster.store(3).0.engine.look_at_space();
+    };
+
+    set_free(1_500_000);
+    let refusal = replica(3).digest_of_disk().await.map(drop).unwrap_err().message;
+    assert!(refusal.contains("no room yet for a checkpoint"), "{refusal}");
+    set_free(TOTAL_BYTES);
+    replica(3).digest_of_disk().await.unwrap();
+    cluster.stop().await;
+}
+
 /// n3 has a checkpoint with two large temporary values of [`SESSION`]. Returns the free bytes of its disk.
 async fn with_temporary_values() -> (Cluster, Arc<AtomicU64>) {
     let (cluster, free) = with_options_and_small_disk(Options::no_checkpoints(), 3).await;

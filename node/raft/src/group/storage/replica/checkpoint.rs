@@ -29,8 +29,8 @@ const DETACHED_PAUSE: Duration = Duration::from_millis(10);
 /// A checkpoint waits for room on the disk. The log keeps its changes meanwhile.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the disk has no room yet for a checkpoint of renewed values and of the history. If that lasts, remove large temporary \
-     values, shrink the history or turn it off with dtkv keyspace set, or enlarge the disk"
+    "the disk has no room yet for a checkpoint of renewed values, remembered answers and the history. If that lasts, remove \
+     large temporary values, shrink the history or turn it off with dtkv keyspace set, or enlarge the disk"
 )]
 struct NoRoom;
 
@@ -76,7 +76,7 @@ impl Replica {
         if !is_usable || state.applied == state.checkpointed.position.log_id {
             return;
         }
-        let rewritten_bytes = state.machine.tree.rewritten_bytes();
+        let rewritten_bytes = state.machine.rewritten_bytes();
         let Some(room) = self.engine.room_for_checkpoint(rewritten_bytes) else {
             if !lacked_room {
                 tracing::warn!(group = %self.id, rewritten_bytes, "{NoRoom}");
@@ -291,9 +291,38 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::group::consensus::types::log_id_from_pb;
     use crate::group::metrics::ReplicaMetrics;
+    use crate::group::storage::snapshot::SnapshotHandle;
     use dtkv_node_base::ids::GroupId;
+    use dtkv_node_base::peer_v1;
     use dtkv_node_engine::{DiskSize, Engine, EngineMetrics, EngineOptions};
+    use futures::FutureExt;
+
+    #[tokio::test]
+    async fn only_the_sender_of_a_snapshot_waits_for_a_checkpoint() {
+        let (directory, registry) = (tempfile::tempdir().unwrap(), prometheus::Registry::new());
+        let options = EngineOptions::new(directory.path());
+        let engine = Engine::open(options, EngineMetrics::register(&registry)).unwrap();
+        let (id, metrics) = (GroupId(1), ReplicaMetrics::register(&registry).unwrap());
+        let replica =
+            Replica::open(engine, id, 0, &Default::default(), Arc::default(), Arc::default(), metrics);
+        let replica = Arc::new(replica.unwrap());
+        let log_id = |index| Some(log_id_from_pb(&peer_v1::LogId { term: 1, index }));
+        replica.note_loaded();
+        replica.state.write().checkpointed.position.log_id = log_id(5);
+
+        let checkpoint = replica.disk.lock().await;
+        let at_once = replica.snapshot_for_follower().now_or_never().expect("entries must not wait");
+        let Some((announced, SnapshotHandle::Deferred(later))) = at_once.unwrap() else {
+            panic!("the records may be changing")
+        };
+        replica.state.write().checkpointed.position.log_id = log_id(9);
+        drop(checkpoint);
+        let (sent, handle) = later.await.unwrap().unwrap();
+        assert_eq!([announced.last_log_id, sent.last_log_id], [log_id(5), log_id(9)]);
+        assert!(matches!(handle, SnapshotHandle::Outgoing(..)));
+    }
 
     #[tokio::test]
     async fn no_checkpoint_follows_a_panic_during_the_start() {
