@@ -197,7 +197,8 @@ impl Planning {
     /// The lowest goes first. Among equals, that is the largest replica, which fits on the fewest nodes.
     fn urgency(&self, id: GroupId) -> (usize, Reverse<u64>) {
         let group = &self.picture.groups[&id];
-        let copies = group.voters.iter().filter(|node| self.condition(id, **node) == Condition::Serving).count();
+        let copies =
+            group.voters.iter().filter(|node| self.condition(id, **node) == Condition::Serving).count();
         (copies, Reverse(group.memory >> 20))
     }
 

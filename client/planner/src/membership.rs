@@ -44,7 +44,7 @@ pub enum Learner {
     Loading,
     /// It has the data in memory.
     Loaded,
-    /// It does not fit into the memory of its node.
+    /// It does not fit into the memory of its node, or has filled that node.
     CannotLoad,
     /// It has stopped making progress.
     Stalled,
@@ -112,7 +112,7 @@ pub enum Abort {
     Disputed,
     /// The voters have changed since the goal was planned.
     Outdated,
-    /// The learner does not fit into the memory of its node.
+    /// The learner does not fit on its node.
     CannotLoad,
     /// The learner has stopped making progress.
     Stalled,

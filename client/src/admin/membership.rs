@@ -273,7 +273,14 @@ impl Driver {
             return Learner::Loading;
         };
         let own = self.admin.node(node).group_status(self.group_id, false).await.ok();
-        progress.observe(now(), leader, node, own.as_ref())
+        let learner = progress.observe(now(), leader, node, own.as_ref());
+        if learner != Learner::Loaded {
+            return learner;
+        }
+        match self.admin.node(node).identity().await {
+            Ok(it) => progress.check_reserve(now(), learner, it.memory_low || it.disk_low),
+            Err(_) => Learner::Loading,
+        }
     }
 
     async fn send(
@@ -352,7 +359,7 @@ impl Driver {
             ))),
             Abort::CannotLoad => {
                 let message = format!(
-                    "the new replica does not fit into the memory of n{node}; raise its memory limit, or add a larger node"
+                    "the new replica does not fit on n{node}; give it more memory or disk space, as dtkv status shows, or add a larger node"
                 );
                 Ok(learner_failed(node, Fault::CannotLoad, refused(message)))
             }

@@ -1,7 +1,8 @@
 //! Keyspaces with their shards and usage, in the form that the command lines and the console show.
 
+use crate::known::has_no_operator;
 use crate::shards::{newest, shards_of, usage, used_bytes};
-use crate::{GroupInfo, GroupView, Health, HistoryView, RateLimitsView, Reports};
+use crate::{GroupInfo, GroupView, Health, HistoryView, KnownGroups, RateLimitsView, Reports};
 use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::keyspace::State;
 use dtkv_text::text::{self, size};
@@ -27,6 +28,11 @@ pub struct KeyspaceView {
     pub max_shards: Option<u32>,
     /// Why it is splitting or has last split, or why it does not.
     pub growth: Option<String>,
+    /// The number of voters that each shard should have, even if there are fewer nodes. None under an operator, which
+    /// takes it from its specification.
+    pub replicas: Option<usize>,
+    /// Whether a user has requested that number. Otherwise a rebalance removes no extra voter.
+    pub is_replica_count_requested: bool,
     /// The limit for `used_bytes`.
     pub quota_bytes: Option<u64>,
     /// Size of all shards in memory, without sessions.
@@ -84,10 +90,12 @@ impl KeyspaceView {
     /// The keyspaces of [`Reports::with_keyspaces`], by name.
     pub fn all(reports: &Reports, health: &Health) -> Vec<KeyspaceView> {
         let entries = reports.keyspaces.iter().flat_map(|listed| &listed.keyspaces);
-        entries.map(|entry| KeyspaceView::new(entry, reports, health)).collect()
+        let known = KnownGroups::new(reports);
+        entries.map(|entry| KeyspaceView::new(entry, reports, health, &known)).collect()
     }
 
-    fn new(entry: &Keyspace, reports: &Reports, health: &Health) -> KeyspaceView {
+    fn new(entry: &Keyspace, reports: &Reports, health: &Health, known: &KnownGroups) -> KeyspaceView {
+        let count = has_no_operator(reports).then(|| known.replica_count_by_id(entry.group_id(0)));
         let shards = shards_of(entry, &reports.groups);
         let activities =
             Vec::from_iter(reports.nodes.values().filter_map(|node| node.activity_of(entry.number)));
@@ -112,6 +120,8 @@ impl KeyspaceView {
             shards: entry.shards,
             max_shards: Some(entry.max_shards).filter(|shards| *shards > 0),
             growth: entry.growth_note(),
+            replicas: count.map(|count| count.count),
+            is_replica_count_requested: count.is_some_and(|count| count.is_requested),
             quota_bytes: Some(entry.quota_bytes).filter(|bytes| *bytes > 0),
             used_bytes: groups.iter().map(|shard| shard.used_bytes).sum(),
             history: HistoryView::of_groups(entry, shards),
@@ -175,6 +185,14 @@ impl KeyspaceView {
         format!("{}, remembered for retries{copies}", size(self.answers_bytes))
     }
 
+    fn replica_count(&self) -> String {
+        match self.replicas {
+            None => "as in spec.groups.replicas".into(),
+            Some(count) if self.is_replica_count_requested => count.to_string(),
+            Some(count) => format!("{count} (not recorded)"),
+        }
+    }
+
     fn load(&self) -> String {
         let note = if self.is_paced { " (throttled)" } else { "" };
         format!("{:.2} cores{note}", self.load_millicores as f64 / 1_000.0)
@@ -220,6 +238,7 @@ impl KeyspaceView {
             ("state", state(&self.warnings)),
             ("partition depth", self.partition_depth.to_string()),
             ("shards", self.shards_with_growth()),
+            ("replicas", self.replica_count()),
             ("used", self.usage() + if self.quota_bytes.is_none() { ", no quota" } else { "" }),
             ("history", self.history_with_horizon()),
             ("answers", self.answers()),

@@ -13,6 +13,8 @@ const INSTALLED_BYTES_PER_MS: u64 = 10_000;
 const SENT_BYTES_PER_MS_MIN: u64 = 10;
 /// How long a learner may be unloaded. Its node loads it again if the memory was short only during the copy.
 const UNLOADED_MS: u64 = 10_000;
+/// How long the node of a loaded learner may be full. It needs a checkpoint and a compaction to free what the copy took.
+const FULL_MS: u64 = 30_000;
 
 /// The best that a driver has seen of one learner. Times are in ms. A clock that goes back only delays the timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +27,7 @@ pub struct Progress {
     progressed_at: u64,
     /// It counts from the first time, because a learner that does not fit may be loaded and unloaded in turns.
     unloaded_since: Option<u64>,
+    full_since: Option<u64>,
 }
 
 impl Progress {
@@ -38,6 +41,7 @@ impl Progress {
             began_at: now,
             progressed_at: now,
             unloaded_since: None,
+            full_since: None,
         }
     }
 
@@ -67,6 +71,20 @@ impl Progress {
         }
         let timeout = STALL_MS + bytes / INSTALLED_BYTES_PER_MS;
         if now.saturating_sub(self.progressed_at) > timeout { Learner::Stalled } else { state }
+    }
+
+    /// Corrects the result of [`Progress::observe`]. A node can load a replica into its reserve, but then refuses the
+    /// writes of all its groups, so such a learner does not fit.
+    pub fn check_reserve(&mut self, now: u64, learner: Learner, is_node_full: bool) -> Learner {
+        if learner != Learner::Loaded {
+            return learner;
+        }
+        if !is_node_full {
+            self.full_since = None;
+            return learner;
+        }
+        let since = *self.full_since.get_or_insert(now);
+        if now.saturating_sub(since) >= FULL_MS { Learner::CannotLoad } else { Learner::Loading }
     }
 
     fn has_progressed(&mut self, leader: &GroupStatus, node: NodeId, own: Option<&GroupStatus>) -> bool {

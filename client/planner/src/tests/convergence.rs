@@ -240,7 +240,10 @@ impl Model {
             }
             let after = &self.groups[&change.group];
             let least = |had: usize| had.min(before.count.count);
-            assert!(after.voters.len() >= least(before.voters.len()), "{change:?} removes a voter that is needed");
+            assert!(
+                after.voters.len() >= least(before.voters.len()),
+                "{change:?} removes a voter that is needed"
+            );
             let copies = |group: &Group| self.serving(group).len();
             assert!(copies(after) >= least(copies(&before)), "{change:?} removes a copy that is needed");
             if after.voters.len() < before.voters.len() && !before.count.is_requested {

@@ -87,3 +87,14 @@ fn an_unloaded_learner_fails_even_if_it_is_loaded_in_between() {
     assert_eq!(progress.observe(14 * SECOND, &status, 4, Some(&loaded)), Learner::Loaded);
     assert_eq!(progress.observe(15 * SECOND, &status, 4, Some(&unloaded)), Learner::CannotLoad);
 }
+
+#[test]
+fn a_learner_that_keeps_its_node_full_does_not_fit() {
+    let mut progress = Progress::new(0);
+    let mut at = |second: u64, is_full| progress.check_reserve(second * SECOND, Learner::Loaded, is_full);
+    assert_eq!([at(0, true), at(20, false)], [Learner::Loading, Learner::Loaded]);
+    assert_eq!(
+        [at(30, true), at(59, true), at(60, true)],
+        [Learner::Loading, Learner::Loading, Learner::CannotLoad]
+    );
+}

@@ -18,7 +18,7 @@ const SPLIT_BYTES: u64 = 192 << 10;
 /// A part of the obstacle of a group for which a node lacks memory.
 const LACKS_MEMORY: &str = "of memory for it";
 /// A part of the failure of a learner that does not fit, and its end if the learner has been removed.
-const CANNOT_LOAD: (&str, &str) = ("the new replica does not fit into the memory", "add a larger node");
+const CANNOT_LOAD: (&str, &str) = ("the new replica does not fit on", "add a larger node");
 
 pub(super) struct Driver<'a> {
     records: &'a Records,

@@ -62,8 +62,12 @@ fn advance(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
     }
     destroy_leftovers(draft, id, group, leader);
     let now = draft.cluster().now;
+    let nodes = &draft.facts.cluster.nodes;
     let Some(note) = draft.memory.moves.get_mut(&id) else { return };
     let learner = members::learner(&mut note.progress, now, group, leader, note.add);
+    let store = nodes.get(&note.add).and_then(|node| node.store.answer());
+    let is_full = store.is_some_and(|store| store.memory_low || store.disk_low);
+    let learner = note.progress.check_reserve(now * 1_000, learner, is_full);
     let note = note.clone();
     let next = members::next(draft, group, leader, goal(&note), learner);
     match next {
