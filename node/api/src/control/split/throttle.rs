@@ -13,9 +13,9 @@ use dtkv_node_base::peer_v1::{ChildProgress, Deferral, DiskReport, MemoryReport}
 use dtkv_node_engine::{DISK_COPIES, Engine};
 use dtkv_node_raft::group::Group;
 use dtkv_node_raft::store::Store;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
-use tokio::sync::Mutex;
 
 /// The margins are these fractions of a node's reserves. A compaction takes much of the disk's reserve a second time
 /// while it runs.
@@ -42,25 +42,30 @@ pub(super) struct Throttle {
     engine: Engine,
     queue_bytes_max: usize,
     /// Locked while a piece waits, so that pieces keep their order.
+    turn: tokio::sync::Mutex<()>,
     recent: Mutex<SlidingWindow>,
 }
 
 impl Throttle {
     pub fn new(store: Store, engine: Engine, queue_bytes_max: usize) -> Throttle {
-        Throttle { store, engine, queue_bytes_max, recent: Mutex::default() }
+        Throttle {
+            store,
+            engine,
+            queue_bytes_max,
+            turn: tokio::sync::Mutex::default(),
+            recent: Mutex::default(),
+        }
     }
 
     /// Waits a while until the voters of a child have headroom for a piece of this size. An urgent piece never waits.
     pub async fn admit(&self, child: &Group, bytes: u64, is_urgent: bool) -> ChildProgress {
         let arrived = clock::now();
-        let mut recent = self.recent.lock().await;
+        // The piece that has the turn may be of another split, and keep it for longer than a freeze lasts.
+        let _turn = if is_urgent { None } else { Some(self.turn.lock().await) };
         let mut throttled_us = 0;
         loop {
             let now = clock::now();
-            let deferral = self.check(child, Load { bytes: recent.bytes(now) + bytes, is_urgent });
-            if deferral.is_none() {
-                recent.add(now, bytes);
-            }
+            let deferral = self.try_admit(child, bytes, is_urgent, now);
             if deferral.is_none() || is_urgent || now >= arrived + WAIT_MAX {
                 return ChildProgress { tree_bytes: 0, throttled_us, deferral };
             }
@@ -76,6 +81,16 @@ impl Throttle {
         if self.engine.disk_room() < 2 * margin + DISK_COPIES * PIECE_BYTES {
             self.engine.reclaim_log();
         }
+    }
+
+    /// Counts a piece against the reports, unless it must be deferred.
+    fn try_admit(&self, child: &Group, bytes: u64, is_urgent: bool, now: Instant) -> Option<Deferral> {
+        let mut recent = self.recent.lock();
+        let deferral = self.check(child, Load { bytes: recent.bytes(now) + bytes, is_urgent });
+        if deferral.is_none() {
+            recent.add(now, bytes);
+        }
+        deferral
     }
 
     /// The largest shortage of any voter.
