@@ -170,6 +170,13 @@ impl Admin {
         if group.is_some_and(|group| is_outdated_shard(&listed, group)) {
             return Ok(());
         }
+        // That ancestor serves nothing until this shard is recovered from it.
+        let entry = listed.keyspaces.iter().find(|entry| entry.number == number);
+        if self.given_up.contains(&GiveUp::Group(group_id))
+            && entry.zip(group).is_some_and(|(entry, group)| give_up::blocks_ancestor(&groups, entry, group))
+        {
+            return Ok(());
+        }
         if listed.hidden == 0 && listed.keyspaces.iter().all(|entry| entry.number != number) {
             let shard = group.and_then(GroupInfo::shard);
             // An entry without shards may be an old one that a revival has brought back.

@@ -122,6 +122,13 @@ fn is_replacement(group: &GroupInfo) -> bool {
     is_given_up(group) || recovered_from(group).is_some()
 }
 
+/// Whether a shard began empty, although an ancestor has its earlier keys.
+pub(super) fn blocks_ancestor(groups: &[GroupInfo], entry: &Keyspace, group: &GroupInfo) -> bool {
+    let number = (0..entry.shards).find(|shard| entry.group_id(*shard) == group.group_id);
+    let has_ancestor = |number: u32| matches!(Ancestor::of(groups, entry, number), Ok(Some(_)));
+    is_given_up(group) && number.is_some_and(has_ancestor)
+}
+
 impl Catalog {
     fn shard(&self, entry: &Keyspace, shard: u32) -> Option<&GroupInfo> {
         self.groups.iter().find(|group| group.group_id == entry.group_id(shard))
@@ -190,10 +197,11 @@ impl Catalog {
         };
         Err(refused(format!(
             "{} was given up, but {} still has its earlier keys, and serves nothing until they are recovered; save the \
-             keys that were written since, remove it with dtkv group destroy {}, and repeat this command",
+             keys that were written since, remove it with dtkv group destroy {id} --give-up {id}, and repeat this \
+             command",
             empty.name(),
             ancestor.group.name(),
-            empty.group_id
+            id = empty.group_id
         )))
     }
 

@@ -115,6 +115,9 @@ async fn read_records(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::keyspaces::give_up::blocks_ancestor;
+    use crate::keyspace::GIVEN_UP;
+    use crate::v1::GroupOrigin;
 
     fn entry() -> Keyspace {
         Keyspace { name: "carts".into(), number: 1, partition_depth: 1, shards: 4, ..Keyspace::default() }
@@ -150,6 +153,16 @@ mod tests {
         assert_eq!(source(&[led(0, 1)], 2).unwrap(), Some(0));
         assert_eq!(source(&[led(0, 1)], 3).unwrap(), None);
         assert_eq!(source(&[led(1, 1)], 0).unwrap(), None);
+    }
+
+    #[test]
+    fn only_an_empty_replacement_blocks_the_ancestor_that_covers_it() {
+        let blocks = |parent_level: u32, origin: &str| {
+            let mut child = group(1, &[Some(2)], Some(1));
+            child.replicas[0].origin = Some(GroupOrigin { backup: origin.into(), ..GroupOrigin::default() });
+            blocks_ancestor(&[group(0, &[Some(parent_level)], Some(1))], &entry(), &child)
+        };
+        assert_eq!([blocks(0, GIVEN_UP), blocks(2, GIVEN_UP), blocks(0, "backup")], [true, false, false]);
     }
 
     #[test]
