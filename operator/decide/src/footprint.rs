@@ -3,6 +3,7 @@
 use crate::observed::{Cluster, NodeId};
 use crate::quantity;
 use dtkv_contract::capacity;
+use dtkv_planner::room::memory_for_data;
 use std::collections::BTreeMap;
 
 /// Advice is a multiple of this, so that it does not change with every write.
@@ -26,11 +27,10 @@ impl Footprint {
     }
 
     /// Whether it would still accept writes under this limit. Buffers and caches shrink with the limit, so it is enough
-    /// that the data would fit on an empty node.
+    /// that a plan would put as much data on an empty node.
     pub fn fits_into(&self, limit: u64) -> bool {
         let fits_as_it_is = self.used.saturating_add(capacity::memory_reserve(limit)) <= limit;
-        let for_data = capacity::of_empty_node(limit, 0).memory_bytes;
-        fits_as_it_is || for_data.is_none_or(|bytes| self.data < bytes)
+        fits_as_it_is || self.data < memory_for_data(limit)
     }
 
     /// The lowest limit that is enough.

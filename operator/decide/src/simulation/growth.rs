@@ -130,7 +130,10 @@ fn a_cluster_grows_with_its_data_and_keeps_its_nodes() {
 fn a_condition_asks_for_a_node_that_the_operator_may_not_add() {
     for (max_nodes, advice) in [(None, "raise spec.nodes"), (Some(3), "raise spec.autoscale.maxNodes")] {
         let (mut world, mut operator) = with_carts(64, max_nodes);
-        write(&mut world, &mut operator, 520);
+        write(&mut world, &mut operator, 400);
+        // In one step, so that the nodes do not get tight while the cluster is at rest.
+        world.groups.values_mut().for_each(|truth| truth.bytes += truth.bytes / 3);
+        settle(&mut world, &mut operator);
         assert_eq!(world.objects.len(), 3);
         assert!(message(&operator.decide(&mut world), "NodeNeeded").contains(advice));
     }

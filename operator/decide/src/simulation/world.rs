@@ -286,8 +286,18 @@ impl World {
         })
     }
 
+    /// Whether a node has met its tombstone on another one, and so hides its replicas.
+    fn knows_its_removal(&self, node: NodeId) -> bool {
+        let has_tombstone =
+            |other: &NodeId| self.disk(*other).is_some_and(|disk| disk.tombstones.contains(&node));
+        let mut peers = self.disk(node).into_iter().flat_map(|disk| &disk.knows);
+        peers.any(|other| has_tombstone(other) && self.lives(*other) && self.lives(node))
+    }
+
+    /// The nodes that report their replicas.
     pub fn answering(&self) -> impl Iterator<Item = (NodeId, &Disk)> {
-        let nodes = self.pods.keys().copied().filter(|node| self.answers(*node));
+        let nodes =
+            self.pods.keys().copied().filter(|node| self.answers(*node) && !self.knows_its_removal(*node));
         nodes.filter_map(|node| Some((node, self.disk(node)?)))
     }
 
@@ -310,7 +320,7 @@ impl World {
                 draining: disk.draining,
                 evicting: self.evicting.contains_key(&id),
                 resigned: false,
-                replicas: disk.replicas.len() as u32,
+                replicas: if self.knows_its_removal(id) { 0 } else { disk.replicas.len() as u32 },
                 leaders: self.groups.values().filter(|group| group.leader == Some(id)).count() as u32,
                 disk_free: self.volumes[&id].capacity.saturating_sub(self.used(disk)),
                 disk_low: false,

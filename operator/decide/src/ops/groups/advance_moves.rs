@@ -76,8 +76,8 @@ fn advance(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
         _ if note.reason == MoveReason::Found => remove_found(draft, id, group, &note),
         _ if !is_wanted(draft, leader, &note) => _ = give_up(draft, id, group, note.add),
         Next::Abort(Abort::Outdated) => _ = give_up(draft, id, group, note.add),
-        // The planner keeps adding a learner that its node refuses, which would hold up the other moves to that node.
-        _ if learner == Learner::CannotLoad || learner == Learner::Stalled => {
+        // Also before the learner is added: a node that keeps refusing one must not hold up the other moves to it.
+        _ if matches!(learner, Learner::CannotLoad | Learner::Stalled) => {
             fail(draft, id, group, &note, learner)
         }
         _ if now >= note.since + draft.cluster().policy.rebalance.catch_up => {

@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn copies_on_old_disks_do_not_cancel_a_scale_in() {
-        let (mut world, mut operator) = crowded(400 << 20);
+        let (mut world, mut operator) = crowded(430 << 20);
         let reasons = events(&mut world, &mut operator, 100);
         assert!(reasons.contains(&"Draining") && !reasons.contains(&"DrainCancelled"), "{reasons:?}");
         settle(&mut world, &mut operator);

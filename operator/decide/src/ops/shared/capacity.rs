@@ -21,6 +21,7 @@ pub fn shortage(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
 }
 
 /// Tries the moves in the planner, because a sum would miss that replicas cannot be split and must keep to their zones.
+/// The text has no figure that changes with every write.
 pub fn too_little_headroom(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
     let mut picture = draft.facts.settled(&draft.memory);
     // Cordons, restarts and failed learners are no matter of headroom.
@@ -37,13 +38,14 @@ pub fn too_little_headroom(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<Str
                 board.apply(id, Some(from), Some(to));
                 continue;
             }
-            let shortfall = board.shortfall(id, Some(from), Margin::Keep);
-            if matches!(shortfall, Shortfall::Memory { .. } | Shortfall::Disk { .. }) {
-                return Some(format!(
-                    "group {id} would not fit on the remaining nodes: {}",
-                    explain(shortfall)
-                ));
-            }
+            let (what, advice) = match board.shortfall(id, Some(from), Margin::Keep) {
+                Shortfall::Memory { .. } => ("into the memory", "spec.resources.limits.memory"),
+                Shortfall::Disk { .. } => ("on the disks", "spec.storage.size"),
+                _ => continue,
+            };
+            return Some(format!(
+                "the data would not fit {what} of the remaining nodes; raise {advice}, or remove keys"
+            ));
         }
     }
     None
