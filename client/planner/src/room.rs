@@ -26,7 +26,10 @@ pub fn needs_relief(picture: &Picture) -> Option<NodeId> {
     tightest(picture)?;
     let best = balanced(picture.clone());
     let (node, _) = tightest(&best)?;
-    (excess(&balanced(with_another(best.clone(), node))) < excess(&best)).then_some(node)
+    let before = excess(&best);
+    let after = excess(&balanced(with_another(best, node)));
+    // Moving a few tiny groups is not worth a node.
+    (after == 0.0 || after <= before - NOTICEABLE).then_some(node)
 }
 
 /// The same cluster with an empty node that is like this one.

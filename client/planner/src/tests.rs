@@ -146,6 +146,7 @@ fn load_splits_a_shard_only_if_it_lasts_and_another_node_is_idle() {
 fn nodes_are_added_only_while_that_relieves_a_tight_one() {
     assert_eq!(needs_relief(&cluster(3, &[1, 2, 3], &[80; 4]).picture), None);
     assert_eq!(needs_relief(&cluster(3, &[1, 2, 3], &[640]).picture), None, "it is as large anywhere");
+    assert_eq!(needs_relief(&cluster(3, &[1, 2, 3], &[640, 1]).picture), None, "too little would move");
     let mut picture = cluster(3, &[1, 2, 3], &[80, 160, 160, 160, 80]).picture;
     while let Some(tight) = needs_relief(&picture) {
         picture = balanced(with_another(picture, tight));
