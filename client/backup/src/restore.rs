@@ -420,7 +420,13 @@ fn place<'a>(
     let leaves_voters = options.leaves_voters(nodes);
     let groups = Vec::from_iter(tasks.iter().map(|task| task.seeded(leaves_voters)));
     let placed = place_seeded(nodes, &takers, existing, &groups).map_err(|(id, shortfall)| {
-        Error::Refused(format!("g{id} does not fit beside the other groups with all its voters: {shortfall}"))
+        let way_out = match groups.iter().any(|group| group.replicas > 1) {
+            true => ". Or begin with one voter each (--seeds-only), and run dtkv cluster rebalance later",
+            false => "",
+        };
+        Error::Refused(format!(
+            "g{id} does not fit beside the other groups with all its voters: {shortfall}{way_out}"
+        ))
     })?;
     let node = |id: &u64| nodes.iter().find(|node| node.node_id == *id);
     for task in tasks {

@@ -30,6 +30,12 @@ impl GroupInfo {
         living(&self.replicas).into_iter().map(with_nodes).collect()
     }
 
+    /// As [`GroupInfo::generations`], but also those whose replicas have received nothing yet.
+    #[doc(hidden)]
+    pub fn unreplaced_generations(&self) -> BTreeSet<u64> {
+        unreplaced(&self.replicas).map(|replica| replica.generation).collect()
+    }
+
     /// The group with only the replicas of the generation that `leader` and `voters` describe.
     #[doc(hidden)]
     pub fn current(&self) -> Cow<'_, GroupInfo> {
@@ -109,10 +115,13 @@ fn replicas_of(replicas: &[GroupStatus], generation: u64) -> impl Iterator<Item 
     replicas.iter().filter(move |replica| replica.generation == generation)
 }
 
-/// Nodes before 0.20.0 report generation 0, which may be any.
 fn living(replicas: &[GroupStatus]) -> BTreeSet<u64> {
-    let with_data = replicas.iter().filter(|replica| !is_blank(replica)).map(|replica| replica.generation);
-    with_data.filter(|generation| *generation != 0 && !is_replaced(replicas, *generation)).collect()
+    unreplaced(replicas).filter(|replica| !is_blank(replica)).map(|replica| replica.generation).collect()
+}
+
+/// Nodes before 0.20.0 report generation 0, which may be any.
+fn unreplaced(replicas: &[GroupStatus]) -> impl Iterator<Item = &GroupStatus> {
+    replicas.iter().filter(move |it| it.generation != 0 && !is_replaced(replicas, it.generation))
 }
 
 fn is_replaced(replicas: &[GroupStatus], generation: u64) -> bool {

@@ -4,6 +4,7 @@ use crate::GroupId;
 use crate::board::Board;
 use crate::fit::{Margin, Shortfall};
 use crate::input::{Picture, Placed};
+use crate::leaders::plan_leaders;
 use dtkv_contract::v1::{FirstMembers, Keyspace};
 use std::cmp::Reverse;
 
@@ -33,7 +34,7 @@ impl Picture {
     }
 }
 
-/// The first members of a new keyspace.
+/// The first members of each shard of a new keyspace, the leader first.
 ///
 /// # Errors
 /// If too few nodes can take replicas.
@@ -44,7 +45,16 @@ pub fn place_shards(
 ) -> Result<Vec<FirstMembers>, Shortfall> {
     let mut picture = picture.clone();
     picture.expect(&Keyspace { first_members: Vec::new(), ..entry.clone() }, replicas);
-    place(&picture, &Vec::from_iter(entry.group_ids()), Margin::Keep)
+    let mut placed = place(&picture, &Vec::from_iter(entry.group_ids()), Margin::Keep)?;
+    // Leaders that are chosen one after the other can leave a node with two more than another.
+    let mut shards = Picture { sites: picture.sites, ..Picture::default() };
+    shards.expect(&Keyspace { first_members: placed.clone(), ..entry.clone() }, replicas);
+    shards.groups.values_mut().for_each(|shard| shard.movable = true);
+    for transfer in plan_leaders(&shards, usize::MAX) {
+        let shard = (transfer.group - entry.group_id(0)) as usize;
+        placed[shard].nodes.sort_by_key(|node| *node != transfer.to);
+    }
+    Ok(placed)
 }
 
 /// Gives each of these groups of the picture its number of voters; a new group has none yet. The first node of each

@@ -8,8 +8,9 @@ use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, numbers_of};
 use crate::placement::{GroupPlacement, PlacementError};
 use crate::v1::failure::Reason;
-use crate::v1::{FirstMembers, IdentityResponse, Keyspace, NodeAddress};
-use dtkv_planner::{Board, Margin, Picture, Placed, REPLICAS_DEFAULT, Site, plan_leaders};
+use crate::v1::{FirstMembers, Headroom, IdentityResponse, Keyspace, NodeAddress};
+use dtkv_contract::capacity;
+use dtkv_planner::{Board, Margin, Picture, Placed, REPLICAS_DEFAULT, Site};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -73,17 +74,7 @@ pub(super) fn place_keyspace(
 ) -> Result<Vec<FirstMembers>, Error> {
     check_count(picture, replicas)?;
     let placed = dtkv_planner::place_shards(picture, entry, replicas);
-    let mut placed =
-        placed.map_err(|shortfall| unplaced(&format!("keyspace {}", entry.name), replicas, shortfall))?;
-    // The planner chooses one leader after the other, which can leave a node with two more than another.
-    let mut shards = Picture { sites: picture.sites.clone(), ..Picture::default() };
-    shards.expect(&Keyspace { first_members: placed.clone(), ..entry.clone() }, replicas);
-    shards.groups.values_mut().for_each(|shard| shard.movable = true);
-    for transfer in plan_leaders(&shards, usize::MAX) {
-        let shard = (transfer.group - entry.group_id(0)) as usize;
-        placed[shard].nodes.sort_by_key(|node| *node != transfer.to);
-    }
-    Ok(placed)
+    placed.map_err(|shortfall| unplaced(&format!("keyspace {}", entry.name), replicas, shortfall))
 }
 
 /// The nodes on which each of these groups should get a voter, by id. The first one is the seed, unless the group is
@@ -99,6 +90,41 @@ pub fn place_seeded(
 ) -> Result<BTreeMap<u32, Vec<u64>>, (u32, Shortfall)> {
     let mut picture = situation::picture_of(nodes, &[], existing);
     picture.sites.iter_mut().for_each(|(id, site)| site.keeps = takers.contains(id));
+    if let Ok(placed) = place_in(picture.clone(), takers, groups) {
+        return Ok(placed);
+    }
+    // A node accepts more writes than its headroom promises, and a backup of that data must fit on an equal node.
+    let has_only_seeds = groups.iter().all(|group| group.replicas == 1);
+    let is_other = |id: u32| id != CATALOG_GROUP && groups.iter().all(|group| group.group_id != id);
+    let others = Vec::from_iter(existing.iter().filter(|group| is_other(group.group_id)));
+    for node in nodes {
+        let may_fill = has_only_seeds && !others.iter().any(|group| group.involves(node.node_id));
+        if let Some(site) = picture.sites.get_mut(&node.node_id) {
+            site.headroom = up_to_limits(site.headroom, node, may_fill);
+        }
+    }
+    place_in(picture, takers, groups)
+}
+
+/// What a node accepts before it refuses writes. With `may_fill`, all that it can load: a full node gets no vote as a
+/// learner, but serves reads and removes as a seed.
+fn up_to_limits(headroom: Headroom, node: &IdentityResponse, may_fill: bool) -> Headroom {
+    let memory = match may_fill {
+        true => capacity::memory_for_loading(node.memory_limit_bytes, node.memory_bytes, 0),
+        false => capacity::memory_for_growth(node.memory_limit_bytes, node.memory_bytes, 0),
+    };
+    let disk = node.disk_free_bytes.saturating_sub(node.disk_reserve_bytes);
+    Headroom {
+        memory_bytes: headroom.memory_bytes.map(|bytes| bytes.max(memory)),
+        disk_bytes: headroom.disk_bytes.map(|bytes| bytes.max(disk)),
+    }
+}
+
+fn place_in(
+    mut picture: Picture,
+    takers: &[u64],
+    groups: &[Seeded],
+) -> Result<BTreeMap<u32, Vec<u64>>, (u32, Shortfall)> {
     let mut groups = groups.to_vec();
     // Small groups fit into the gaps that large ones leave.
     groups.sort_by_key(|group| Reverse(group.memory_bytes));
@@ -120,14 +146,43 @@ pub fn place_seeded(
     }
     // A board measures loads against the means at its creation, and those of an empty cluster are 0.
     let mut board = Board::new(&picture);
+    let mut added = BTreeMap::new();
     for &Seeded { group_id: id, replicas, .. } in &groups {
         let lacking = replicas.saturating_sub(picture.groups[&id].voters.len());
-        match choose_voters(&mut board, id, lacking) {
-            (voters, None | Some(Shortfall::Nodes)) => placed.entry(id).or_default().extend(voters),
-            (_, Some(shortfall)) => return Err((id, shortfall)),
+        let mut voters: Vec<u64> = Vec::new();
+        loop {
+            let (more, shortfall) = choose_voters(&mut board, id, lacking - voters.len());
+            voters.extend(more);
+            let Some(shortfall) = shortfall.filter(|it| *it != Shortfall::Nodes) else { break };
+            if !free_node_for(&mut board, id, &mut added) {
+                return Err((id, shortfall));
+            }
         }
+        added.insert(id, voters);
+    }
+    for (id, voters) in added {
+        placed.entry(id).or_default().extend(voters);
     }
     Ok(placed)
+}
+
+/// The last groups may find headroom only on nodes that they have already. Puts one of the `added` voters of other
+/// groups elsewhere, if that lets this group have another voter.
+fn free_node_for(board: &mut Board, id: u32, added: &mut BTreeMap<u32, Vec<u64>>) -> bool {
+    for (&other, voters) in added {
+        for voter in voters {
+            let from = Some(*voter);
+            let target = board.repair_target(other, from, |_| false);
+            let Some(to) = target.filter(|to| board.may_replace(other, from, *to)) else { continue };
+            board.apply(other, from, Some(to));
+            if board.repair_target(id, None, |_| false).is_some() {
+                *voter = to;
+                return true;
+            }
+            board.apply(other, Some(to), from);
+        }
+    }
+    false
 }
 
 impl Seeded {

@@ -151,7 +151,8 @@ impl Proposal {
     }
 }
 
-/// Makes a proposal. `replicas` must be the answers of *all* nodes that are not lost.
+/// Makes a proposal. `replicas` must be the answers of *all* nodes that are not lost. An id with rival generations is
+/// left out, because their logs cannot be compared.
 pub fn propose<'a>(
     cluster_id: &str,
     lost_nodes: &[u64],
@@ -168,10 +169,10 @@ pub fn propose<'a>(
         ..Proposal::default()
     };
     for (id, mut replicas) in groups {
-        let origins = replicas.iter().filter_map(|status| status.origin.as_ref());
-        let replaced: Vec<u64> =
-            origins.map(|origin| origin.replaced_generation).filter(|old| *old != 0).collect();
-        let old = replicas.extract_if(.., |status| replaced.contains(&status.generation));
+        let merged = dtkv_health::merge_groups(replicas.iter().copied().cloned(), &BTreeSet::new());
+        let Some(group) = merged.first().filter(|group| group.generations().len() <= 1) else { continue };
+        let unreplaced = group.unreplaced_generations();
+        let old = replicas.extract_if(.., |it| it.generation != 0 && !unreplaced.contains(&it.generation));
         let old: Vec<Survivor> = old.map(Survivor::from).collect();
         // They are the last copies if the revived replica cannot be opened.
         if replicas.iter().any(|successor| can_vote(successor)) {

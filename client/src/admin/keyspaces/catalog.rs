@@ -213,12 +213,9 @@ impl Catalog {
         self.nodes.iter().filter(|node| !node.draining).map(|node| node.node_id).collect()
     }
 
-    /// The generations of the catalog that no revival has replaced.
+    /// The generations of the catalog that no revival has replaced. One without data may be about to get some.
     pub(super) fn generations(&self) -> BTreeSet<u64> {
-        let replicas = || self.group().into_iter().flat_map(|group| &group.replicas);
-        let replaced: Vec<u64> =
-            replicas().filter_map(|it| Some(it.origin.as_ref()?.replaced_generation)).collect();
-        replicas().map(|it| it.generation).filter(|it| *it != 0 && !replaced.contains(it)).collect()
+        self.group().map(GroupInfo::unreplaced_generations).unwrap_or_default()
     }
 
     pub(super) fn check_single(&self) -> Result<(), Error> {

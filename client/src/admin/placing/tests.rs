@@ -1,5 +1,4 @@
 use super::*;
-use crate::v1::Headroom;
 use std::collections::BTreeSet;
 
 const MIB: u64 = 1 << 20;
@@ -101,4 +100,27 @@ fn a_restore_uses_the_nodes_that_have_the_headroom_and_says_what_is_missing() {
     assert_eq!(restore(&nodes, &[90]).unwrap()[&1], [2, 3, 4]);
     assert_eq!(restore(&nodes[..3], &[90]), Err((1, Shortfall::Memory { node: 1, bytes: 80 * MIB })));
     assert_eq!(restore(&nodes[1..3], &[90]).unwrap()[&1], [2, 3], "fewer nodes are no failure");
+}
+
+#[test]
+fn a_restore_fills_every_node_if_it_has_to() {
+    for count in 4..=9 {
+        let nodes = nodes(&"a".repeat(count));
+        let placed = restore(&nodes, &vec![30; count]).unwrap();
+        assert!(placed.values().all(|voters| BTreeSet::from_iter(voters).len() == 3), "{placed:?}");
+        assert_eq!(gap(&nodes, &Vec::from_iter(placed.into_values().flatten())), 0);
+    }
+}
+
+#[test]
+fn the_data_of_a_full_node_fits_on_an_equal_one() {
+    let mut nodes = nodes("aaa");
+    for node in &mut nodes {
+        (node.memory_limit_bytes, node.memory_bytes) = (256 * MIB, 12 * MIB);
+        node.headroom = Some(capacity::of_empty_node(256 * MIB, 0));
+    }
+    assert_eq!(restore(&nodes, &[175]).unwrap()[&1], [1, 2, 3]);
+    assert!(restore(&nodes, &[195]).is_err(), "no learner gets a vote on a full node");
+    let seed = Seeded { group_id: 1, is_shard: false, replicas: 1, memory_bytes: 195 * MIB, disk_bytes: 0 };
+    assert_eq!(place_seeded(&nodes, &[1, 2, 3], &[], &[seed]).unwrap()[&1], [1]);
 }

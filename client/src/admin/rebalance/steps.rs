@@ -1,7 +1,7 @@
 //! Takes the steps of a plan. A step that fails ends only the later steps of its own group.
 
 use super::{Plan, Step};
-use crate::admin::membership::{Driver, Fault, Outcome};
+use crate::admin::membership::{Driver, Fault, Goal, Outcome};
 use crate::admin::{Admin, GroupInfo, situation};
 use crate::error::Error;
 use crate::text;
@@ -22,10 +22,19 @@ impl Admin {
     ///
     /// # Errors
     /// After all other groups have taken their steps: those that have failed, a line each. The error is definite if the
-    /// outcome of all these steps is known.
+    /// outcome of all these steps is known. If a new replica count cannot be recorded, that is a line too, and no group
+    /// goes below its old count.
     pub async fn rebalance(&self, plan: &Plan, mut done: impl FnMut(&Step) + Send) -> Result<(), Error> {
-        Box::pin(self.record_count(plan)).await?;
         let (mut rest, mut failures) = (plan.steps.clone(), Vec::new());
+        match Box::pin(self.record_count(plan)).await {
+            Ok(()) => {}
+            Err(error) if error.reason() == Reason::Forbidden => return Err(error),
+            // The catalog may need one of the repairs before it accepts writes again.
+            Err(error) => {
+                rest.retain(|step| !goes_below(step.goal, recorded_voters(plan, step)));
+                failures.push(error.context("recording the replica count"));
+            }
+        }
         while !rest.is_empty() {
             let count = together(&rest);
             let steps: Vec<Step> = rest.drain(..count).collect();
@@ -73,6 +82,17 @@ impl Admin {
         }
         Ok(outcome)
     }
+}
+
+/// The number of voters that the group of a step should have without the request of the plan.
+fn recorded_voters(plan: &Plan, step: &Step) -> usize {
+    let group = plan.census.group(step.change.group);
+    group.map_or(0, |group| plan.census.known.replica_count(group).target(group.voters.len()))
+}
+
+/// Whether a goal removes a voter without a replacement, and leaves fewer than these.
+fn goes_below(goal: Goal, voters: usize) -> bool {
+    goal.add.is_none() && goal.remove.is_some() && goal.voters < voters
 }
 
 /// The groups whose later steps must wait for the next plan.
@@ -130,4 +150,24 @@ fn together(steps: &[Step]) -> usize {
             && steps[..*at].iter().all(|earlier| earlier.change.group != steps[*at].change.group)
     };
     1 + (1..steps.len().min(STEPS_AT_ONCE)).take_while(joins).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_removal_below_the_old_count_needs_the_new_one() {
+        let goal = |add, remove, voters| Goal { add, remove, voters };
+        assert!(goes_below(goal(None, Some(3), 2), 3));
+        for other in [
+            goal(None, Some(4), 3),
+            goal(Some(4), None, 2),
+            goal(Some(4), Some(3), 2),
+            Goal::remove_learner(4),
+            Goal::default(),
+        ] {
+            assert!(!goes_below(other, 3), "{other:?}");
+        }
+    }
 }

@@ -49,6 +49,13 @@ fn a_revived_group_only_has_its_old_replicas_destroyed() {
 }
 
 #[test]
+fn no_rival_generation_is_revived_in_the_place_of_another() {
+    let rival = GroupStatus { generation: 10, ..replica(2, (1, 1 << 50)) };
+    let proposal = propose("c", &[3, 4, 5], [&replica(1, (8, 10)), &rival]);
+    assert_eq!((proposal.revivals, proposal.replaced), (vec![], vec![]));
+}
+
+#[test]
 fn the_hash_follows_what_is_given_up_and_nothing_else() {
     let hash = |lost: &[u64], status: GroupStatus| propose("c", lost, [&status]).hash();
     let first = hash(&[3, 4, 5], replica(1, (2, 10)));

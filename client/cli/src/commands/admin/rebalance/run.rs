@@ -76,7 +76,16 @@ async fn take_plans(context: &Context, admin: &Admin, run: &mut Run) -> Result<(
             break;
         }
     }
-    Ok(())
+    if run.failure.is_some() { record_count(admin, run).await } else { Ok(()) }
+}
+
+/// Steps are taken even if a new replica count could not be recorded. The command is not done without it.
+async fn record_count(admin: &Admin, run: &mut Run) -> Result<(), CommandError> {
+    let steps = std::mem::take(&mut run.rest.steps);
+    let recorded = admin.rebalance(&run.rest, |_| ()).await;
+    run.rest.steps = steps;
+    let stopped = format!("stopped after {}", count(run.done.len(), "step"));
+    recorded.map_err(|error| CommandError::after(&error, stopped).then(REPEAT))
 }
 
 /// Whether the next plan would only begin the waits for nodes or leaders again that have just timed out.
