@@ -95,6 +95,9 @@ async fn target(store: &Store, objects: &Objects, plan: Move) -> Result<NodeAddr
         Ok(identity) if identity.disk_low => {
             Err(CommandError::refused(format!("the disk of {name} is nearly full; nothing was done")))
         }
+        Ok(identity) if identity.memory_low => {
+            Err(CommandError::refused(format!("the memory of {name} is nearly full; nothing was done")))
+        }
         Ok(_) => Ok(node.address),
     }
 }

@@ -33,9 +33,13 @@ impl Request {
         let is_drained = |id: &u64| {
             leaving.contains(id) && census.nodes.iter().any(|node| node.node_id == *id && node.draining)
         };
+        let has_requested_copies = |group: &GroupInfo| {
+            let replicas = census.known.replica_count(group);
+            replicas.is_requested && replicas.count >= 2
+        };
         let moves_alone = |group: &&GroupInfo| match group.voters.len() {
             1 => leaving.contains(&group.voters[0]),
-            2 => group.voters.iter().any(is_drained),
+            2 => group.voters.iter().any(is_drained) && !has_requested_copies(group),
             _ => false,
         };
         let moving = census.report.groups.iter().filter(|_| keeping == 1).filter(moves_alone);
