@@ -177,7 +177,7 @@ func (x Keyspace_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_Kind.Descriptor instead.
 func (Keyspace_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83, 0}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84, 0}
 }
 
 type Keyspace_State int32
@@ -226,7 +226,7 @@ func (x Keyspace_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_State.Descriptor instead.
 func (Keyspace_State) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83, 1}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84, 1}
 }
 
 type IdentityRequest struct {
@@ -327,7 +327,9 @@ type IdentityResponse struct {
 	// The setting `node.zone`.
 	Zone string `protobuf:"bytes,61,opt,name=zone,proto3" json:"zone,omitempty"`
 	// Nodes up to 0.24.0 send none, and neither does one in its first seconds.
-	Load          *NodeLoad `protobuf:"bytes,62,opt,name=load,proto3" json:"load,omitempty"`
+	Load *NodeLoad `protobuf:"bytes,62,opt,name=load,proto3" json:"load,omitempty"`
+	// Nodes up to 0.25.0 send none.
+	Headroom      *Headroom `protobuf:"bytes,63,opt,name=headroom,proto3" json:"headroom,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -600,6 +602,68 @@ func (x *IdentityResponse) GetLoad() *NodeLoad {
 	return nil
 }
 
+func (x *IdentityResponse) GetHeadroom() *Headroom {
+	if x != nil {
+		return x.Headroom
+	}
+	return nil
+}
+
+// How many more bytes of replicas, as in `GroupStatus.tree_bytes`, a node can take and still accept writes.
+type Headroom struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Absent without a memory limit.
+	MemoryBytes *uint64 `protobuf:"varint,1,opt,name=memory_bytes,json=memoryBytes,proto3,oneof" json:"memory_bytes,omitempty"`
+	// Allows for the reserve that these bytes add. Absent if the size of the disk is unknown.
+	DiskBytes     *uint64 `protobuf:"varint,2,opt,name=disk_bytes,json=diskBytes,proto3,oneof" json:"disk_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Headroom) Reset() {
+	*x = Headroom{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Headroom) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Headroom) ProtoMessage() {}
+
+func (x *Headroom) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Headroom.ProtoReflect.Descriptor instead.
+func (*Headroom) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Headroom) GetMemoryBytes() uint64 {
+	if x != nil && x.MemoryBytes != nil {
+		return *x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *Headroom) GetDiskBytes() uint64 {
+	if x != nil && x.DiskBytes != nil {
+		return *x.DiskBytes
+	}
+	return 0
+}
+
 // The work of a node in the last five seconds.
 type NodeLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -615,7 +679,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[2]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -627,7 +691,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[2]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -640,7 +704,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *NodeLoad) GetProcessorPercent() uint32 {
@@ -674,7 +738,7 @@ type GroupLoad struct {
 
 func (x *GroupLoad) Reset() {
 	*x = GroupLoad{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +750,7 @@ func (x *GroupLoad) String() string {
 func (*GroupLoad) ProtoMessage() {}
 
 func (x *GroupLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[3]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +763,7 @@ func (x *GroupLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
 func (*GroupLoad) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GroupLoad) GetGroupId() uint32 {
@@ -756,7 +820,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +832,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[4]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +845,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NodeHealth) GetStopping() bool {
@@ -917,7 +981,7 @@ type DuplicateNode struct {
 
 func (x *DuplicateNode) Reset() {
 	*x = DuplicateNode{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -929,7 +993,7 @@ func (x *DuplicateNode) String() string {
 func (*DuplicateNode) ProtoMessage() {}
 
 func (x *DuplicateNode) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[5]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -942,7 +1006,7 @@ func (x *DuplicateNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DuplicateNode.ProtoReflect.Descriptor instead.
 func (*DuplicateNode) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DuplicateNode) GetNodeId() uint64 {
@@ -989,7 +1053,7 @@ type KeyspaceActivity struct {
 
 func (x *KeyspaceActivity) Reset() {
 	*x = KeyspaceActivity{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1001,7 +1065,7 @@ func (x *KeyspaceActivity) String() string {
 func (*KeyspaceActivity) ProtoMessage() {}
 
 func (x *KeyspaceActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[6]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1014,7 +1078,7 @@ func (x *KeyspaceActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyspaceActivity.ProtoReflect.Descriptor instead.
 func (*KeyspaceActivity) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *KeyspaceActivity) GetNumber() uint32 {
@@ -1096,7 +1160,7 @@ type PeerLink struct {
 
 func (x *PeerLink) Reset() {
 	*x = PeerLink{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1108,7 +1172,7 @@ func (x *PeerLink) String() string {
 func (*PeerLink) ProtoMessage() {}
 
 func (x *PeerLink) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[7]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1121,7 +1185,7 @@ func (x *PeerLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
 func (*PeerLink) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PeerLink) GetNodeId() uint64 {
@@ -1199,7 +1263,7 @@ type TlsState struct {
 
 func (x *TlsState) Reset() {
 	*x = TlsState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1211,7 +1275,7 @@ func (x *TlsState) String() string {
 func (*TlsState) ProtoMessage() {}
 
 func (x *TlsState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[8]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1224,7 +1288,7 @@ func (x *TlsState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TlsState.ProtoReflect.Descriptor instead.
 func (*TlsState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TlsState) GetMode() string {
@@ -1312,7 +1376,7 @@ type ClientConnections struct {
 
 func (x *ClientConnections) Reset() {
 	*x = ClientConnections{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1388,7 @@ func (x *ClientConnections) String() string {
 func (*ClientConnections) ProtoMessage() {}
 
 func (x *ClientConnections) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[9]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1401,7 @@ func (x *ClientConnections) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientConnections.ProtoReflect.Descriptor instead.
 func (*ClientConnections) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClientConnections) GetOpen() uint32 {
@@ -1378,7 +1442,7 @@ type AccessState struct {
 
 func (x *AccessState) Reset() {
 	*x = AccessState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1454,7 @@ func (x *AccessState) String() string {
 func (*AccessState) ProtoMessage() {}
 
 func (x *AccessState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[10]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1467,7 @@ func (x *AccessState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessState.ProtoReflect.Descriptor instead.
 func (*AccessState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AccessState) GetMode() string {
@@ -1442,7 +1506,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1518,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[11]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1531,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 type WhoAmIResponse struct {
@@ -1489,7 +1553,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1565,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[12]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1578,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -1567,7 +1631,7 @@ type LimitsRequest struct {
 
 func (x *LimitsRequest) Reset() {
 	*x = LimitsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +1643,7 @@ func (x *LimitsRequest) String() string {
 func (*LimitsRequest) ProtoMessage() {}
 
 func (x *LimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[13]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +1656,7 @@ func (x *LimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitsRequest.ProtoReflect.Descriptor instead.
 func (*LimitsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 type LimitsResponse struct {
@@ -1632,7 +1696,7 @@ type LimitsResponse struct {
 
 func (x *LimitsResponse) Reset() {
 	*x = LimitsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1644,7 +1708,7 @@ func (x *LimitsResponse) String() string {
 func (*LimitsResponse) ProtoMessage() {}
 
 func (x *LimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[14]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1657,7 +1721,7 @@ func (x *LimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitsResponse.ProtoReflect.Descriptor instead.
 func (*LimitsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LimitsResponse) GetKeyBytesMax() uint32 {
@@ -1829,7 +1893,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1905,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[15]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1918,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 type ListGroupsResponse struct {
@@ -1866,7 +1930,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1878,7 +1942,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[16]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1891,7 +1955,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupStatus {
@@ -1912,7 +1976,7 @@ type GroupStatusRequest struct {
 
 func (x *GroupStatusRequest) Reset() {
 	*x = GroupStatusRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1924,7 +1988,7 @@ func (x *GroupStatusRequest) String() string {
 func (*GroupStatusRequest) ProtoMessage() {}
 
 func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[17]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1937,7 +2001,7 @@ func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatusRequest.ProtoReflect.Descriptor instead.
 func (*GroupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GroupStatusRequest) GetGroupId() uint32 {
@@ -2020,8 +2084,10 @@ type GroupStatus struct {
 	Shard *Shard `protobuf:"bytes,36,opt,name=shard,proto3" json:"shard,omitempty"`
 	// What counts against a quota: `tree_bytes` without the sessions of clients.
 	UsedBytes uint64 `protobuf:"varint,37,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
-	// Memory of the answers that are remembered for retries.
+	// Memory of the answers that are remembered for retries. Nodes up to 0.25.0 leave out those that a split has copied.
 	AnswersBytes uint64 `protobuf:"varint,71,opt,name=answers_bytes,json=answersBytes,proto3" json:"answers_bytes,omitempty"`
+	// The part of `answers_bytes` that a split has copied from the parent. It does not count against the limit for answers.
+	CopiedAnswersBytes uint64 `protobuf:"varint,77,opt,name=copied_answers_bytes,json=copiedAnswersBytes,proto3" json:"copied_answers_bytes,omitempty"`
 	// Leader only: the remaining time of its pin, in ms; 0 = none. See TransferLeader.
 	PinnedMs uint64 `protobuf:"varint,70,opt,name=pinned_ms,json=pinnedMs,proto3" json:"pinned_ms,omitempty"`
 	// Leader only: how long entries have been waiting without any of them being committed, in ms. If each takes so
@@ -2034,14 +2100,21 @@ type GroupStatus struct {
 	LargestPartition []byte `protobuf:"bytes,72,opt,name=largest_partition,json=largestPartition,proto3" json:"largest_partition,omitempty"`
 	BusiestPartition []byte `protobuf:"bytes,73,opt,name=busiest_partition,json=busiestPartition,proto3" json:"busiest_partition,omitempty"`
 	// Only for a shard that keeps a history.
-	History       *HistoryStatus `protobuf:"bytes,74,opt,name=history,proto3" json:"history,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	History *HistoryStatus `protobuf:"bytes,74,opt,name=history,proto3" json:"history,omitempty"`
+	// How a shard's next three splits would divide `used_bytes`, from a sample: 8 sums, indexed by the next three bits
+	// of a partition's hash. The next split moves those at odd indexes. Only in a confirmed status of a shard with
+	// partitions. Nodes up to 0.25.0 send none.
+	BytesByHash []uint64 `protobuf:"varint,75,rep,packed,name=bytes_by_hash,json=bytesByHash,proto3" json:"bytes_by_hash,omitempty"`
+	// Up to 4 partitions that each have at least a tenth of a shard's bytes, the largest first. Sent when
+	// `largest_partition` may be.
+	LargePartitions [][]byte `protobuf:"bytes,76,rep,name=large_partitions,json=largePartitions,proto3" json:"large_partitions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2053,7 +2126,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[18]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2066,7 +2139,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GroupStatus) GetGroupId() uint32 {
@@ -2335,6 +2408,13 @@ func (x *GroupStatus) GetAnswersBytes() uint64 {
 	return 0
 }
 
+func (x *GroupStatus) GetCopiedAnswersBytes() uint64 {
+	if x != nil {
+		return x.CopiedAnswersBytes
+	}
+	return 0
+}
+
 func (x *GroupStatus) GetPinnedMs() uint64 {
 	if x != nil {
 		return x.PinnedMs
@@ -2377,6 +2457,20 @@ func (x *GroupStatus) GetHistory() *HistoryStatus {
 	return nil
 }
 
+func (x *GroupStatus) GetBytesByHash() []uint64 {
+	if x != nil {
+		return x.BytesByHash
+	}
+	return nil
+}
+
+func (x *GroupStatus) GetLargePartitions() [][]byte {
+	if x != nil {
+		return x.LargePartitions
+	}
+	return nil
+}
+
 type PeerProgress struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	NodeId     uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -2384,13 +2478,15 @@ type PeerProgress struct {
 	// Time since this node last heard from it, in ms; 18446744073709551615 = never.
 	LastContactMs    uint64 `protobuf:"varint,3,opt,name=last_contact_ms,json=lastContactMs,proto3" json:"last_contact_ms,omitempty"`
 	SnapshotInFlight bool   `protobuf:"varint,4,opt,name=snapshot_in_flight,json=snapshotInFlight,proto3" json:"snapshot_in_flight,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The bytes of the snapshot in flight that have been sent. Absent without one, and from nodes up to 0.25.0.
+	SnapshotSentBytes *uint64 `protobuf:"varint,5,opt,name=snapshot_sent_bytes,json=snapshotSentBytes,proto3,oneof" json:"snapshot_sent_bytes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *PeerProgress) Reset() {
 	*x = PeerProgress{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2402,7 +2498,7 @@ func (x *PeerProgress) String() string {
 func (*PeerProgress) ProtoMessage() {}
 
 func (x *PeerProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[19]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2415,7 +2511,7 @@ func (x *PeerProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerProgress.ProtoReflect.Descriptor instead.
 func (*PeerProgress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PeerProgress) GetNodeId() uint64 {
@@ -2446,6 +2542,13 @@ func (x *PeerProgress) GetSnapshotInFlight() bool {
 	return false
 }
 
+func (x *PeerProgress) GetSnapshotSentBytes() uint64 {
+	if x != nil && x.SnapshotSentBytes != nil {
+		return *x.SnapshotSentBytes
+	}
+	return 0
+}
+
 type ListNodesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2454,7 +2557,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2569,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[20]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2582,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 type ListNodesResponse struct {
@@ -2491,7 +2594,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +2606,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[21]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +2619,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeStatus {
@@ -2540,7 +2643,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2552,7 +2655,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[22]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2565,7 +2668,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NodeStatus) GetAddress() *NodeAddress {
@@ -2613,7 +2716,7 @@ type AddNodesRequest struct {
 
 func (x *AddNodesRequest) Reset() {
 	*x = AddNodesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2728,7 @@ func (x *AddNodesRequest) String() string {
 func (*AddNodesRequest) ProtoMessage() {}
 
 func (x *AddNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[23]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2741,7 @@ func (x *AddNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodesRequest.ProtoReflect.Descriptor instead.
 func (*AddNodesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AddNodesRequest) GetEpoch() uint64 {
@@ -2663,7 +2766,7 @@ type AddNodesResponse struct {
 
 func (x *AddNodesResponse) Reset() {
 	*x = AddNodesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +2778,7 @@ func (x *AddNodesResponse) String() string {
 func (*AddNodesResponse) ProtoMessage() {}
 
 func (x *AddNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[24]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +2791,7 @@ func (x *AddNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodesResponse.ProtoReflect.Descriptor instead.
 func (*AddNodesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 // The address at which clients outside the nodes' network reach a node.
@@ -2703,7 +2806,7 @@ type ExternalAddress struct {
 
 func (x *ExternalAddress) Reset() {
 	*x = ExternalAddress{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2715,7 +2818,7 @@ func (x *ExternalAddress) String() string {
 func (*ExternalAddress) ProtoMessage() {}
 
 func (x *ExternalAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[25]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2728,7 +2831,7 @@ func (x *ExternalAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExternalAddress.ProtoReflect.Descriptor instead.
 func (*ExternalAddress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ExternalAddress) GetNodeId() uint64 {
@@ -2753,7 +2856,7 @@ type ListExternalAddressesRequest struct {
 
 func (x *ListExternalAddressesRequest) Reset() {
 	*x = ListExternalAddressesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +2868,7 @@ func (x *ListExternalAddressesRequest) String() string {
 func (*ListExternalAddressesRequest) ProtoMessage() {}
 
 func (x *ListExternalAddressesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[26]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +2881,7 @@ func (x *ListExternalAddressesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExternalAddressesRequest.ProtoReflect.Descriptor instead.
 func (*ListExternalAddressesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 type ListExternalAddressesResponse struct {
@@ -2791,7 +2894,7 @@ type ListExternalAddressesResponse struct {
 
 func (x *ListExternalAddressesResponse) Reset() {
 	*x = ListExternalAddressesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2803,7 +2906,7 @@ func (x *ListExternalAddressesResponse) String() string {
 func (*ListExternalAddressesResponse) ProtoMessage() {}
 
 func (x *ListExternalAddressesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[27]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2816,7 +2919,7 @@ func (x *ListExternalAddressesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExternalAddressesResponse.ProtoReflect.Descriptor instead.
 func (*ListExternalAddressesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListExternalAddressesResponse) GetAddresses() []*ExternalAddress {
@@ -2837,7 +2940,7 @@ type SetExternalAddressesRequest struct {
 
 func (x *SetExternalAddressesRequest) Reset() {
 	*x = SetExternalAddressesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2849,7 +2952,7 @@ func (x *SetExternalAddressesRequest) String() string {
 func (*SetExternalAddressesRequest) ProtoMessage() {}
 
 func (x *SetExternalAddressesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[28]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2862,7 +2965,7 @@ func (x *SetExternalAddressesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExternalAddressesRequest.ProtoReflect.Descriptor instead.
 func (*SetExternalAddressesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetExternalAddressesRequest) GetEpoch() uint64 {
@@ -2889,7 +2992,7 @@ type SetExternalAddressesResponse struct {
 
 func (x *SetExternalAddressesResponse) Reset() {
 	*x = SetExternalAddressesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2901,7 +3004,7 @@ func (x *SetExternalAddressesResponse) String() string {
 func (*SetExternalAddressesResponse) ProtoMessage() {}
 
 func (x *SetExternalAddressesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[29]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2914,7 +3017,7 @@ func (x *SetExternalAddressesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExternalAddressesResponse.ProtoReflect.Descriptor instead.
 func (*SetExternalAddressesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetExternalAddressesResponse) GetChanged() bool {
@@ -2935,7 +3038,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3050,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[30]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3063,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JoinClusterRequest) GetEpoch() uint64 {
@@ -2992,7 +3095,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3004,7 +3107,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[31]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3017,7 +3120,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 type BootstrapRequest struct {
@@ -3040,7 +3143,7 @@ type BootstrapRequest struct {
 
 func (x *BootstrapRequest) Reset() {
 	*x = BootstrapRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3052,7 +3155,7 @@ func (x *BootstrapRequest) String() string {
 func (*BootstrapRequest) ProtoMessage() {}
 
 func (x *BootstrapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[32]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3065,7 +3168,7 @@ func (x *BootstrapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapRequest.ProtoReflect.Descriptor instead.
 func (*BootstrapRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BootstrapRequest) GetEpoch() uint64 {
@@ -3120,7 +3223,7 @@ type BootstrapResponse struct {
 
 func (x *BootstrapResponse) Reset() {
 	*x = BootstrapResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3235,7 @@ func (x *BootstrapResponse) String() string {
 func (*BootstrapResponse) ProtoMessage() {}
 
 func (x *BootstrapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[33]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3248,7 @@ func (x *BootstrapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapResponse.ProtoReflect.Descriptor instead.
 func (*BootstrapResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BootstrapResponse) GetCreated() bool {
@@ -3170,7 +3273,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3182,7 +3285,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[34]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3195,7 +3298,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AddLearnerRequest) GetEpoch() uint64 {
@@ -3247,7 +3350,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3362,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[35]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3375,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ChangeMembershipRequest) GetEpoch() uint64 {
@@ -3319,7 +3422,7 @@ type MembershipResponse struct {
 
 func (x *MembershipResponse) Reset() {
 	*x = MembershipResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3331,7 +3434,7 @@ func (x *MembershipResponse) String() string {
 func (*MembershipResponse) ProtoMessage() {}
 
 func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[36]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3344,7 +3447,7 @@ func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipResponse.ProtoReflect.Descriptor instead.
 func (*MembershipResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MembershipResponse) GetConfigIndex() uint64 {
@@ -3367,7 +3470,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3379,7 +3482,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[37]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3392,7 +3495,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TransferLeaderRequest) GetEpoch() uint64 {
@@ -3435,7 +3538,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3447,7 +3550,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[38]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3460,7 +3563,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TransferLeaderResponse) GetLeaderId() uint64 {
@@ -3494,7 +3597,7 @@ type SetLeaderEvictionRequest struct {
 
 func (x *SetLeaderEvictionRequest) Reset() {
 	*x = SetLeaderEvictionRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3506,7 +3609,7 @@ func (x *SetLeaderEvictionRequest) String() string {
 func (*SetLeaderEvictionRequest) ProtoMessage() {}
 
 func (x *SetLeaderEvictionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[39]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3519,7 +3622,7 @@ func (x *SetLeaderEvictionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLeaderEvictionRequest.ProtoReflect.Descriptor instead.
 func (*SetLeaderEvictionRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetLeaderEvictionRequest) GetEpoch() uint64 {
@@ -3546,7 +3649,7 @@ type SetLeaderEvictionResponse struct {
 
 func (x *SetLeaderEvictionResponse) Reset() {
 	*x = SetLeaderEvictionResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3661,7 @@ func (x *SetLeaderEvictionResponse) String() string {
 func (*SetLeaderEvictionResponse) ProtoMessage() {}
 
 func (x *SetLeaderEvictionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[40]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3674,7 @@ func (x *SetLeaderEvictionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLeaderEvictionResponse.ProtoReflect.Descriptor instead.
 func (*SetLeaderEvictionResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetLeaderEvictionResponse) GetLeaders() uint32 {
@@ -3591,7 +3694,7 @@ type SetDrainingRequest struct {
 
 func (x *SetDrainingRequest) Reset() {
 	*x = SetDrainingRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3706,7 @@ func (x *SetDrainingRequest) String() string {
 func (*SetDrainingRequest) ProtoMessage() {}
 
 func (x *SetDrainingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[41]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3719,7 @@ func (x *SetDrainingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDrainingRequest.ProtoReflect.Descriptor instead.
 func (*SetDrainingRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetDrainingRequest) GetEpoch() uint64 {
@@ -3643,7 +3746,7 @@ type SetDrainingResponse struct {
 
 func (x *SetDrainingResponse) Reset() {
 	*x = SetDrainingResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3655,7 +3758,7 @@ func (x *SetDrainingResponse) String() string {
 func (*SetDrainingResponse) ProtoMessage() {}
 
 func (x *SetDrainingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[42]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3668,7 +3771,7 @@ func (x *SetDrainingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDrainingResponse.ProtoReflect.Descriptor instead.
 func (*SetDrainingResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetDrainingResponse) GetReplicas() uint32 {
@@ -3690,7 +3793,7 @@ type DestroyReplicaRequest struct {
 
 func (x *DestroyReplicaRequest) Reset() {
 	*x = DestroyReplicaRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3702,7 +3805,7 @@ func (x *DestroyReplicaRequest) String() string {
 func (*DestroyReplicaRequest) ProtoMessage() {}
 
 func (x *DestroyReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[43]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3715,7 +3818,7 @@ func (x *DestroyReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyReplicaRequest.ProtoReflect.Descriptor instead.
 func (*DestroyReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DestroyReplicaRequest) GetEpoch() uint64 {
@@ -3749,7 +3852,7 @@ type DestroyReplicaResponse struct {
 
 func (x *DestroyReplicaResponse) Reset() {
 	*x = DestroyReplicaResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3761,7 +3864,7 @@ func (x *DestroyReplicaResponse) String() string {
 func (*DestroyReplicaResponse) ProtoMessage() {}
 
 func (x *DestroyReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[44]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3774,7 +3877,7 @@ func (x *DestroyReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyReplicaResponse.ProtoReflect.Descriptor instead.
 func (*DestroyReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DestroyReplicaResponse) GetDestroyed() bool {
@@ -3796,7 +3899,7 @@ type DestroyGroupRequest struct {
 
 func (x *DestroyGroupRequest) Reset() {
 	*x = DestroyGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3808,7 +3911,7 @@ func (x *DestroyGroupRequest) String() string {
 func (*DestroyGroupRequest) ProtoMessage() {}
 
 func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[45]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3821,7 +3924,7 @@ func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DestroyGroupRequest) GetEpoch() uint64 {
@@ -3854,7 +3957,7 @@ type DestroyGroupResponse struct {
 
 func (x *DestroyGroupResponse) Reset() {
 	*x = DestroyGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3866,7 +3969,7 @@ func (x *DestroyGroupResponse) String() string {
 func (*DestroyGroupResponse) ProtoMessage() {}
 
 func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[46]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3879,7 +3982,7 @@ func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupResponse.ProtoReflect.Descriptor instead.
 func (*DestroyGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DestroyGroupResponse) GetDestroyed() bool {
@@ -3899,7 +4002,7 @@ type TombstoneRequest struct {
 
 func (x *TombstoneRequest) Reset() {
 	*x = TombstoneRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3911,7 +4014,7 @@ func (x *TombstoneRequest) String() string {
 func (*TombstoneRequest) ProtoMessage() {}
 
 func (x *TombstoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[47]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3924,7 +4027,7 @@ func (x *TombstoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TombstoneRequest.ProtoReflect.Descriptor instead.
 func (*TombstoneRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TombstoneRequest) GetEpoch() uint64 {
@@ -3949,7 +4052,7 @@ type TombstoneResponse struct {
 
 func (x *TombstoneResponse) Reset() {
 	*x = TombstoneResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3961,7 +4064,7 @@ func (x *TombstoneResponse) String() string {
 func (*TombstoneResponse) ProtoMessage() {}
 
 func (x *TombstoneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[48]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3974,7 +4077,7 @@ func (x *TombstoneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TombstoneResponse.ProtoReflect.Descriptor instead.
 func (*TombstoneResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 // A group of the cluster, wherever its replicas are.
@@ -3983,7 +4086,8 @@ type KnownGroup struct {
 	GroupId uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	// The number of voters that was asked for; 0 = the default.
 	Voters uint32 `protobuf:"varint,2,opt,name=voters,proto3" json:"voters,omitempty"`
-	// Of two records of a group, the one with the higher revision counts, and then the one with more voters.
+	// Of two records of a group, the one with the higher revision counts, then the one with more voters, and then the one
+	// that is not `destroyed`.
 	Revision uint32 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The group does not exist any more. This overrules the record of a node that has missed the destroy.
 	Destroyed     bool `protobuf:"varint,4,opt,name=destroyed,proto3" json:"destroyed,omitempty"`
@@ -3993,7 +4097,7 @@ type KnownGroup struct {
 
 func (x *KnownGroup) Reset() {
 	*x = KnownGroup{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4005,7 +4109,7 @@ func (x *KnownGroup) String() string {
 func (*KnownGroup) ProtoMessage() {}
 
 func (x *KnownGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[49]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4018,7 +4122,7 @@ func (x *KnownGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownGroup.ProtoReflect.Descriptor instead.
 func (*KnownGroup) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *KnownGroup) GetGroupId() uint32 {
@@ -4059,7 +4163,7 @@ type RecordGroupsRequest struct {
 
 func (x *RecordGroupsRequest) Reset() {
 	*x = RecordGroupsRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4071,7 +4175,7 @@ func (x *RecordGroupsRequest) String() string {
 func (*RecordGroupsRequest) ProtoMessage() {}
 
 func (x *RecordGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[50]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4084,7 +4188,7 @@ func (x *RecordGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGroupsRequest.ProtoReflect.Descriptor instead.
 func (*RecordGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RecordGroupsRequest) GetEpoch() uint64 {
@@ -4109,7 +4213,7 @@ type RecordGroupsResponse struct {
 
 func (x *RecordGroupsResponse) Reset() {
 	*x = RecordGroupsResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4121,7 +4225,7 @@ func (x *RecordGroupsResponse) String() string {
 func (*RecordGroupsResponse) ProtoMessage() {}
 
 func (x *RecordGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[51]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4134,7 +4238,7 @@ func (x *RecordGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGroupsResponse.ProtoReflect.Descriptor instead.
 func (*RecordGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 type AcceptLossRequest struct {
@@ -4153,7 +4257,7 @@ type AcceptLossRequest struct {
 
 func (x *AcceptLossRequest) Reset() {
 	*x = AcceptLossRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4165,7 +4269,7 @@ func (x *AcceptLossRequest) String() string {
 func (*AcceptLossRequest) ProtoMessage() {}
 
 func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[52]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4178,7 +4282,7 @@ func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AcceptLossRequest) GetEpoch() uint64 {
@@ -4225,7 +4329,7 @@ type AcceptLossResponse struct {
 
 func (x *AcceptLossResponse) Reset() {
 	*x = AcceptLossResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4237,7 +4341,7 @@ func (x *AcceptLossResponse) String() string {
 func (*AcceptLossResponse) ProtoMessage() {}
 
 func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[53]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4250,7 +4354,7 @@ func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AcceptLossResponse) GetAccepted() bool {
@@ -4269,7 +4373,7 @@ type TreeDigestRequest struct {
 
 func (x *TreeDigestRequest) Reset() {
 	*x = TreeDigestRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4281,7 +4385,7 @@ func (x *TreeDigestRequest) String() string {
 func (*TreeDigestRequest) ProtoMessage() {}
 
 func (x *TreeDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[54]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4294,7 +4398,7 @@ func (x *TreeDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDigestRequest.ProtoReflect.Descriptor instead.
 func (*TreeDigestRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TreeDigestRequest) GetGroupId() uint32 {
@@ -4316,7 +4420,7 @@ type TreeDigestResponse struct {
 
 func (x *TreeDigestResponse) Reset() {
 	*x = TreeDigestResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4328,7 +4432,7 @@ func (x *TreeDigestResponse) String() string {
 func (*TreeDigestResponse) ProtoMessage() {}
 
 func (x *TreeDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[55]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4341,7 +4445,7 @@ func (x *TreeDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDigestResponse.ProtoReflect.Descriptor instead.
 func (*TreeDigestResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TreeDigestResponse) GetAppliedIndex() uint64 {
@@ -4376,7 +4480,7 @@ type RepairReplicaRequest struct {
 
 func (x *RepairReplicaRequest) Reset() {
 	*x = RepairReplicaRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4388,7 +4492,7 @@ func (x *RepairReplicaRequest) String() string {
 func (*RepairReplicaRequest) ProtoMessage() {}
 
 func (x *RepairReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[56]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4401,7 +4505,7 @@ func (x *RepairReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReplicaRequest.ProtoReflect.Descriptor instead.
 func (*RepairReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RepairReplicaRequest) GetGroupId() uint32 {
@@ -4426,7 +4530,7 @@ type RepairReplicaResponse struct {
 
 func (x *RepairReplicaResponse) Reset() {
 	*x = RepairReplicaResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4438,7 +4542,7 @@ func (x *RepairReplicaResponse) String() string {
 func (*RepairReplicaResponse) ProtoMessage() {}
 
 func (x *RepairReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[57]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4451,7 +4555,7 @@ func (x *RepairReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReplicaResponse.ProtoReflect.Descriptor instead.
 func (*RepairReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 // The state of a replica before it was replaced: a file of JSON Lines in the node's data directory.
@@ -4473,7 +4577,7 @@ type SetAside struct {
 
 func (x *SetAside) Reset() {
 	*x = SetAside{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4485,7 +4589,7 @@ func (x *SetAside) String() string {
 func (*SetAside) ProtoMessage() {}
 
 func (x *SetAside) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[58]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4498,7 +4602,7 @@ func (x *SetAside) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAside.ProtoReflect.Descriptor instead.
 func (*SetAside) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SetAside) GetName() string {
@@ -4551,7 +4655,7 @@ type ListSetAsideRequest struct {
 
 func (x *ListSetAsideRequest) Reset() {
 	*x = ListSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4563,7 +4667,7 @@ func (x *ListSetAsideRequest) String() string {
 func (*ListSetAsideRequest) ProtoMessage() {}
 
 func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[59]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4576,7 +4680,7 @@ func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ListSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 type ListSetAsideResponse struct {
@@ -4589,7 +4693,7 @@ type ListSetAsideResponse struct {
 
 func (x *ListSetAsideResponse) Reset() {
 	*x = ListSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4601,7 +4705,7 @@ func (x *ListSetAsideResponse) String() string {
 func (*ListSetAsideResponse) ProtoMessage() {}
 
 func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[60]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4614,7 +4718,7 @@ func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ListSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListSetAsideResponse) GetStates() []*SetAside {
@@ -4635,7 +4739,7 @@ type ReadSetAsideRequest struct {
 
 func (x *ReadSetAsideRequest) Reset() {
 	*x = ReadSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4647,7 +4751,7 @@ func (x *ReadSetAsideRequest) String() string {
 func (*ReadSetAsideRequest) ProtoMessage() {}
 
 func (x *ReadSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[61]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4660,7 +4764,7 @@ func (x *ReadSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ReadSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ReadSetAsideRequest) GetName() string {
@@ -4687,7 +4791,7 @@ type ReadSetAsideResponse struct {
 
 func (x *ReadSetAsideResponse) Reset() {
 	*x = ReadSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4699,7 +4803,7 @@ func (x *ReadSetAsideResponse) String() string {
 func (*ReadSetAsideResponse) ProtoMessage() {}
 
 func (x *ReadSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[62]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4712,7 +4816,7 @@ func (x *ReadSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ReadSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ReadSetAsideResponse) GetData() []byte {
@@ -4731,7 +4835,7 @@ type RemoveSetAsideRequest struct {
 
 func (x *RemoveSetAsideRequest) Reset() {
 	*x = RemoveSetAsideRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4743,7 +4847,7 @@ func (x *RemoveSetAsideRequest) String() string {
 func (*RemoveSetAsideRequest) ProtoMessage() {}
 
 func (x *RemoveSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[63]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4756,7 +4860,7 @@ func (x *RemoveSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RemoveSetAsideRequest) GetName() string {
@@ -4775,7 +4879,7 @@ type RemoveSetAsideResponse struct {
 
 func (x *RemoveSetAsideResponse) Reset() {
 	*x = RemoveSetAsideResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4787,7 +4891,7 @@ func (x *RemoveSetAsideResponse) String() string {
 func (*RemoveSetAsideResponse) ProtoMessage() {}
 
 func (x *RemoveSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[64]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4800,7 +4904,7 @@ func (x *RemoveSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*RemoveSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RemoveSetAsideResponse) GetRemoved() bool {
@@ -4827,7 +4931,7 @@ type GroupOrigin struct {
 
 func (x *GroupOrigin) Reset() {
 	*x = GroupOrigin{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4839,7 +4943,7 @@ func (x *GroupOrigin) String() string {
 func (*GroupOrigin) ProtoMessage() {}
 
 func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[65]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4852,7 +4956,7 @@ func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOrigin.ProtoReflect.Descriptor instead.
 func (*GroupOrigin) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GroupOrigin) GetBackup() string {
@@ -4889,14 +4993,16 @@ type BackupGroupRequest struct {
 	// The state has at least this index, of this generation. Take both from a confirmed GroupStatus of the leader.
 	MinIndex uint64 `protobuf:"varint,2,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
 	// 0 = any.
-	Generation    uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Also streams a shard that serves nothing because it was revived from before a split. Nodes up to 0.25.0 ignore it.
+	AsAncestor    bool `protobuf:"varint,4,opt,name=as_ancestor,json=asAncestor,proto3" json:"as_ancestor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupGroupRequest) Reset() {
 	*x = BackupGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4908,7 +5014,7 @@ func (x *BackupGroupRequest) String() string {
 func (*BackupGroupRequest) ProtoMessage() {}
 
 func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4921,7 +5027,7 @@ func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupGroupRequest.ProtoReflect.Descriptor instead.
 func (*BackupGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BackupGroupRequest) GetGroupId() uint32 {
@@ -4945,6 +5051,13 @@ func (x *BackupGroupRequest) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *BackupGroupRequest) GetAsAncestor() bool {
+	if x != nil {
+		return x.AsAncestor
+	}
+	return false
+}
+
 type BackupChunk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Part:
@@ -4959,7 +5072,7 @@ type BackupChunk struct {
 
 func (x *BackupChunk) Reset() {
 	*x = BackupChunk{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4971,7 +5084,7 @@ func (x *BackupChunk) String() string {
 func (*BackupChunk) ProtoMessage() {}
 
 func (x *BackupChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4984,7 +5097,7 @@ func (x *BackupChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
 func (*BackupChunk) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *BackupChunk) GetPart() isBackupChunk_Part {
@@ -5067,7 +5180,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5079,7 +5192,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5092,7 +5205,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -5171,7 +5284,7 @@ type RecordsSum struct {
 
 func (x *RecordsSum) Reset() {
 	*x = RecordsSum{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5183,7 +5296,7 @@ func (x *RecordsSum) String() string {
 func (*RecordsSum) ProtoMessage() {}
 
 func (x *RecordsSum) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5196,7 +5309,7 @@ func (x *RecordsSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsSum.ProtoReflect.Descriptor instead.
 func (*RecordsSum) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RecordsSum) GetRecords() uint64 {
@@ -5231,7 +5344,7 @@ type RestoreGroupRequest struct {
 
 func (x *RestoreGroupRequest) Reset() {
 	*x = RestoreGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5243,7 +5356,7 @@ func (x *RestoreGroupRequest) String() string {
 func (*RestoreGroupRequest) ProtoMessage() {}
 
 func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5256,7 +5369,7 @@ func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RestoreGroupRequest) GetHeader() *RestoreHeader {
@@ -5288,7 +5401,7 @@ type RestoreHeader struct {
 
 func (x *RestoreHeader) Reset() {
 	*x = RestoreHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5300,7 +5413,7 @@ func (x *RestoreHeader) String() string {
 func (*RestoreHeader) ProtoMessage() {}
 
 func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5313,7 +5426,7 @@ func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreHeader.ProtoReflect.Descriptor instead.
 func (*RestoreHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RestoreHeader) GetClusterId() string {
@@ -5360,7 +5473,7 @@ type RestoreGroupResponse struct {
 
 func (x *RestoreGroupResponse) Reset() {
 	*x = RestoreGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5372,7 +5485,7 @@ func (x *RestoreGroupResponse) String() string {
 func (*RestoreGroupResponse) ProtoMessage() {}
 
 func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5385,7 +5498,7 @@ func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RestoreGroupResponse) GetIndex() uint64 {
@@ -5414,7 +5527,7 @@ type ReviveGroupRequest struct {
 
 func (x *ReviveGroupRequest) Reset() {
 	*x = ReviveGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5539,7 @@ func (x *ReviveGroupRequest) String() string {
 func (*ReviveGroupRequest) ProtoMessage() {}
 
 func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5552,7 @@ func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupRequest.ProtoReflect.Descriptor instead.
 func (*ReviveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReviveGroupRequest) GetEpoch() uint64 {
@@ -5507,7 +5620,7 @@ type ReviveGroupResponse struct {
 
 func (x *ReviveGroupResponse) Reset() {
 	*x = ReviveGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5519,7 +5632,7 @@ func (x *ReviveGroupResponse) String() string {
 func (*ReviveGroupResponse) ProtoMessage() {}
 
 func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5532,7 +5645,7 @@ func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupResponse.ProtoReflect.Descriptor instead.
 func (*ReviveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReviveGroupResponse) GetRevived() bool {
@@ -5547,15 +5660,17 @@ type DestroyGenerationRequest struct {
 	Epoch   uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	GroupId uint32                 `protobuf:"varint,2,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	// Id of the cluster, as a safeguard against mistakes.
-	ClusterId     string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Generation    uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	ClusterId  string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Generation uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The node first sets the replica's state aside, if it can; see ListSetAside. Nodes up to 0.25.0 ignore this.
+	SetAside      bool `protobuf:"varint,5,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DestroyGenerationRequest) Reset() {
 	*x = DestroyGenerationRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5567,7 +5682,7 @@ func (x *DestroyGenerationRequest) String() string {
 func (*DestroyGenerationRequest) ProtoMessage() {}
 
 func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5580,7 +5695,7 @@ func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGenerationRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGenerationRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DestroyGenerationRequest) GetEpoch() uint64 {
@@ -5611,6 +5726,13 @@ func (x *DestroyGenerationRequest) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *DestroyGenerationRequest) GetSetAside() bool {
+	if x != nil {
+		return x.SetAside
+	}
+	return false
+}
+
 // What a node knows about backups. Times are in ms since the Unix epoch; 0 = never.
 type BackupHistory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5627,7 +5749,7 @@ type BackupHistory struct {
 
 func (x *BackupHistory) Reset() {
 	*x = BackupHistory{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5639,7 +5761,7 @@ func (x *BackupHistory) String() string {
 func (*BackupHistory) ProtoMessage() {}
 
 func (x *BackupHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5652,7 +5774,7 @@ func (x *BackupHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHistory.ProtoReflect.Descriptor instead.
 func (*BackupHistory) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *BackupHistory) GetNewestId() string {
@@ -5697,7 +5819,7 @@ type RestoreState struct {
 
 func (x *RestoreState) Reset() {
 	*x = RestoreState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5709,7 +5831,7 @@ func (x *RestoreState) String() string {
 func (*RestoreState) ProtoMessage() {}
 
 func (x *RestoreState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5722,7 +5844,7 @@ func (x *RestoreState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreState.ProtoReflect.Descriptor instead.
 func (*RestoreState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RestoreState) GetRevision() uint64 {
@@ -5764,7 +5886,7 @@ type UnfinishedRestore struct {
 
 func (x *UnfinishedRestore) Reset() {
 	*x = UnfinishedRestore{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5776,7 +5898,7 @@ func (x *UnfinishedRestore) String() string {
 func (*UnfinishedRestore) ProtoMessage() {}
 
 func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5789,7 +5911,7 @@ func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedRestore.ProtoReflect.Descriptor instead.
 func (*UnfinishedRestore) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *UnfinishedRestore) GetBackup() string {
@@ -5836,7 +5958,7 @@ type ListDestroyedRequest struct {
 
 func (x *ListDestroyedRequest) Reset() {
 	*x = ListDestroyedRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5848,7 +5970,7 @@ func (x *ListDestroyedRequest) String() string {
 func (*ListDestroyedRequest) ProtoMessage() {}
 
 func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5861,7 +5983,7 @@ func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDestroyedRequest.ProtoReflect.Descriptor instead.
 func (*ListDestroyedRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ListDestroyedRequest) GetGroupIds() []uint32 {
@@ -5880,7 +6002,7 @@ type ListDestroyedResponse struct {
 
 func (x *ListDestroyedResponse) Reset() {
 	*x = ListDestroyedResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5892,7 +6014,7 @@ func (x *ListDestroyedResponse) String() string {
 func (*ListDestroyedResponse) ProtoMessage() {}
 
 func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5905,7 +6027,7 @@ func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDestroyedResponse.ProtoReflect.Descriptor instead.
 func (*ListDestroyedResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ListDestroyedResponse) GetGenerations() []uint64 {
@@ -5926,7 +6048,7 @@ type RecordBackupRequest struct {
 
 func (x *RecordBackupRequest) Reset() {
 	*x = RecordBackupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5938,7 +6060,7 @@ func (x *RecordBackupRequest) String() string {
 func (*RecordBackupRequest) ProtoMessage() {}
 
 func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5951,7 +6073,7 @@ func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackupRequest.ProtoReflect.Descriptor instead.
 func (*RecordBackupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RecordBackupRequest) GetId() string {
@@ -5979,7 +6101,7 @@ type RecordRestoreRequest struct {
 
 func (x *RecordRestoreRequest) Reset() {
 	*x = RecordRestoreRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5991,7 +6113,7 @@ func (x *RecordRestoreRequest) String() string {
 func (*RecordRestoreRequest) ProtoMessage() {}
 
 func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6004,7 +6126,7 @@ func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RecordRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RecordRestoreRequest) GetAtMs() uint64 {
@@ -6059,7 +6181,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6071,7 +6193,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6084,7 +6206,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Keyspace) GetName() string {
@@ -6191,7 +6313,7 @@ type HistoryLimits struct {
 
 func (x *HistoryLimits) Reset() {
 	*x = HistoryLimits{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6203,7 +6325,7 @@ func (x *HistoryLimits) String() string {
 func (*HistoryLimits) ProtoMessage() {}
 
 func (x *HistoryLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6216,7 +6338,7 @@ func (x *HistoryLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryLimits.ProtoReflect.Descriptor instead.
 func (*HistoryLimits) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *HistoryLimits) GetAgeMs() uint64 {
@@ -6251,7 +6373,7 @@ type HistoryStatus struct {
 
 func (x *HistoryStatus) Reset() {
 	*x = HistoryStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6263,7 +6385,7 @@ func (x *HistoryStatus) String() string {
 func (*HistoryStatus) ProtoMessage() {}
 
 func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6276,7 +6398,7 @@ func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryStatus.ProtoReflect.Descriptor instead.
 func (*HistoryStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *HistoryStatus) GetLimits() *HistoryLimits {
@@ -6325,7 +6447,7 @@ type Growth struct {
 	Failure string `protobuf:"bytes,3,opt,name=failure,proto3" json:"failure,omitempty"`
 	// When the last split ended, in ms since the Unix epoch.
 	EndedAtMs uint64 `protobuf:"varint,4,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
-	// The beginning of the partition that the note is about. Only for callers that may operate.
+	// The beginning of each partition that the note is about, a line each. Only for callers that may operate.
 	Partition     string `protobuf:"bytes,5,opt,name=partition,proto3" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6333,7 +6455,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6345,7 +6467,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6358,7 +6480,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Growth) GetSplit() *Split {
@@ -6411,7 +6533,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6423,7 +6545,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6436,7 +6558,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Split) GetShard() uint32 {
@@ -6470,7 +6592,7 @@ type FirstMembers struct {
 
 func (x *FirstMembers) Reset() {
 	*x = FirstMembers{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6482,7 +6604,7 @@ func (x *FirstMembers) String() string {
 func (*FirstMembers) ProtoMessage() {}
 
 func (x *FirstMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6495,7 +6617,7 @@ func (x *FirstMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstMembers.ProtoReflect.Descriptor instead.
 func (*FirstMembers) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FirstMembers) GetNodes() []uint64 {
@@ -6519,7 +6641,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6531,7 +6653,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6544,7 +6666,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Shard) GetKeyspace() string {
@@ -6586,7 +6708,7 @@ type GetKeyspaceRequest struct {
 
 func (x *GetKeyspaceRequest) Reset() {
 	*x = GetKeyspaceRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6598,7 +6720,7 @@ func (x *GetKeyspaceRequest) String() string {
 func (*GetKeyspaceRequest) ProtoMessage() {}
 
 func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6611,7 +6733,7 @@ func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*GetKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetKeyspaceRequest) GetName() string {
@@ -6638,7 +6760,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6650,7 +6772,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6663,7 +6785,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListKeyspacesRequest) GetFresh() bool {
@@ -6682,14 +6804,16 @@ type ListKeyspacesResponse struct {
 	// The highest number that a keyspace has had.
 	LastNumber uint32 `protobuf:"varint,3,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
 	// Of those of `keyspaces` that have any.
-	RateLimits    []*RateLimits `protobuf:"bytes,4,rep,name=rate_limits,json=rateLimits,proto3" json:"rate_limits,omitempty"`
+	RateLimits []*RateLimits `protobuf:"bytes,4,rep,name=rate_limits,json=rateLimits,proto3" json:"rate_limits,omitempty"`
+	// Of those of `keyspaces` for which one was requested. Nodes up to 0.25.0 send none.
+	ReplicaCounts []*KeyspaceReplicas `protobuf:"bytes,5,rep,name=replica_counts,json=replicaCounts,proto3" json:"replica_counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6701,7 +6825,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6714,7 +6838,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -6745,6 +6869,77 @@ func (x *ListKeyspacesResponse) GetRateLimits() []*RateLimits {
 	return nil
 }
 
+func (x *ListKeyspacesResponse) GetReplicaCounts() []*KeyspaceReplicas {
+	if x != nil {
+		return x.ReplicaCounts
+	}
+	return nil
+}
+
+// The replica count that was requested for a keyspace. The catalog keeps it beside the entry of the keyspace.
+type KeyspaceReplicas struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the keyspace. The count does not apply to a later keyspace of the same name.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// The number of voters of each shard.
+	Replicas uint32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	// Rises with each request. A `KnownGroup` of a shard with a higher revision is from a later request.
+	Revision      uint32 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyspaceReplicas) Reset() {
+	*x = KeyspaceReplicas{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyspaceReplicas) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyspaceReplicas) ProtoMessage() {}
+
+func (x *KeyspaceReplicas) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyspaceReplicas.ProtoReflect.Descriptor instead.
+func (*KeyspaceReplicas) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *KeyspaceReplicas) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *KeyspaceReplicas) GetReplicas() uint32 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
+func (x *KeyspaceReplicas) GetRevision() uint32 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 // How fast the clients of a keyspace may call each node. The catalog keeps them beside the entry of the keyspace.
 type RateLimits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6760,7 +6955,7 @@ type RateLimits struct {
 
 func (x *RateLimits) Reset() {
 	*x = RateLimits{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6772,7 +6967,7 @@ func (x *RateLimits) String() string {
 func (*RateLimits) ProtoMessage() {}
 
 func (x *RateLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6785,7 +6980,7 @@ func (x *RateLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateLimits.ProtoReflect.Descriptor instead.
 func (*RateLimits) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RateLimits) GetNumber() uint32 {
@@ -6820,7 +7015,7 @@ type DefineShardRequest struct {
 
 func (x *DefineShardRequest) Reset() {
 	*x = DefineShardRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6832,7 +7027,7 @@ func (x *DefineShardRequest) String() string {
 func (*DefineShardRequest) ProtoMessage() {}
 
 func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6845,7 +7040,7 @@ func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardRequest.ProtoReflect.Descriptor instead.
 func (*DefineShardRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DefineShardRequest) GetEpoch() uint64 {
@@ -6877,7 +7072,7 @@ type DefineShardResponse struct {
 
 func (x *DefineShardResponse) Reset() {
 	*x = DefineShardResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[95]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6889,7 +7084,7 @@ func (x *DefineShardResponse) String() string {
 func (*DefineShardResponse) ProtoMessage() {}
 
 func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[95]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6902,7 +7097,7 @@ func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardResponse.ProtoReflect.Descriptor instead.
 func (*DefineShardResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
@@ -6910,7 +7105,7 @@ var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
 const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13dtkv/v1/admin.proto\x12\adtkv.v1\x1a\x10dtkv/v1/kv.proto\"\x11\n" +
-	"\x0fIdentityRequest\"\x85\n" +
+	"\x0fIdentityRequest\"\xb4\n" +
 	"\n" +
 	"\x10IdentityResponse\x12\x1d\n" +
 	"\n" +
@@ -6951,7 +7146,14 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06health\x182 \x01(\v2\x13.dtkv.v1.NodeHealthR\x06health\x12(\n" +
 	"\x10next_first_index\x18< \x01(\x04R\x0enextFirstIndex\x12\x12\n" +
 	"\x04zone\x18= \x01(\tR\x04zone\x12%\n" +
-	"\x04load\x18> \x01(\v2\x11.dtkv.v1.NodeLoadR\x04load\"|\n" +
+	"\x04load\x18> \x01(\v2\x11.dtkv.v1.NodeLoadR\x04load\x12-\n" +
+	"\bheadroom\x18? \x01(\v2\x11.dtkv.v1.HeadroomR\bheadroom\"v\n" +
+	"\bHeadroom\x12&\n" +
+	"\fmemory_bytes\x18\x01 \x01(\x04H\x00R\vmemoryBytes\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"disk_bytes\x18\x02 \x01(\x04H\x01R\tdiskBytes\x88\x01\x01B\x0f\n" +
+	"\r_memory_bytesB\r\n" +
+	"\v_disk_bytes\"|\n" +
 	"\bNodeLoad\x12+\n" +
 	"\x11processor_percent\x18\x01 \x01(\rR\x10processorPercent\x12\x17\n" +
 	"\abusy_ms\x18\x02 \x01(\x04R\x06busyMs\x12*\n" +
@@ -7069,7 +7271,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06groups\x18\x01 \x03(\v2\x14.dtkv.v1.GroupStatusR\x06groups\"I\n" +
 	"\x12GroupStatusRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x18\n" +
-	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xf3\v\n" +
+	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xf4\f\n" +
 	"\vGroupStatus\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12!\n" +
@@ -7115,20 +7317,25 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x05shard\x18$ \x01(\v2\x0e.dtkv.v1.ShardR\x05shard\x12\x1d\n" +
 	"\n" +
 	"used_bytes\x18% \x01(\x04R\tusedBytes\x12#\n" +
-	"\ranswers_bytes\x18G \x01(\x04R\fanswersBytes\x12\x1b\n" +
+	"\ranswers_bytes\x18G \x01(\x04R\fanswersBytes\x120\n" +
+	"\x14copied_answers_bytes\x18M \x01(\x04R\x12copiedAnswersBytes\x12\x1b\n" +
 	"\tpinned_ms\x18F \x01(\x04R\bpinnedMs\x12$\n" +
 	"\x0ecommit_wait_ms\x182 \x01(\x04R\fcommitWaitMs\x12\x1f\n" +
 	"\vfirst_index\x18< \x01(\x04R\n" +
 	"firstIndex\x12+\n" +
 	"\x11largest_partition\x18H \x01(\fR\x10largestPartition\x12+\n" +
 	"\x11busiest_partition\x18I \x01(\fR\x10busiestPartition\x120\n" +
-	"\ahistory\x18J \x01(\v2\x16.dtkv.v1.HistoryStatusR\ahistory\"\x9e\x01\n" +
+	"\ahistory\x18J \x01(\v2\x16.dtkv.v1.HistoryStatusR\ahistory\x12\"\n" +
+	"\rbytes_by_hash\x18K \x03(\x04R\vbytesByHash\x12)\n" +
+	"\x10large_partitions\x18L \x03(\fR\x0flargePartitions\"\xeb\x01\n" +
 	"\fPeerProgress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vmatch_index\x18\x02 \x01(\x04R\n" +
 	"matchIndex\x12&\n" +
 	"\x0flast_contact_ms\x18\x03 \x01(\x04R\rlastContactMs\x12,\n" +
-	"\x12snapshot_in_flight\x18\x04 \x01(\bR\x10snapshotInFlight\"\x12\n" +
+	"\x12snapshot_in_flight\x18\x04 \x01(\bR\x10snapshotInFlight\x123\n" +
+	"\x13snapshot_sent_bytes\x18\x05 \x01(\x04H\x00R\x11snapshotSentBytes\x88\x01\x01B\x16\n" +
+	"\x14_snapshot_sent_bytes\"\x12\n" +
 	"\x10ListNodesRequest\">\n" +
 	"\x11ListNodesResponse\x12)\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x13.dtkv.v1.NodeStatusR\x05nodes\"\xb4\x01\n" +
@@ -7276,13 +7483,15 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06backup\x18\x01 \x01(\tR\x06backup\x12/\n" +
 	"\x13replaced_generation\x18\x02 \x01(\x04R\x12replacedGeneration\x12\x1a\n" +
 	"\bproposal\x18\x03 \x01(\tR\bproposal\x12\x16\n" +
-	"\x06voters\x18\x04 \x01(\rR\x06voters\"l\n" +
+	"\x06voters\x18\x04 \x01(\rR\x06voters\"\x8d\x01\n" +
 	"\x12BackupGroupRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x1b\n" +
 	"\tmin_index\x18\x02 \x01(\x04R\bminIndex\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"\x8b\x01\n" +
+	"generation\x12\x1f\n" +
+	"\vas_ancestor\x18\x04 \x01(\bR\n" +
+	"asAncestor\"\x8b\x01\n" +
 	"\vBackupChunk\x12/\n" +
 	"\x06header\x18\x01 \x01(\v2\x15.dtkv.v1.BackupHeaderH\x00R\x06header\x12\x1a\n" +
 	"\arecords\x18\x02 \x01(\fH\x00R\arecords\x12'\n" +
@@ -7334,7 +7543,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"last_index\x18\a \x01(\x04R\tlastIndex\x12\x1a\n" +
 	"\bproposal\x18\b \x01(\tR\bproposal\"/\n" +
 	"\x13ReviveGroupResponse\x12\x18\n" +
-	"\arevived\x18\x01 \x01(\bR\arevived\"\x8a\x01\n" +
+	"\arevived\x18\x01 \x01(\bR\arevived\"\xa7\x01\n" +
 	"\x18DestroyGenerationRequest\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\rR\agroupId\x12\x1d\n" +
@@ -7342,7 +7551,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x04 \x01(\x04R\n" +
-	"generation\"\x99\x01\n" +
+	"generation\x12\x1b\n" +
+	"\tset_aside\x18\x05 \x01(\bR\bsetAside\"\x99\x01\n" +
 	"\rBackupHistory\x12\x1b\n" +
 	"\tnewest_id\x18\x01 \x01(\tR\bnewestId\x12 \n" +
 	"\fnewest_at_ms\x18\x02 \x01(\x04R\n" +
@@ -7430,14 +7640,19 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05fresh\x18\x02 \x01(\bR\x05fresh\",\n" +
 	"\x14ListKeyspacesRequest\x12\x14\n" +
-	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\xb7\x01\n" +
+	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\xf9\x01\n" +
 	"\x15ListKeyspacesResponse\x12/\n" +
 	"\tkeyspaces\x18\x01 \x03(\v2\x11.dtkv.v1.KeyspaceR\tkeyspaces\x12\x16\n" +
 	"\x06hidden\x18\x02 \x01(\rR\x06hidden\x12\x1f\n" +
 	"\vlast_number\x18\x03 \x01(\rR\n" +
 	"lastNumber\x124\n" +
 	"\vrate_limits\x18\x04 \x03(\v2\x13.dtkv.v1.RateLimitsR\n" +
-	"rateLimits\"\x82\x01\n" +
+	"rateLimits\x12@\n" +
+	"\x0ereplica_counts\x18\x05 \x03(\v2\x19.dtkv.v1.KeyspaceReplicasR\rreplicaCounts\"b\n" +
+	"\x10KeyspaceReplicas\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x1a\n" +
+	"\breplicas\x18\x02 \x01(\rR\breplicas\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\rR\brevision\"\x82\x01\n" +
 	"\n" +
 	"RateLimits\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x122\n" +
@@ -7519,7 +7734,7 @@ func file_dtkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_dtkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
+var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
 var file_dtkv_v1_admin_proto_goTypes = []any{
 	(Role)(0),                             // 0: dtkv.v1.Role
 	(Integrity)(0),                        // 1: dtkv.v1.Integrity
@@ -7527,232 +7742,236 @@ var file_dtkv_v1_admin_proto_goTypes = []any{
 	(Keyspace_State)(0),                   // 3: dtkv.v1.Keyspace.State
 	(*IdentityRequest)(nil),               // 4: dtkv.v1.IdentityRequest
 	(*IdentityResponse)(nil),              // 5: dtkv.v1.IdentityResponse
-	(*NodeLoad)(nil),                      // 6: dtkv.v1.NodeLoad
-	(*GroupLoad)(nil),                     // 7: dtkv.v1.GroupLoad
-	(*NodeHealth)(nil),                    // 8: dtkv.v1.NodeHealth
-	(*DuplicateNode)(nil),                 // 9: dtkv.v1.DuplicateNode
-	(*KeyspaceActivity)(nil),              // 10: dtkv.v1.KeyspaceActivity
-	(*PeerLink)(nil),                      // 11: dtkv.v1.PeerLink
-	(*TlsState)(nil),                      // 12: dtkv.v1.TlsState
-	(*ClientConnections)(nil),             // 13: dtkv.v1.ClientConnections
-	(*AccessState)(nil),                   // 14: dtkv.v1.AccessState
-	(*WhoAmIRequest)(nil),                 // 15: dtkv.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),                // 16: dtkv.v1.WhoAmIResponse
-	(*LimitsRequest)(nil),                 // 17: dtkv.v1.LimitsRequest
-	(*LimitsResponse)(nil),                // 18: dtkv.v1.LimitsResponse
-	(*ListGroupsRequest)(nil),             // 19: dtkv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),            // 20: dtkv.v1.ListGroupsResponse
-	(*GroupStatusRequest)(nil),            // 21: dtkv.v1.GroupStatusRequest
-	(*GroupStatus)(nil),                   // 22: dtkv.v1.GroupStatus
-	(*PeerProgress)(nil),                  // 23: dtkv.v1.PeerProgress
-	(*ListNodesRequest)(nil),              // 24: dtkv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),             // 25: dtkv.v1.ListNodesResponse
-	(*NodeStatus)(nil),                    // 26: dtkv.v1.NodeStatus
-	(*AddNodesRequest)(nil),               // 27: dtkv.v1.AddNodesRequest
-	(*AddNodesResponse)(nil),              // 28: dtkv.v1.AddNodesResponse
-	(*ExternalAddress)(nil),               // 29: dtkv.v1.ExternalAddress
-	(*ListExternalAddressesRequest)(nil),  // 30: dtkv.v1.ListExternalAddressesRequest
-	(*ListExternalAddressesResponse)(nil), // 31: dtkv.v1.ListExternalAddressesResponse
-	(*SetExternalAddressesRequest)(nil),   // 32: dtkv.v1.SetExternalAddressesRequest
-	(*SetExternalAddressesResponse)(nil),  // 33: dtkv.v1.SetExternalAddressesResponse
-	(*JoinClusterRequest)(nil),            // 34: dtkv.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),           // 35: dtkv.v1.JoinClusterResponse
-	(*BootstrapRequest)(nil),              // 36: dtkv.v1.BootstrapRequest
-	(*BootstrapResponse)(nil),             // 37: dtkv.v1.BootstrapResponse
-	(*AddLearnerRequest)(nil),             // 38: dtkv.v1.AddLearnerRequest
-	(*ChangeMembershipRequest)(nil),       // 39: dtkv.v1.ChangeMembershipRequest
-	(*MembershipResponse)(nil),            // 40: dtkv.v1.MembershipResponse
-	(*TransferLeaderRequest)(nil),         // 41: dtkv.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),        // 42: dtkv.v1.TransferLeaderResponse
-	(*SetLeaderEvictionRequest)(nil),      // 43: dtkv.v1.SetLeaderEvictionRequest
-	(*SetLeaderEvictionResponse)(nil),     // 44: dtkv.v1.SetLeaderEvictionResponse
-	(*SetDrainingRequest)(nil),            // 45: dtkv.v1.SetDrainingRequest
-	(*SetDrainingResponse)(nil),           // 46: dtkv.v1.SetDrainingResponse
-	(*DestroyReplicaRequest)(nil),         // 47: dtkv.v1.DestroyReplicaRequest
-	(*DestroyReplicaResponse)(nil),        // 48: dtkv.v1.DestroyReplicaResponse
-	(*DestroyGroupRequest)(nil),           // 49: dtkv.v1.DestroyGroupRequest
-	(*DestroyGroupResponse)(nil),          // 50: dtkv.v1.DestroyGroupResponse
-	(*TombstoneRequest)(nil),              // 51: dtkv.v1.TombstoneRequest
-	(*TombstoneResponse)(nil),             // 52: dtkv.v1.TombstoneResponse
-	(*KnownGroup)(nil),                    // 53: dtkv.v1.KnownGroup
-	(*RecordGroupsRequest)(nil),           // 54: dtkv.v1.RecordGroupsRequest
-	(*RecordGroupsResponse)(nil),          // 55: dtkv.v1.RecordGroupsResponse
-	(*AcceptLossRequest)(nil),             // 56: dtkv.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),            // 57: dtkv.v1.AcceptLossResponse
-	(*TreeDigestRequest)(nil),             // 58: dtkv.v1.TreeDigestRequest
-	(*TreeDigestResponse)(nil),            // 59: dtkv.v1.TreeDigestResponse
-	(*RepairReplicaRequest)(nil),          // 60: dtkv.v1.RepairReplicaRequest
-	(*RepairReplicaResponse)(nil),         // 61: dtkv.v1.RepairReplicaResponse
-	(*SetAside)(nil),                      // 62: dtkv.v1.SetAside
-	(*ListSetAsideRequest)(nil),           // 63: dtkv.v1.ListSetAsideRequest
-	(*ListSetAsideResponse)(nil),          // 64: dtkv.v1.ListSetAsideResponse
-	(*ReadSetAsideRequest)(nil),           // 65: dtkv.v1.ReadSetAsideRequest
-	(*ReadSetAsideResponse)(nil),          // 66: dtkv.v1.ReadSetAsideResponse
-	(*RemoveSetAsideRequest)(nil),         // 67: dtkv.v1.RemoveSetAsideRequest
-	(*RemoveSetAsideResponse)(nil),        // 68: dtkv.v1.RemoveSetAsideResponse
-	(*GroupOrigin)(nil),                   // 69: dtkv.v1.GroupOrigin
-	(*BackupGroupRequest)(nil),            // 70: dtkv.v1.BackupGroupRequest
-	(*BackupChunk)(nil),                   // 71: dtkv.v1.BackupChunk
-	(*BackupHeader)(nil),                  // 72: dtkv.v1.BackupHeader
-	(*RecordsSum)(nil),                    // 73: dtkv.v1.RecordsSum
-	(*RestoreGroupRequest)(nil),           // 74: dtkv.v1.RestoreGroupRequest
-	(*RestoreHeader)(nil),                 // 75: dtkv.v1.RestoreHeader
-	(*RestoreGroupResponse)(nil),          // 76: dtkv.v1.RestoreGroupResponse
-	(*ReviveGroupRequest)(nil),            // 77: dtkv.v1.ReviveGroupRequest
-	(*ReviveGroupResponse)(nil),           // 78: dtkv.v1.ReviveGroupResponse
-	(*DestroyGenerationRequest)(nil),      // 79: dtkv.v1.DestroyGenerationRequest
-	(*BackupHistory)(nil),                 // 80: dtkv.v1.BackupHistory
-	(*RestoreState)(nil),                  // 81: dtkv.v1.RestoreState
-	(*UnfinishedRestore)(nil),             // 82: dtkv.v1.UnfinishedRestore
-	(*ListDestroyedRequest)(nil),          // 83: dtkv.v1.ListDestroyedRequest
-	(*ListDestroyedResponse)(nil),         // 84: dtkv.v1.ListDestroyedResponse
-	(*RecordBackupRequest)(nil),           // 85: dtkv.v1.RecordBackupRequest
-	(*RecordRestoreRequest)(nil),          // 86: dtkv.v1.RecordRestoreRequest
-	(*Keyspace)(nil),                      // 87: dtkv.v1.Keyspace
-	(*HistoryLimits)(nil),                 // 88: dtkv.v1.HistoryLimits
-	(*HistoryStatus)(nil),                 // 89: dtkv.v1.HistoryStatus
-	(*Growth)(nil),                        // 90: dtkv.v1.Growth
-	(*Split)(nil),                         // 91: dtkv.v1.Split
-	(*FirstMembers)(nil),                  // 92: dtkv.v1.FirstMembers
-	(*Shard)(nil),                         // 93: dtkv.v1.Shard
-	(*GetKeyspaceRequest)(nil),            // 94: dtkv.v1.GetKeyspaceRequest
-	(*ListKeyspacesRequest)(nil),          // 95: dtkv.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),         // 96: dtkv.v1.ListKeyspacesResponse
-	(*RateLimits)(nil),                    // 97: dtkv.v1.RateLimits
-	(*DefineShardRequest)(nil),            // 98: dtkv.v1.DefineShardRequest
-	(*DefineShardResponse)(nil),           // 99: dtkv.v1.DefineShardResponse
-	(*NodeAddress)(nil),                   // 100: dtkv.v1.NodeAddress
+	(*Headroom)(nil),                      // 6: dtkv.v1.Headroom
+	(*NodeLoad)(nil),                      // 7: dtkv.v1.NodeLoad
+	(*GroupLoad)(nil),                     // 8: dtkv.v1.GroupLoad
+	(*NodeHealth)(nil),                    // 9: dtkv.v1.NodeHealth
+	(*DuplicateNode)(nil),                 // 10: dtkv.v1.DuplicateNode
+	(*KeyspaceActivity)(nil),              // 11: dtkv.v1.KeyspaceActivity
+	(*PeerLink)(nil),                      // 12: dtkv.v1.PeerLink
+	(*TlsState)(nil),                      // 13: dtkv.v1.TlsState
+	(*ClientConnections)(nil),             // 14: dtkv.v1.ClientConnections
+	(*AccessState)(nil),                   // 15: dtkv.v1.AccessState
+	(*WhoAmIRequest)(nil),                 // 16: dtkv.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),                // 17: dtkv.v1.WhoAmIResponse
+	(*LimitsRequest)(nil),                 // 18: dtkv.v1.LimitsRequest
+	(*LimitsResponse)(nil),                // 19: dtkv.v1.LimitsResponse
+	(*ListGroupsRequest)(nil),             // 20: dtkv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),            // 21: dtkv.v1.ListGroupsResponse
+	(*GroupStatusRequest)(nil),            // 22: dtkv.v1.GroupStatusRequest
+	(*GroupStatus)(nil),                   // 23: dtkv.v1.GroupStatus
+	(*PeerProgress)(nil),                  // 24: dtkv.v1.PeerProgress
+	(*ListNodesRequest)(nil),              // 25: dtkv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),             // 26: dtkv.v1.ListNodesResponse
+	(*NodeStatus)(nil),                    // 27: dtkv.v1.NodeStatus
+	(*AddNodesRequest)(nil),               // 28: dtkv.v1.AddNodesRequest
+	(*AddNodesResponse)(nil),              // 29: dtkv.v1.AddNodesResponse
+	(*ExternalAddress)(nil),               // 30: dtkv.v1.ExternalAddress
+	(*ListExternalAddressesRequest)(nil),  // 31: dtkv.v1.ListExternalAddressesRequest
+	(*ListExternalAddressesResponse)(nil), // 32: dtkv.v1.ListExternalAddressesResponse
+	(*SetExternalAddressesRequest)(nil),   // 33: dtkv.v1.SetExternalAddressesRequest
+	(*SetExternalAddressesResponse)(nil),  // 34: dtkv.v1.SetExternalAddressesResponse
+	(*JoinClusterRequest)(nil),            // 35: dtkv.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),           // 36: dtkv.v1.JoinClusterResponse
+	(*BootstrapRequest)(nil),              // 37: dtkv.v1.BootstrapRequest
+	(*BootstrapResponse)(nil),             // 38: dtkv.v1.BootstrapResponse
+	(*AddLearnerRequest)(nil),             // 39: dtkv.v1.AddLearnerRequest
+	(*ChangeMembershipRequest)(nil),       // 40: dtkv.v1.ChangeMembershipRequest
+	(*MembershipResponse)(nil),            // 41: dtkv.v1.MembershipResponse
+	(*TransferLeaderRequest)(nil),         // 42: dtkv.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),        // 43: dtkv.v1.TransferLeaderResponse
+	(*SetLeaderEvictionRequest)(nil),      // 44: dtkv.v1.SetLeaderEvictionRequest
+	(*SetLeaderEvictionResponse)(nil),     // 45: dtkv.v1.SetLeaderEvictionResponse
+	(*SetDrainingRequest)(nil),            // 46: dtkv.v1.SetDrainingRequest
+	(*SetDrainingResponse)(nil),           // 47: dtkv.v1.SetDrainingResponse
+	(*DestroyReplicaRequest)(nil),         // 48: dtkv.v1.DestroyReplicaRequest
+	(*DestroyReplicaResponse)(nil),        // 49: dtkv.v1.DestroyReplicaResponse
+	(*DestroyGroupRequest)(nil),           // 50: dtkv.v1.DestroyGroupRequest
+	(*DestroyGroupResponse)(nil),          // 51: dtkv.v1.DestroyGroupResponse
+	(*TombstoneRequest)(nil),              // 52: dtkv.v1.TombstoneRequest
+	(*TombstoneResponse)(nil),             // 53: dtkv.v1.TombstoneResponse
+	(*KnownGroup)(nil),                    // 54: dtkv.v1.KnownGroup
+	(*RecordGroupsRequest)(nil),           // 55: dtkv.v1.RecordGroupsRequest
+	(*RecordGroupsResponse)(nil),          // 56: dtkv.v1.RecordGroupsResponse
+	(*AcceptLossRequest)(nil),             // 57: dtkv.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),            // 58: dtkv.v1.AcceptLossResponse
+	(*TreeDigestRequest)(nil),             // 59: dtkv.v1.TreeDigestRequest
+	(*TreeDigestResponse)(nil),            // 60: dtkv.v1.TreeDigestResponse
+	(*RepairReplicaRequest)(nil),          // 61: dtkv.v1.RepairReplicaRequest
+	(*RepairReplicaResponse)(nil),         // 62: dtkv.v1.RepairReplicaResponse
+	(*SetAside)(nil),                      // 63: dtkv.v1.SetAside
+	(*ListSetAsideRequest)(nil),           // 64: dtkv.v1.ListSetAsideRequest
+	(*ListSetAsideResponse)(nil),          // 65: dtkv.v1.ListSetAsideResponse
+	(*ReadSetAsideRequest)(nil),           // 66: dtkv.v1.ReadSetAsideRequest
+	(*ReadSetAsideResponse)(nil),          // 67: dtkv.v1.ReadSetAsideResponse
+	(*RemoveSetAsideRequest)(nil),         // 68: dtkv.v1.RemoveSetAsideRequest
+	(*RemoveSetAsideResponse)(nil),        // 69: dtkv.v1.RemoveSetAsideResponse
+	(*GroupOrigin)(nil),                   // 70: dtkv.v1.GroupOrigin
+	(*BackupGroupRequest)(nil),            // 71: dtkv.v1.BackupGroupRequest
+	(*BackupChunk)(nil),                   // 72: dtkv.v1.BackupChunk
+	(*BackupHeader)(nil),                  // 73: dtkv.v1.BackupHeader
+	(*RecordsSum)(nil),                    // 74: dtkv.v1.RecordsSum
+	(*RestoreGroupRequest)(nil),           // 75: dtkv.v1.RestoreGroupRequest
+	(*RestoreHeader)(nil),                 // 76: dtkv.v1.RestoreHeader
+	(*RestoreGroupResponse)(nil),          // 77: dtkv.v1.RestoreGroupResponse
+	(*ReviveGroupRequest)(nil),            // 78: dtkv.v1.ReviveGroupRequest
+	(*ReviveGroupResponse)(nil),           // 79: dtkv.v1.ReviveGroupResponse
+	(*DestroyGenerationRequest)(nil),      // 80: dtkv.v1.DestroyGenerationRequest
+	(*BackupHistory)(nil),                 // 81: dtkv.v1.BackupHistory
+	(*RestoreState)(nil),                  // 82: dtkv.v1.RestoreState
+	(*UnfinishedRestore)(nil),             // 83: dtkv.v1.UnfinishedRestore
+	(*ListDestroyedRequest)(nil),          // 84: dtkv.v1.ListDestroyedRequest
+	(*ListDestroyedResponse)(nil),         // 85: dtkv.v1.ListDestroyedResponse
+	(*RecordBackupRequest)(nil),           // 86: dtkv.v1.RecordBackupRequest
+	(*RecordRestoreRequest)(nil),          // 87: dtkv.v1.RecordRestoreRequest
+	(*Keyspace)(nil),                      // 88: dtkv.v1.Keyspace
+	(*HistoryLimits)(nil),                 // 89: dtkv.v1.HistoryLimits
+	(*HistoryStatus)(nil),                 // 90: dtkv.v1.HistoryStatus
+	(*Growth)(nil),                        // 91: dtkv.v1.Growth
+	(*Split)(nil),                         // 92: dtkv.v1.Split
+	(*FirstMembers)(nil),                  // 93: dtkv.v1.FirstMembers
+	(*Shard)(nil),                         // 94: dtkv.v1.Shard
+	(*GetKeyspaceRequest)(nil),            // 95: dtkv.v1.GetKeyspaceRequest
+	(*ListKeyspacesRequest)(nil),          // 96: dtkv.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),         // 97: dtkv.v1.ListKeyspacesResponse
+	(*KeyspaceReplicas)(nil),              // 98: dtkv.v1.KeyspaceReplicas
+	(*RateLimits)(nil),                    // 99: dtkv.v1.RateLimits
+	(*DefineShardRequest)(nil),            // 100: dtkv.v1.DefineShardRequest
+	(*DefineShardResponse)(nil),           // 101: dtkv.v1.DefineShardResponse
+	(*NodeAddress)(nil),                   // 102: dtkv.v1.NodeAddress
 }
 var file_dtkv_v1_admin_proto_depIdxs = []int32{
-	100, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
-	12,  // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
-	14,  // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
-	80,  // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
-	81,  // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
-	53,  // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
-	8,   // 6: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
-	6,   // 7: dtkv.v1.IdentityResponse.load:type_name -> dtkv.v1.NodeLoad
-	7,   // 8: dtkv.v1.NodeLoad.groups:type_name -> dtkv.v1.GroupLoad
-	11,  // 9: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
-	10,  // 10: dtkv.v1.NodeHealth.keyspaces:type_name -> dtkv.v1.KeyspaceActivity
-	9,   // 11: dtkv.v1.NodeHealth.duplicates:type_name -> dtkv.v1.DuplicateNode
-	13,  // 12: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
-	13,  // 13: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
-	22,  // 14: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
-	0,   // 15: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
-	23,  // 16: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
-	1,   // 17: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
-	69,  // 18: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
-	93,  // 19: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
-	89,  // 20: dtkv.v1.GroupStatus.history:type_name -> dtkv.v1.HistoryStatus
-	26,  // 21: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
-	100, // 22: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
-	100, // 23: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	29,  // 24: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
-	29,  // 25: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
-	100, // 26: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	100, // 27: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
-	53,  // 28: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
-	62,  // 29: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
-	72,  // 30: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
-	73,  // 31: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
-	93,  // 32: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
-	75,  // 33: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
-	69,  // 34: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
-	72,  // 35: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
-	73,  // 36: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
-	82,  // 37: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
-	2,   // 38: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
-	3,   // 39: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
-	92,  // 40: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
-	90,  // 41: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
-	88,  // 42: dtkv.v1.Keyspace.history:type_name -> dtkv.v1.HistoryLimits
-	88,  // 43: dtkv.v1.HistoryStatus.limits:type_name -> dtkv.v1.HistoryLimits
-	91,  // 44: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
-	87,  // 45: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
-	97,  // 46: dtkv.v1.ListKeyspacesResponse.rate_limits:type_name -> dtkv.v1.RateLimits
-	93,  // 47: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
-	4,   // 48: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
-	15,  // 49: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
-	17,  // 50: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
-	19,  // 51: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
-	21,  // 52: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
-	24,  // 53: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
-	27,  // 54: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
-	30,  // 55: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
-	32,  // 56: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
-	34,  // 57: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
-	36,  // 58: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
-	38,  // 59: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
-	39,  // 60: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
-	41,  // 61: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
-	43,  // 62: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
-	45,  // 63: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
-	47,  // 64: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
-	49,  // 65: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
-	51,  // 66: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
-	54,  // 67: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
-	56,  // 68: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
-	58,  // 69: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
-	60,  // 70: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
-	63,  // 71: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
-	65,  // 72: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
-	67,  // 73: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
-	70,  // 74: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
-	74,  // 75: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
-	51,  // 76: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
-	77,  // 77: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
-	79,  // 78: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
-	83,  // 79: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
-	85,  // 80: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
-	86,  // 81: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
-	81,  // 82: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
-	94,  // 83: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
-	95,  // 84: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
-	98,  // 85: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
-	5,   // 86: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
-	16,  // 87: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
-	18,  // 88: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
-	20,  // 89: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
-	22,  // 90: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
-	25,  // 91: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
-	28,  // 92: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
-	31,  // 93: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
-	33,  // 94: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
-	35,  // 95: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
-	37,  // 96: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
-	40,  // 97: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
-	40,  // 98: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
-	42,  // 99: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
-	44,  // 100: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
-	46,  // 101: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
-	48,  // 102: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
-	50,  // 103: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
-	52,  // 104: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
-	55,  // 105: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
-	57,  // 106: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
-	59,  // 107: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
-	61,  // 108: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
-	64,  // 109: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
-	66,  // 110: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
-	68,  // 111: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
-	71,  // 112: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
-	76,  // 113: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
-	52,  // 114: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
-	78,  // 115: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
-	50,  // 116: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
-	84,  // 117: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
-	80,  // 118: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
-	80,  // 119: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
-	81,  // 120: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
-	87,  // 121: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
-	96,  // 122: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
-	99,  // 123: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
-	86,  // [86:124] is the sub-list for method output_type
-	48,  // [48:86] is the sub-list for method input_type
-	48,  // [48:48] is the sub-list for extension type_name
-	48,  // [48:48] is the sub-list for extension extendee
-	0,   // [0:48] is the sub-list for field type_name
+	102, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
+	13,  // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
+	15,  // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
+	81,  // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
+	82,  // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
+	54,  // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
+	9,   // 6: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
+	7,   // 7: dtkv.v1.IdentityResponse.load:type_name -> dtkv.v1.NodeLoad
+	6,   // 8: dtkv.v1.IdentityResponse.headroom:type_name -> dtkv.v1.Headroom
+	8,   // 9: dtkv.v1.NodeLoad.groups:type_name -> dtkv.v1.GroupLoad
+	12,  // 10: dtkv.v1.NodeHealth.links:type_name -> dtkv.v1.PeerLink
+	11,  // 11: dtkv.v1.NodeHealth.keyspaces:type_name -> dtkv.v1.KeyspaceActivity
+	10,  // 12: dtkv.v1.NodeHealth.duplicates:type_name -> dtkv.v1.DuplicateNode
+	14,  // 13: dtkv.v1.TlsState.plaintext:type_name -> dtkv.v1.ClientConnections
+	14,  // 14: dtkv.v1.TlsState.encrypted:type_name -> dtkv.v1.ClientConnections
+	23,  // 15: dtkv.v1.ListGroupsResponse.groups:type_name -> dtkv.v1.GroupStatus
+	0,   // 16: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
+	24,  // 17: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
+	1,   // 18: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
+	70,  // 19: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
+	94,  // 20: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
+	90,  // 21: dtkv.v1.GroupStatus.history:type_name -> dtkv.v1.HistoryStatus
+	27,  // 22: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
+	102, // 23: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
+	102, // 24: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	30,  // 25: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
+	30,  // 26: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
+	102, // 27: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	102, // 28: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
+	54,  // 29: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
+	63,  // 30: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
+	73,  // 31: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
+	74,  // 32: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
+	94,  // 33: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
+	76,  // 34: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
+	70,  // 35: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
+	73,  // 36: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
+	74,  // 37: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
+	83,  // 38: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
+	2,   // 39: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
+	3,   // 40: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
+	93,  // 41: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
+	91,  // 42: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
+	89,  // 43: dtkv.v1.Keyspace.history:type_name -> dtkv.v1.HistoryLimits
+	89,  // 44: dtkv.v1.HistoryStatus.limits:type_name -> dtkv.v1.HistoryLimits
+	92,  // 45: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
+	88,  // 46: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
+	99,  // 47: dtkv.v1.ListKeyspacesResponse.rate_limits:type_name -> dtkv.v1.RateLimits
+	98,  // 48: dtkv.v1.ListKeyspacesResponse.replica_counts:type_name -> dtkv.v1.KeyspaceReplicas
+	94,  // 49: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
+	4,   // 50: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
+	16,  // 51: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
+	18,  // 52: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
+	20,  // 53: dtkv.v1.Admin.ListGroups:input_type -> dtkv.v1.ListGroupsRequest
+	22,  // 54: dtkv.v1.Admin.GroupStatus:input_type -> dtkv.v1.GroupStatusRequest
+	25,  // 55: dtkv.v1.Admin.ListNodes:input_type -> dtkv.v1.ListNodesRequest
+	28,  // 56: dtkv.v1.Admin.AddNodes:input_type -> dtkv.v1.AddNodesRequest
+	31,  // 57: dtkv.v1.Admin.ListExternalAddresses:input_type -> dtkv.v1.ListExternalAddressesRequest
+	33,  // 58: dtkv.v1.Admin.SetExternalAddresses:input_type -> dtkv.v1.SetExternalAddressesRequest
+	35,  // 59: dtkv.v1.Admin.JoinCluster:input_type -> dtkv.v1.JoinClusterRequest
+	37,  // 60: dtkv.v1.Admin.Bootstrap:input_type -> dtkv.v1.BootstrapRequest
+	39,  // 61: dtkv.v1.Admin.AddLearner:input_type -> dtkv.v1.AddLearnerRequest
+	40,  // 62: dtkv.v1.Admin.ChangeMembership:input_type -> dtkv.v1.ChangeMembershipRequest
+	42,  // 63: dtkv.v1.Admin.TransferLeader:input_type -> dtkv.v1.TransferLeaderRequest
+	44,  // 64: dtkv.v1.Admin.SetLeaderEviction:input_type -> dtkv.v1.SetLeaderEvictionRequest
+	46,  // 65: dtkv.v1.Admin.SetDraining:input_type -> dtkv.v1.SetDrainingRequest
+	48,  // 66: dtkv.v1.Admin.DestroyReplica:input_type -> dtkv.v1.DestroyReplicaRequest
+	50,  // 67: dtkv.v1.Admin.DestroyGroup:input_type -> dtkv.v1.DestroyGroupRequest
+	52,  // 68: dtkv.v1.Admin.Tombstone:input_type -> dtkv.v1.TombstoneRequest
+	55,  // 69: dtkv.v1.Admin.RecordGroups:input_type -> dtkv.v1.RecordGroupsRequest
+	57,  // 70: dtkv.v1.Admin.AcceptLoss:input_type -> dtkv.v1.AcceptLossRequest
+	59,  // 71: dtkv.v1.Admin.TreeDigest:input_type -> dtkv.v1.TreeDigestRequest
+	61,  // 72: dtkv.v1.Admin.RepairReplica:input_type -> dtkv.v1.RepairReplicaRequest
+	64,  // 73: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
+	66,  // 74: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
+	68,  // 75: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
+	71,  // 76: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
+	75,  // 77: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
+	52,  // 78: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
+	78,  // 79: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
+	80,  // 80: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
+	84,  // 81: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
+	86,  // 82: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
+	87,  // 83: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
+	82,  // 84: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
+	95,  // 85: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
+	96,  // 86: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
+	100, // 87: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
+	5,   // 88: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
+	17,  // 89: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
+	19,  // 90: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
+	21,  // 91: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
+	23,  // 92: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
+	26,  // 93: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
+	29,  // 94: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
+	32,  // 95: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
+	34,  // 96: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
+	36,  // 97: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
+	38,  // 98: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
+	41,  // 99: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
+	41,  // 100: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
+	43,  // 101: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
+	45,  // 102: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
+	47,  // 103: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
+	49,  // 104: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
+	51,  // 105: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
+	53,  // 106: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
+	56,  // 107: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
+	58,  // 108: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
+	60,  // 109: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
+	62,  // 110: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
+	65,  // 111: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
+	67,  // 112: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
+	69,  // 113: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
+	72,  // 114: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
+	77,  // 115: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
+	53,  // 116: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
+	79,  // 117: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
+	51,  // 118: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
+	85,  // 119: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
+	81,  // 120: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
+	81,  // 121: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
+	82,  // 122: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
+	88,  // 123: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
+	97,  // 124: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
+	101, // 125: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
+	88,  // [88:126] is the sub-list for method output_type
+	50,  // [50:88] is the sub-list for method input_type
+	50,  // [50:50] is the sub-list for extension type_name
+	50,  // [50:50] is the sub-list for extension extendee
+	0,   // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_dtkv_v1_admin_proto_init() }
@@ -7761,9 +7980,11 @@ func file_dtkv_v1_admin_proto_init() {
 		return
 	}
 	file_dtkv_v1_kv_proto_init()
-	file_dtkv_v1_admin_proto_msgTypes[7].OneofWrappers = []any{}
-	file_dtkv_v1_admin_proto_msgTypes[34].OneofWrappers = []any{}
-	file_dtkv_v1_admin_proto_msgTypes[67].OneofWrappers = []any{
+	file_dtkv_v1_admin_proto_msgTypes[2].OneofWrappers = []any{}
+	file_dtkv_v1_admin_proto_msgTypes[8].OneofWrappers = []any{}
+	file_dtkv_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
+	file_dtkv_v1_admin_proto_msgTypes[35].OneofWrappers = []any{}
+	file_dtkv_v1_admin_proto_msgTypes[68].OneofWrappers = []any{
 		(*BackupChunk_Header)(nil),
 		(*BackupChunk_Records)(nil),
 		(*BackupChunk_End)(nil),
@@ -7774,7 +7995,7 @@ func file_dtkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_dtkv_v1_admin_proto_rawDesc), len(file_dtkv_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   96,
+			NumMessages:   98,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

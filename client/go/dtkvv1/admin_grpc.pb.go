@@ -240,7 +240,7 @@ type AdminClient interface {
 	// group works, or the replica is not as the request describes it).
 	// Repeated: `revived` is false.
 	ReviveGroup(ctx context.Context, in *ReviveGroupRequest, opts ...grpc.CallOption) (*ReviveGroupResponse, error)
-	// Destroys this node's replica of a generation that was replaced by a revival on another node.
+	// Destroys this node's replica of a generation that a revival on another node has replaced, or that a person gives up.
 	//
 	// Returns whether there was one. Fails with PRECONDITION for another cluster id.
 	// Repeated: `destroyed` is false.
@@ -865,7 +865,7 @@ type AdminServer interface {
 	// group works, or the replica is not as the request describes it).
 	// Repeated: `revived` is false.
 	ReviveGroup(context.Context, *ReviveGroupRequest) (*ReviveGroupResponse, error)
-	// Destroys this node's replica of a generation that was replaced by a revival on another node.
+	// Destroys this node's replica of a generation that a revival on another node has replaced, or that a person gives up.
 	//
 	// Returns whether there was one. Fails with PRECONDITION for another cluster id.
 	// Repeated: `destroyed` is false.

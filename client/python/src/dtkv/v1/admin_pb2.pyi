@@ -38,7 +38,7 @@ class IdentityRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class IdentityResponse(_message.Message):
-    __slots__ = ("cluster_id", "node_id", "incarnation", "version", "disk_format_version", "operator_epoch", "draining", "evicting_leaders", "durability", "address", "uptime_ms", "groups", "leaders", "disk_free_bytes", "disk_reserve_bytes", "disk_low", "memory_bytes", "problems", "memory_limit_bytes", "memory_low", "tls", "access", "states_set_aside", "resigned_recently", "backups", "knows_catalog", "unoptimized", "restore", "awaits_restore", "known_groups", "health", "next_first_index", "zone", "load")
+    __slots__ = ("cluster_id", "node_id", "incarnation", "version", "disk_format_version", "operator_epoch", "draining", "evicting_leaders", "durability", "address", "uptime_ms", "groups", "leaders", "disk_free_bytes", "disk_reserve_bytes", "disk_low", "memory_bytes", "problems", "memory_limit_bytes", "memory_low", "tls", "access", "states_set_aside", "resigned_recently", "backups", "knows_catalog", "unoptimized", "restore", "awaits_restore", "known_groups", "health", "next_first_index", "zone", "load", "headroom")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
@@ -73,6 +73,7 @@ class IdentityResponse(_message.Message):
     NEXT_FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
+    HEADROOM_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     node_id: int
     incarnation: str
@@ -107,7 +108,16 @@ class IdentityResponse(_message.Message):
     next_first_index: int
     zone: str
     load: NodeLoad
-    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: bool = ..., evicting_leaders: bool = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: bool = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: bool = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: bool = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: bool = ..., unoptimized: bool = ..., restore: _Optional[_Union[RestoreState, _Mapping]] = ..., awaits_restore: bool = ..., known_groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., next_first_index: _Optional[int] = ..., zone: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping]] = ...) -> None: ...
+    headroom: Headroom
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: bool = ..., evicting_leaders: bool = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: bool = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: bool = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: bool = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: bool = ..., unoptimized: bool = ..., restore: _Optional[_Union[RestoreState, _Mapping]] = ..., awaits_restore: bool = ..., known_groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., next_first_index: _Optional[int] = ..., zone: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping]] = ..., headroom: _Optional[_Union[Headroom, _Mapping]] = ...) -> None: ...
+
+class Headroom(_message.Message):
+    __slots__ = ("memory_bytes", "disk_bytes")
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
+    memory_bytes: int
+    disk_bytes: int
+    def __init__(self, memory_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ...) -> None: ...
 
 class NodeLoad(_message.Message):
     __slots__ = ("processor_percent", "busy_ms", "groups")
@@ -352,7 +362,7 @@ class GroupStatusRequest(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., confirm: bool = ...) -> None: ...
 
 class GroupStatus(_message.Message):
-    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "answers_bytes", "pinned_ms", "commit_wait_ms", "first_index", "largest_partition", "busiest_partition", "history")
+    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "answers_bytes", "copied_answers_bytes", "pinned_ms", "commit_wait_ms", "first_index", "largest_partition", "busiest_partition", "history", "bytes_by_hash", "large_partitions")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -391,12 +401,15 @@ class GroupStatus(_message.Message):
     SHARD_FIELD_NUMBER: _ClassVar[int]
     USED_BYTES_FIELD_NUMBER: _ClassVar[int]
     ANSWERS_BYTES_FIELD_NUMBER: _ClassVar[int]
+    COPIED_ANSWERS_BYTES_FIELD_NUMBER: _ClassVar[int]
     PINNED_MS_FIELD_NUMBER: _ClassVar[int]
     COMMIT_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
     LARGEST_PARTITION_FIELD_NUMBER: _ClassVar[int]
     BUSIEST_PARTITION_FIELD_NUMBER: _ClassVar[int]
     HISTORY_FIELD_NUMBER: _ClassVar[int]
+    BYTES_BY_HASH_FIELD_NUMBER: _ClassVar[int]
+    LARGE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     group_id: int
     node_id: int
     role: Role
@@ -435,25 +448,30 @@ class GroupStatus(_message.Message):
     shard: Shard
     used_bytes: int
     answers_bytes: int
+    copied_answers_bytes: int
     pinned_ms: int
     commit_wait_ms: int
     first_index: int
     largest_partition: bytes
     busiest_partition: bytes
     history: HistoryStatus
-    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ..., largest_partition: _Optional[bytes] = ..., busiest_partition: _Optional[bytes] = ..., history: _Optional[_Union[HistoryStatus, _Mapping]] = ...) -> None: ...
+    bytes_by_hash: _containers.RepeatedScalarFieldContainer[int]
+    large_partitions: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., copied_answers_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ..., largest_partition: _Optional[bytes] = ..., busiest_partition: _Optional[bytes] = ..., history: _Optional[_Union[HistoryStatus, _Mapping]] = ..., bytes_by_hash: _Optional[_Iterable[int]] = ..., large_partitions: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class PeerProgress(_message.Message):
-    __slots__ = ("node_id", "match_index", "last_contact_ms", "snapshot_in_flight")
+    __slots__ = ("node_id", "match_index", "last_contact_ms", "snapshot_in_flight", "snapshot_sent_bytes")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     MATCH_INDEX_FIELD_NUMBER: _ClassVar[int]
     LAST_CONTACT_MS_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_SENT_BYTES_FIELD_NUMBER: _ClassVar[int]
     node_id: int
     match_index: int
     last_contact_ms: int
     snapshot_in_flight: bool
-    def __init__(self, node_id: _Optional[int] = ..., match_index: _Optional[int] = ..., last_contact_ms: _Optional[int] = ..., snapshot_in_flight: bool = ...) -> None: ...
+    snapshot_sent_bytes: int
+    def __init__(self, node_id: _Optional[int] = ..., match_index: _Optional[int] = ..., last_contact_ms: _Optional[int] = ..., snapshot_in_flight: bool = ..., snapshot_sent_bytes: _Optional[int] = ...) -> None: ...
 
 class ListNodesRequest(_message.Message):
     __slots__ = ()
@@ -824,14 +842,16 @@ class GroupOrigin(_message.Message):
     def __init__(self, backup: _Optional[str] = ..., replaced_generation: _Optional[int] = ..., proposal: _Optional[str] = ..., voters: _Optional[int] = ...) -> None: ...
 
 class BackupGroupRequest(_message.Message):
-    __slots__ = ("group_id", "min_index", "generation")
+    __slots__ = ("group_id", "min_index", "generation", "as_ancestor")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     MIN_INDEX_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
+    AS_ANCESTOR_FIELD_NUMBER: _ClassVar[int]
     group_id: int
     min_index: int
     generation: int
-    def __init__(self, group_id: _Optional[int] = ..., min_index: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
+    as_ancestor: bool
+    def __init__(self, group_id: _Optional[int] = ..., min_index: _Optional[int] = ..., generation: _Optional[int] = ..., as_ancestor: bool = ...) -> None: ...
 
 class BackupChunk(_message.Message):
     __slots__ = ("header", "records", "end")
@@ -930,16 +950,18 @@ class ReviveGroupResponse(_message.Message):
     def __init__(self, revived: bool = ...) -> None: ...
 
 class DestroyGenerationRequest(_message.Message):
-    __slots__ = ("epoch", "group_id", "cluster_id", "generation")
+    __slots__ = ("epoch", "group_id", "cluster_id", "generation", "set_aside")
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
+    SET_ASIDE_FIELD_NUMBER: _ClassVar[int]
     epoch: int
     group_id: int
     cluster_id: str
     generation: int
-    def __init__(self, epoch: _Optional[int] = ..., group_id: _Optional[int] = ..., cluster_id: _Optional[str] = ..., generation: _Optional[int] = ...) -> None: ...
+    set_aside: bool
+    def __init__(self, epoch: _Optional[int] = ..., group_id: _Optional[int] = ..., cluster_id: _Optional[str] = ..., generation: _Optional[int] = ..., set_aside: bool = ...) -> None: ...
 
 class BackupHistory(_message.Message):
     __slots__ = ("newest_id", "newest_at_ms", "restored_at_ms", "restored_from")
@@ -1126,16 +1148,28 @@ class ListKeyspacesRequest(_message.Message):
     def __init__(self, fresh: bool = ...) -> None: ...
 
 class ListKeyspacesResponse(_message.Message):
-    __slots__ = ("keyspaces", "hidden", "last_number", "rate_limits")
+    __slots__ = ("keyspaces", "hidden", "last_number", "rate_limits", "replica_counts")
     KEYSPACES_FIELD_NUMBER: _ClassVar[int]
     HIDDEN_FIELD_NUMBER: _ClassVar[int]
     LAST_NUMBER_FIELD_NUMBER: _ClassVar[int]
     RATE_LIMITS_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_COUNTS_FIELD_NUMBER: _ClassVar[int]
     keyspaces: _containers.RepeatedCompositeFieldContainer[Keyspace]
     hidden: int
     last_number: int
     rate_limits: _containers.RepeatedCompositeFieldContainer[RateLimits]
-    def __init__(self, keyspaces: _Optional[_Iterable[_Union[Keyspace, _Mapping]]] = ..., hidden: _Optional[int] = ..., last_number: _Optional[int] = ..., rate_limits: _Optional[_Iterable[_Union[RateLimits, _Mapping]]] = ...) -> None: ...
+    replica_counts: _containers.RepeatedCompositeFieldContainer[KeyspaceReplicas]
+    def __init__(self, keyspaces: _Optional[_Iterable[_Union[Keyspace, _Mapping]]] = ..., hidden: _Optional[int] = ..., last_number: _Optional[int] = ..., rate_limits: _Optional[_Iterable[_Union[RateLimits, _Mapping]]] = ..., replica_counts: _Optional[_Iterable[_Union[KeyspaceReplicas, _Mapping]]] = ...) -> None: ...
+
+class KeyspaceReplicas(_message.Message):
+    __slots__ = ("number", "replicas", "revision")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    replicas: int
+    revision: int
+    def __init__(self, number: _Optional[int] = ..., replicas: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class RateLimits(_message.Message):
     __slots__ = ("number", "operations_per_second", "bytes_per_second")
