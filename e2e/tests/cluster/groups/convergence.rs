@@ -56,24 +56,30 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     let shell = Shell::new(&cluster)?;
     shell.run("dtkv keyspace create carts --partition-depth 1 --shards 2; dtkv -K carts put key v").await?;
 
-    // The request counts, although it is for all the nodes that there are.
-    shell.run("dtkv cluster rebalance --replicas 1 -y").await?;
-    add(&mut cluster, &shell, &[2]).await?;
-    let said = shell.run("dtkv cluster rebalance -y").await?;
-    ensure!(said.contains("only one copy") && said.contains("shard 1 of carts"), "{said}");
-    wait_for_copies(&cluster, 1, 1).await?;
-    ensure!(groups(&cluster).await?.iter().any(|group| group.voters == [2]), "no only voter has moved");
-
     // An interrupted removal leaves a draining node, and two voters.
-    shell.run("dtkv cluster rebalance --replicas 2 -y").await?;
+    add(&mut cluster, &shell, &[2]).await?;
+    shell.run("dtkv cluster rebalance -y").await?;
     wait_for_copies(&cluster, 1, 2).await?;
     shell.fails("dtkv node remove 2 -y", 1, "nothing was changed").await?;
     shell.run("dtkv node drain 2").await?;
     shell.fails("dtkv cluster rebalance -y", 1, "cannot leave n2").await?;
     shell.run("dtkv node remove 2 -y").await?;
 
+    // The request counts, although it is for all the nodes that there are.
+    shell.run("dtkv cluster rebalance --replicas 1 -y").await?;
+    add(&mut cluster, &shell, &[3]).await?;
+    let said = shell.run("dtkv cluster rebalance -y").await?;
+    ensure!(said.contains("only one copy") && said.contains("shard 1 of carts"), "{said}");
+    wait_for_copies(&cluster, 1, 1).await?;
+    ensure!(groups(&cluster).await?.iter().any(|group| group.voters == [3]), "no only voter has moved");
+
+    // A second voter that was requested is not from an interrupted removal.
+    shell.run("dtkv cluster rebalance --replicas 2 -y; dtkv node drain 3").await?;
+    shell.fails("dtkv node remove 3 -y", 1, "nothing was changed").await?;
+    shell.run("dtkv node undrain 3").await?;
+
     // Fewer nodes do not lower the count.
-    add(&mut cluster, &shell, &[3, 4]).await?;
+    add(&mut cluster, &shell, &[4]).await?;
     shell.run("dtkv cluster rebalance --replicas 3 -y").await?;
     wait_for_copies(&cluster, 1, 3).await?;
     shell.run("dtkv node remove 4 --replicas 2 -y").await?;
