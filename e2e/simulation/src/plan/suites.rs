@@ -9,7 +9,7 @@ pub const REGRESSION_SEEDS: &[(u64, &[Addition])] = &[
     (2, &[PausesInWork, NoDial, SmallDisks, History]),
     (1, &[LongLinks, NarrowLinks, LargeRequests, Drift, SlowSyncs]),
     (7, &[Bursts, Greedy, Clones]),
-    (1, &[Rebalancing]),
+    (7, &[Rebalancing]),
 ];
 
 /// Any change to nodes or clients gives the seeds another course, which may lack a rare condition by chance. Each of these
@@ -21,9 +21,9 @@ pub const SPARE_SEEDS: &[(u64, &[Addition])] = &[
     (7, &[LargeRequests]),
     (21, &[Splits, History]),
     (25, &[History]),
-    (2, &[Rebalancing]),
-    (3, &[Rebalancing]),
-    (4, &[Rebalancing]),
+    (10, &[Rebalancing]),
+    (11, &[Rebalancing]),
+    (14, &[Rebalancing]),
 ];
 
 /// The planted mistakes that `--planted` searches for, with the additions that they need: those without a unit test, and

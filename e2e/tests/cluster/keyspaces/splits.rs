@@ -313,7 +313,7 @@ async fn the_node_of_a_parent_gives_the_memory_of_the_other_half_back() -> Resul
     let whole_bytes = cluster.status(1, parent).await?.tree_bytes;
 
     cluster.add_node(2).await?;
-    shell.run("dtkv keyspace set carts --shards 2").await?;
+    shell.run("dtkv keyspace set carts --replicas 1; dtkv keyspace set carts --shards 2").await?;
     // Before the split, the node takes about 1.4 times as much as its tree.
     let has_shrunk = async || {
         // The allocator returns most pages only while the node works.
