@@ -11,7 +11,7 @@ use crate::admin::init::LIVES_MAX;
 use crate::admin::placing::catalog_members;
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, DATA_FORMAT};
-use crate::placement::first_index::beginning_at;
+use crate::placement::first_index::{self, beginning_at};
 use crate::placement::{GroupPlacement, keyspace_layout_hash};
 use crate::v1::IdentityResponse;
 use crate::v1::failure::Reason;
@@ -61,7 +61,7 @@ impl Catalog {
         }
         let is_new = |catalog: &Catalog| {
             let mut replicas = catalog.group().into_iter().flat_map(|group| &group.replicas);
-            replicas.all(|it| is_empty(it) && it.config_index == 0 && it.origin.is_none())
+            replicas.all(|it| is_empty(it) && it.config_index <= it.first_index && it.origin.is_none())
         };
         if !is_new(&self) {
             return Ok(self);
@@ -79,17 +79,30 @@ impl Catalog {
             let placement = GroupPlacement { group_id: CATALOG_GROUP, members, preferred_leader };
             let life = self.announce(&placement).await?;
             for node in &group.missing {
-                self.bootstrap(*node, &placement, life, 0).await?;
+                self.bootstrap(*node, &placement, life, self.first_index()).await?;
             }
         }
         Ok(self)
+    }
+
+    /// Where the catalog begins, or has begun. The index is a part of the generation, so neither the replicas of a lost
+    /// catalog nor the tombstones that its moves have left apply to the next one.
+    fn first_index(&self) -> u64 {
+        match self.group().and_then(|group| group.replicas.first()) {
+            Some(replica) => replica.first_index,
+            None if self.is_known() => {
+                first_index::choose(self.nodes.iter().map(|node| node.next_first_index))
+            }
+            // The operator and earlier releases begin the first catalog at 0 too.
+            None => 0,
+        }
     }
 
     /// Creates the replica of the first leader, unless it exists. Returns how often it was destroyed with these members.
     async fn announce(&self, group: &GroupPlacement) -> Result<u32, Error> {
         let mut life = 0;
         loop {
-            match self.bootstrap(group.preferred_leader, group, life, 0).await {
+            match self.bootstrap(group.preferred_leader, group, life, self.first_index()).await {
                 Err(error) if error.reason() == Reason::GroupDestroyed && life < LIVES_MAX => life += 1,
                 // Another caller was first, with other members.
                 Err(error) if error.reason() == Reason::Precondition => return Err(not_yet(error.message())),

@@ -31,6 +31,14 @@ async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_cop
     shell.run("dtkv keyspace show a; dtkv -K a get key; dtkv keyspace repair").await?;
     promise!(admin.keyspaces(true).await? == before, "the rebuilt catalog differs");
 
+    // The move leaves a tombstone on n1, which is a member of the next catalog.
+    shell.run("dtkv group transfer 1000000000 --to 2; dtkv group change 1000000000 --voters 2,3").await?;
+    for node in [2, 3] {
+        cluster.admin(node).destroy_group(CATALOG_GROUP, cluster.cluster_id()).await?;
+    }
+    shell.run("dtkv keyspace repair; dtkv keyspace repair").await?;
+    promise!(admin.keyspaces(true).await? == before, "the catalog that was rebuilt after a move differs");
+
     // As if the only survivor had the shards of b, but had missed its entry.
     shell.run("dtkv keyspace create b --shards 2 --partition-depth 1; dtkv -K b put key 2").await?;
     let forget_b = "dtkv -g 1000000000 rm names.b; dtkv -g 1000000000 put last-number 2";
