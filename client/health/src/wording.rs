@@ -245,7 +245,10 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
 
         ReplicaMissing => error(
             format!("{node} is a member of {groups}, but has no replica"),
-            replace_node!("if a create was interrupted, repeat it. If the disk was lost,"),
+            replace_node!(
+                "for a learner, run `dtkv group add-learner ID NODE`, which creates the replica. For a voter, repeat a \
+                 create that was interrupted. If the disk was lost,"
+            ),
         )
         .group(format!("{node} is a member but has no replica")),
         ReplicaStopped => error(
@@ -320,8 +323,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         ShardBeforeSplit => error(
             format!("{groups} cannot serve, because the state is from before a split that has ended"),
             "such a shard still has older keys of the shards that were split from it, and serves once those do. Bring \
-             back their nodes, or restore them with `dtkv backup restore URL --keyspaces NAME`. Without a backup, see \
-             `dtkv keyspace repair --help`",
+             back their nodes, or restore them with `dtkv backup restore URL --keyspaces NAME`, but only from a backup \
+             taken after the split. Otherwise recover their keys from it with `dtkv keyspace repair --accept-loss NAME`",
         )
         .group("is from before a split, and serves no requests"),
         CatalogLost => error(

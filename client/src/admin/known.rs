@@ -203,6 +203,13 @@ impl Admin {
         Ok(Census { nodes, silent, empty, report, known, keyspaces })
     }
 
+    /// The replica count of a group, if a user has requested one and the nodes report it.
+    #[doc(hidden)]
+    pub async fn requested_replicas(&self, group_id: u32) -> Option<usize> {
+        let replicas = Box::pin(self.census()).await.ok()?.known.replica_count_by_id(group_id);
+        replicas.is_requested.then_some(replicas.count)
+    }
+
     /// Records groups that have just been created, with their number of voters if that is deliberate. Nodes that fail are
     /// left out, because the groups work without a record.
     #[doc(hidden)]

@@ -8,11 +8,11 @@ use crate::error::Error;
 use crate::retry;
 use crate::v1::failure::Reason;
 use crate::v1::{GroupStatus, NodeAddress};
-use dtkv_planner::membership::{Abort, Learner, Progress, is_same_generation, next_step, successor};
+use dtkv_planner::membership::{Abort, Progress, next_step, successor};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-pub use dtkv_planner::membership::{Goal, Next, Wait, is_heard};
+pub use dtkv_planner::membership::{Goal, Learner, Next, Wait, is_heard, is_same_generation};
 
 /// A change takes a few stages. It fails after so many, because other drivers or elections keep undoing its steps.
 const STAGES_MAX: u32 = 50;

@@ -7,6 +7,7 @@ mod external;
 mod generation;
 mod grow;
 mod keyspace;
+mod learner;
 mod loss;
 mod node;
 mod rebalance;
@@ -178,6 +179,11 @@ async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Resul
         true => catch_up(context, id, address).await?,
         false => admin.add_learner(id, address, None, false).await?,
     };
+    if wait {
+        let unfinished =
+            |error: CommandError| CommandError::unfinished(error.message).at(format!("n{node} was added"));
+        wait_until_loaded(context, id, node).await.map_err(unfinished)?;
+    }
     let progress = if wait { " and has caught up" } else { "" };
     // Adding a voter changes nothing, so the node need not be a learner.
     let text = format!("n{node} receives the log of group {id}{progress} (config index {config_index})");
@@ -201,6 +207,14 @@ async fn catch_up(context: &Context, id: u32, learner: NodeAddress) -> Result<u6
     }
 }
 
+async fn wait_until_loaded(context: &Context, id: u32, node: u64) -> Result<(), CommandError> {
+    let leader = context.admin().with_timeout(context.settings.change_timeout).group_status(id, true).await?;
+    if !leader.learners.contains(&node) {
+        return Ok(());
+    }
+    learner::check_loaded(context, &leader, node, context.settings.timeout.max(CATCH_UP_TIMEOUT_MIN)).await
+}
+
 async fn change(
     context: &Context,
     id: u32,
@@ -213,6 +227,9 @@ async fn change(
     // The group may be electing a leader.
     let before = context.admin().with_timeout(context.settings.change_timeout).group_status(id, true).await?;
     let expected = config_index.unwrap_or(before.config_index);
+    if expected == before.config_index {
+        learner::check_new_voters(context, &before, &voters).await?;
+    }
     let successor = successor(&before, &voters).filter(|_| expected == before.config_index);
     if let Some(successor) = successor {
         // Avoids the election that follows when a leader removes itself.
@@ -228,7 +245,8 @@ async fn change(
     let left = left_behind(&admin, &before, &voters, &learners).await.map_err(|error| {
         CommandError::after(&error, "the members have changed; repeat the command to remove the old replicas")
     })?;
-    let leftovers = clean_up(&admin, id, index, &left).await;
+    let (leftovers, requested) =
+        tokio::join!(clean_up(&admin, id, index, &left), admin.requested_replicas(id));
     let text = format!(
         "group {id}: voters {}, learners {} (config index {index})",
         nodes(&voters),
@@ -240,6 +258,12 @@ async fn change(
     context.print(&Confirmation::new(text, json))?;
     for message in messages {
         eprintln!("dtkv: note: {message}; repeat the command later, unless that node is gone for good");
+    }
+    if let Some(requested) = requested.filter(|requested| *requested != BTreeSet::from_iter(&voters).len()) {
+        eprintln!(
+            "dtkv: note: the replica count of group {id} stays at {requested}, and the next rebalance restores it; to \
+             change it, run dtkv group grow {id} --replicas N, or for a shard dtkv keyspace set NAME --replicas N"
+        );
     }
     Ok(leftovers.iter().map(|error| error.exit).max().unwrap_or(Exit::Done))
 }

@@ -88,8 +88,10 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     wait_for_copies(&cluster, 1, 3).await?;
 
     // Neither does a number for one shard.
-    let said =
-        shell.run(&format!("dtkv group change {SHARD} --voters 1; dtkv group grow {SHARD} -r 1")).await?;
+    let said = shell
+        .run(&format!("dtkv group change {SHARD} --voters 1 2>&1; dtkv group grow {SHARD} -r 1"))
+        .await?;
+    ensure!(said.contains("stays at 3, and the next rebalance restores it"), "{said}");
     ensure!(said.contains("the replica count of keyspace carts stays at 3"), "{said}");
     shell.run("dtkv cluster rebalance -y").await?;
     wait_for_copies(&cluster, 1, 3).await?;
@@ -169,6 +171,11 @@ async fn a_replica_goes_only_where_it_fits_and_an_unloaded_one_moves() -> Result
     let status = admin.group_status(SHARD, true).await?;
     promise!(added.is_err() && status.voters == [1, 4] && status.learners.is_empty(), "{status:?}");
     ensure!(cluster.status(2, SHARD).await.is_err(), "n2 keeps the replica that it cannot load");
+
+    // So may a person.
+    shell.fails(&format!("dtkv group add-learner {SHARD} 2"), 4, "n2 does not fit into memory").await?;
+    shell.fails(&format!("dtkv group change {SHARD} --voters 2,4"), 1, "n2 does not fit into memory").await?;
+    promise!(voters(&cluster, SHARD).await? == [1, 4], "an unloaded learner has replaced a voter");
     cluster.finish()
 }
 

@@ -153,7 +153,9 @@ impl Group {
             };
             let report = self.probe_replica(node).await;
             if report.is_damaged {
-                why = format!("the replica on {node} is damaged, or has gone back in time");
+                why = format!(
+                    "the replica on {node} is damaged, or has gone back in time, or does not fit into memory"
+                );
                 candidates.retain(|other| *other != node);
             } else if report.is_applying {
                 why = format!("{node} is still applying its log");
