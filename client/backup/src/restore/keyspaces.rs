@@ -6,7 +6,7 @@ use crate::manifest::{self, Group, Manifest};
 use crate::{Backup, Error, Progress, Result};
 use dtkv_client::admin::{Admin, Catalog, GroupInfo};
 use dtkv_client::v1::keyspace::State;
-use dtkv_client::v1::{IdentityResponse, Keyspace, Shard};
+use dtkv_client::v1::{GroupStatus, IdentityResponse, Keyspace, Shard};
 use std::collections::BTreeMap;
 
 /// What becomes of the keyspaces.
@@ -80,6 +80,7 @@ impl<'a> Plan<'a> {
                 }
                 Some(other) => {
                     let lost = lost_shards(other, source, manifest, is_same_cluster, existing)?;
+                    check_ancestors(other, &lost, existing)?;
                     // A request for some shards does not change the count of their keyspace.
                     let request = request.filter(|_| lost.len() == other.shards as usize);
                     plan.new_counts.extend(request.map(|count| (other.clone(), count)));
@@ -176,4 +177,87 @@ fn lost_shards<'a>(
         "the cluster has a keyspace {}; restore it under another name (--keyspaces {} --as NAME), use put-back, or destroy it first",
         entry.name, source.name
     )))
+}
+
+/// Refuses if an ancestor may have newer keys of a lost shard than the backup. It would drop them once that shard serves.
+fn check_ancestors(entry: &Keyspace, lost: &[(&Group, u32)], existing: &[GroupInfo]) -> Result<()> {
+    let found = |number: u32| existing.iter().find(|group| group.group_id == entry.group_id(number));
+    let source_of = |id: u32| lost.iter().find(|it| it.1 == id).map(|it| it.0);
+    let parent = |child: &u32| entry.parent_of(*child).map(|parent| parent.number);
+    for number in (0..entry.shards).filter(|number| found(*number).is_none()) {
+        let Some(source) = source_of(entry.group_id(number)) else { continue };
+        let shard = entry.shard(number);
+        let newer = std::iter::successors(parent(&number), parent)
+            .filter_map(found)
+            // An earlier run may have left it unfinished.
+            .filter(|group| group.shard().is_some() || source_of(group.group_id).is_none())
+            .find(|group| may_be_newer(group, &shard, source));
+        if let Some(ancestor) = newer {
+            return Err(Error::Refused(format!(
+                "the backup is from before shard {number} split off, and {} may still have newer keys of that shard, \
+                 which a restore would erase; recover them from it with dtkv keyspace repair --accept-loss {}, or \
+                 restore a backup that was taken after the split",
+                ancestor.name(),
+                entry.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether an ancestor of the shard `lost` may have a later state of its keys than `source`.
+fn may_be_newer(ancestor: &GroupInfo, lost: &Shard, source: &Group) -> bool {
+    let Some(saved) = source.shard.as_ref().filter(|saved| saved.number != lost.number) else { return false };
+    // The level counts first, because a revival may raise the indexes of an older state.
+    let is_newer = |replica: &GroupStatus| {
+        let index = replica.last_index.max(replica.applied_index);
+        let covering = replica.shard.as_ref().filter(|shard| shard.covers(lost));
+        covering.is_some_and(|shard| (shard.level, index) > (saved.level, source.index))
+    };
+    // Until a replica has loaded its state, nothing shows which keys it has.
+    ancestor.shard().is_none() || ancestor.replicas.iter().any(is_newer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks a restore of shard 1 from a shard that was saved at index 10, beside shard 0 at this level and index.
+    fn check(saved_number: u32, saved_level: u32, level: Option<u32>, last_index: u64) -> Result<()> {
+        let entry = Keyspace {
+            name: "carts".into(),
+            number: 1,
+            partition_depth: 1,
+            shards: 2,
+            ..Keyspace::default()
+        };
+        let saved = manifest::Shard {
+            keyspace: "carts".into(),
+            partition_depth: 1,
+            number: saved_number,
+            level: saved_level,
+        };
+        let source = Group { shard: Some(saved), index: 10, ..Group::default() };
+        let shard = level.map(|level| Shard { level, ..entry.shard(0) });
+        let parent = GroupInfo {
+            group_id: entry.group_id(0),
+            leader: None,
+            term: 1,
+            voters: Vec::new(),
+            learners: Vec::new(),
+            replicas: vec![GroupStatus { shard, last_index, ..GroupStatus::default() }],
+            missing: Vec::new(),
+        };
+        check_ancestors(&entry, &[(&source, entry.group_id(1))], &[parent])
+    }
+
+    #[test]
+    fn a_restore_does_not_erase_newer_keys_of_an_ancestor() {
+        let refusal = check(0, 0, Some(0), 11).unwrap_err().to_string();
+        assert!(refusal.contains("g1000001000") && refusal.contains("--accept-loss carts"), "{refusal}");
+        assert!(check(0, 0, None, 0).is_err(), "the parent is not loaded");
+        assert!(check(0, 0, Some(0), 10).is_ok(), "the parent is no newer");
+        assert!(check(0, 0, Some(1), 11).is_ok(), "the parent has dropped that half");
+        assert!(check(1, 1, Some(0), 11).is_ok(), "the backup is from after the split");
+    }
 }

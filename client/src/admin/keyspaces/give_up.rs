@@ -197,10 +197,11 @@ impl Catalog {
         };
         Err(refused(format!(
             "{} was given up, but {} still has its earlier keys, and serves nothing until they are recovered; save the \
-             keys that were written since, remove it with dtkv group destroy {id} --give-up {id}, and repeat this \
-             command",
+             keys that were written since with dtkv -g {id} export --format jsonl > FILE, remove it with dtkv group \
+             destroy {id} --give-up {id} --confirm {}, and repeat this command",
             empty.name(),
             ancestor.group.name(),
+            self.cluster_id,
             id = empty.group_id
         )))
     }

@@ -122,7 +122,9 @@ async fn a_parent_from_before_its_splits_keeps_the_keys_of_a_lost_shard_and_give
     let cluster =
         Cluster::start("split-give-up", "the test destroys shards", ClusterOptions::new(1, 1)).await?;
     let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
-    shell.run(FILL).await?;
+    shell
+        .run(&format!("{FILL}; dtkv backup create before -K carts; dtkv -K carts put cart.0.book 0"))
+        .await?;
     let keys = shell.run("dtkv -K carts ls -r").await?;
     let parent = admin.keyspaces(true).await?.keyspaces[0].group_id(0);
     let (header, records) = saved_state(&cluster, parent).await?;
@@ -141,9 +143,15 @@ async fn a_parent_from_before_its_splits_keeps_the_keys_of_a_lost_shard_and_give
     tokio::time::sleep(Duration::from_secs(3)).await;
     let level = cluster.status(1, parent).await?.shard.context("a shard")?.level;
     promise!(level == 0, "the parent has dropped the keys of an empty shard");
-    shell.fails(repair, 1, "still has its earlier keys").await?;
+    let save = format!("dtkv -g {lost} export --format jsonl");
+    let destroy = format!("dtkv group destroy {lost} --give-up {lost} --confirm {}", cluster.cluster_id());
+    let refusal = shell.fails(repair, 1, "still has its earlier keys").await?;
+    for advised in [save, destroy] {
+        ensure!(refusal.contains(&advised), "{refusal}");
+        shell.run(&advised).await?;
+    }
 
-    node.destroy_group(lost, cluster.cluster_id()).await?;
+    shell.fails("dtkv backup restore before/*/* -K carts", 1, repair).await?;
     ensure!(shell.run(repair).await?.contains("shard 3 of carts was recovered from shard 0"));
     wait_healthy(&shell).await?;
     promise!(shell.run("dtkv -K carts ls -r").await? == keys, "the keys differ");

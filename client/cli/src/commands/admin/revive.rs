@@ -52,6 +52,10 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
     );
     lines.extend(missing.iter().map(|(id, name)| match *id {
         CATALOG_GROUP => format!("No replica is left of {name}; rebuild it with dtkv keyspace repair."),
+        id if id > CATALOG_GROUP => format!(
+            "No replica is left of {name}; restore it from a backup. If its parent is from before their split, use only \
+             a backup taken after the split, or else dtkv keyspace repair --accept-loss."
+        ),
         _ => format!("No replica is left of {name}; restore it from a backup."),
     }));
     let left_out = leaderless.iter().filter(|(id, _)| !args.ids.is_empty() && !args.ids.contains(id));
@@ -200,8 +204,8 @@ async fn grow(admin: &Admin, id: u32, new: &NewVoters) -> Result<String, Error> 
     if let Some(name) = keyspace_that_has_split(admin, &status).await {
         return Ok(format!(
             "g{id} has {voters} of {} voters{advice}. It is from before a split, and refuses calls until the shards that \
-             have split from it are back. Restore them, or recover their keys from it with dtkv keyspace repair \
-             --accept-loss {name}.",
+             have split from it are back. Restore them only from a backup taken after the split; otherwise recover \
+             their keys from it with dtkv keyspace repair --accept-loss {name}.",
             new.wanted
         ));
     }
