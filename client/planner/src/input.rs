@@ -29,6 +29,8 @@ pub struct Site {
     pub keeps: bool,
     /// It can take replicas now.
     pub open: bool,
+    /// It refuses writes for lack of memory or disk space, and so do all its groups.
+    pub is_full: bool,
     /// It can lead groups now.
     pub leads: bool,
     /// Groups prefer to be led by nodes with a higher one.

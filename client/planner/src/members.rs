@@ -6,6 +6,7 @@ use crate::fit::{Margin, Shortfall};
 use crate::input::Picture;
 use crate::membership::Goal;
 use crate::plan::{Between, Plan, plan_replicas, plan_zones};
+use crate::room::NOTICEABLE;
 use crate::{GroupId, NodeId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +59,8 @@ pub enum Need {
     Reload(NodeId),
     /// A replacement for the voter on this node, whose zone has too many.
     OtherZone(NodeId),
+    /// A replacement for the voter on this node, which stays full.
+    Headroom(NodeId),
 }
 
 /// The result of [`plan_members`].
@@ -96,6 +99,9 @@ pub fn plan_members(picture: &Picture, members: &BTreeMap<GroupId, Members>, bal
         }
     }
     planning.repair_all();
+    if balances {
+        planning.leave_full_nodes();
+    }
     let unmet = members.keys().filter_map(|id| Some((*id, planning.unmet(*id)?))).collect();
     MembersPlan { changes: planning.changes, unmet, after: planning.picture }
 }
@@ -120,6 +126,9 @@ impl Planning {
     fn add(&mut self, change: Change) {
         let Change { group: id, remove, add, .. } = change;
         let removes_learner = remove.is_some_and(|node| !self.picture.groups[&id].voters.contains(&node));
+        if let Some(node) = remove.filter(|node| self.relieves(id, *node)) {
+            self.picture.sites.entry(node).and_modify(|site| site.is_full = false);
+        }
         self.picture.apply(id, remove, add);
         self.board.apply(id, remove, add);
         if let (Some(members), Some(node)) = (self.members.get_mut(&id), remove) {
@@ -132,6 +141,12 @@ impl Planning {
             None => Goal { add, remove, voters: group.replicas },
         };
         self.changes.push((change, goal));
+    }
+
+    /// Whether a node may accept writes again without its replica of a group.
+    fn relieves(&self, id: GroupId, node: NodeId) -> bool {
+        let group = &self.picture.groups[&id];
+        group.unloaded.contains(&node) || group.bytes as f64 >= NOTICEABLE * self.board.bytes(node) as f64
     }
 
     fn add_moves(&mut self, plan: &Plan, cause: Cause) {
@@ -240,7 +255,9 @@ impl Planning {
         let from = match need {
             Need::FewerVoters => return self.surplus_voter(id).and_then(|node| self.removal(id, node)),
             Need::MoreVoters => None,
-            Need::Leave(node) | Need::Reload(node) | Need::OtherZone(node) => Some(node),
+            Need::Leave(node) | Need::Reload(node) | Need::OtherZone(node) | Need::Headroom(node) => {
+                Some(node)
+            }
         };
         let cause = if matches!(need, Need::Leave(_)) { Cause::Drain } else { Cause::Replicas };
         let can_shrink = self.picture.groups[&id].voters.len() > self.members[&id].replicas_min.max(1);
@@ -280,10 +297,36 @@ impl Planning {
         }
     }
 
-    fn unmet(&self, id: GroupId) -> Option<(Need, Shortfall)> {
-        if let Some(repair) = self.repair(id) {
-            return repair.err();
+    /// Where no move relieves a full node, its other groups leave it, so that at least they accept writes.
+    fn leave_full_nodes(&mut self) {
+        for id in self.ids() {
+            while let Some((from, to)) =
+                self.full_voters(id).into_iter().find_map(|from| self.way_out(id, from))
+            {
+                self.add(Change { group: id, remove: Some(from), add: Some(to), cause: Cause::Balance });
+            }
         }
+    }
+
+    fn full_voters(&self, id: GroupId) -> Vec<NodeId> {
+        let is_full = |node: &NodeId| self.picture.sites.get(node).is_some_and(|site| site.is_full);
+        self.picture.groups[&id].voters.iter().copied().filter(is_full).collect()
+    }
+
+    fn way_out(&self, id: GroupId, from: NodeId) -> Option<(NodeId, NodeId)> {
+        let to = self.board.best_target(id, Some(from), |_| false)?;
+        let is_legal = self.picture.groups[&id].movable && self.board.may_replace(id, Some(from), to);
+        is_legal.then_some((from, to))
+    }
+
+    fn unmet(&self, id: GroupId) -> Option<(Need, Shortfall)> {
+        match self.repair(id) {
+            Some(repair) => repair.err(),
+            None => self.unmet_zones(id).or_else(|| self.unmet_headroom(id)),
+        }
+    }
+
+    fn unmet_zones(&self, id: GroupId) -> Option<(Need, Shortfall)> {
         let card = self.board.card(id)?;
         let from = self.board.crowding_voter(card)?;
         let need = Need::OtherZone(self.board.slots[from].id);
@@ -293,5 +336,15 @@ impl Planning {
         // The next plan makes a move that is possible, but has to wait for a change in this one.
         let is_stuck = self.board.zone_fix(card).is_none();
         is_stuck.then(|| (need, self.board.shortfall_of(card, Some(from), Margin::Keep, true)))
+    }
+
+    fn unmet_headroom(&self, id: GroupId) -> Option<(Need, Shortfall)> {
+        let node = *self.full_voters(id).first()?;
+        if let Some(&unhealthy) = self.members[&id].unhealthy.first() {
+            return Some((Need::Headroom(node), Shortfall::Unhealthy { node: unhealthy }));
+        }
+        let (card, from) = (self.board.card(id)?, self.board.position(node));
+        let is_stuck = self.picture.groups[&id].movable && self.way_out(id, node).is_none();
+        is_stuck.then(|| (Need::Headroom(node), self.board.shortfall_of(card, from, Margin::Keep, true)))
     }
 }

@@ -8,8 +8,10 @@ use dtkv_contract::capacity;
 
 /// A node is tight above this fraction of what its memory or its disk can take. The rest is for the writes until help comes.
 const TIGHT: f64 = 0.7;
+/// Above this fraction a node gets not even an empty group for balance, which would leave again when the node is full.
+const NEARLY_FULL: f64 = 0.9;
 /// A replica that takes less than this part makes no difference.
-const NOTICEABLE: f64 = 0.01;
+pub(crate) const NOTICEABLE: f64 = 0.01;
 /// Enough to fill a new node.
 const MOVES_AHEAD: usize = 256;
 /// Shards are sized for this fraction of an empty node's headroom. The rest is for their growth until they have split.
@@ -37,6 +39,7 @@ pub fn with_another(mut picture: Picture, like: NodeId) -> Picture {
     let mut site = Site {
         keeps: true,
         open: true,
+        is_full: false,
         leads: true,
         ..picture.sites.get(&like).cloned().unwrap_or_default()
     };
@@ -97,6 +100,9 @@ impl Board {
     /// Whether a move would leave its target tight, without relieving a source that is even fuller. The move that
     /// relieves the target would then undo it.
     pub(crate) fn tightens(&self, card: usize, from: usize, to: usize) -> bool {
+        if self.by_bytes && self.fill(to, 0.0, 0.0) > NEARLY_FULL {
+            return true;
+        }
         if !self.by_bytes || !self.is_tight_with(card, to) {
             return false;
         }

@@ -47,6 +47,19 @@ pub struct FewCopies {
     pub voters: usize,
 }
 
+/// Learners for which a plan has no use. An interrupted move may have left them, but they may also be there on purpose.
+#[derive(Clone, Debug)]
+pub struct IdleLearners {
+    /// Id of their group.
+    pub group_id: u32,
+    /// Its name for people.
+    pub name: String,
+    /// Their nodes.
+    pub learners: Vec<u64>,
+    /// The voters of the group after all steps.
+    pub voters: Vec<u64>,
+}
+
 /// What a rebalance would do.
 pub struct Plan {
     /// In their order.
@@ -56,6 +69,10 @@ pub struct Plan {
     pub obstacles: Vec<(GroupInfo, String)>,
     /// The groups that have one or two voters after all steps.
     pub few_copies: Vec<FewCopies>,
+    /// The groups that keep learners after all steps.
+    pub idle_learners: Vec<IdleLearners>,
+    /// The full nodes that the steps relieve.
+    relieved: Vec<u64>,
     request: Request,
     census: Census,
     /// The cluster before the first step.
@@ -92,7 +109,7 @@ impl Admin {
     pub async fn plan_rebalance(&self, leaving: &[u64], replicas: Option<usize>) -> Result<Plan, Error> {
         let census = self.census_to_rebalance(leaving).await?;
         let request = Request::new(&census, leaving, replicas)?;
-        Ok(planning::plan(census, request, Arc::new(Mutex::new(Backoff::new()))))
+        Ok(planning::plan(census, request, Arc::new(Mutex::new(Backoff::new())), &[]))
     }
 
     /// Plans what is left to do for the same goal, and avoids the nodes on which learners of earlier plans have failed.
@@ -101,7 +118,7 @@ impl Admin {
     /// As [`Admin::plan_rebalance`], but too few nodes are no error.
     pub async fn plan_again(&self, plan: &Plan) -> Result<Plan, Error> {
         let census = self.census_to_rebalance(&plan.request.leaving).await?;
-        Ok(planning::plan(census, plan.request.clone(), Arc::clone(&plan.backoff)))
+        Ok(planning::plan(census, plan.request.clone(), Arc::clone(&plan.backoff), &plan.relieved))
     }
 
     async fn census_to_rebalance(&self, leaving: &[u64]) -> Result<Census, Error> {

@@ -55,6 +55,7 @@ fn site(node: &IdentityResponse, groups: &[GroupInfo]) -> Site {
         headroom: capacity::of_node(node, data),
         keeps: !node.draining,
         open: !node.draining && !node.disk_low && !node.memory_low,
+        is_full: node.disk_low || node.memory_low,
         leads: !node.evicting_leaders,
         ..Site::default()
     }

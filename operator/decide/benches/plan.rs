@@ -95,6 +95,7 @@ fn picture(old: u64, nodes: u64, groups: u32, zones: u64) -> Picture {
         keeps: true,
         open: true,
         leads: true,
+        is_full: false,
         priority: 1,
         ..Site::default()
     };

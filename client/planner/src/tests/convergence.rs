@@ -104,6 +104,10 @@ impl Model {
         }
     }
 
+    fn is_full(&self, node: NodeId) -> bool {
+        !self.nodes[&node].is_dead && self.headroom(node).disk_bytes == Some(0)
+    }
+
     fn serving(&self, group: &Group) -> BTreeSet<NodeId> {
         let serves = |node: &NodeId| !self.nodes[node].is_dead && !group.unloaded.contains(node);
         group.voters.iter().copied().filter(serves).collect()
@@ -121,7 +125,8 @@ impl Model {
             capacity: node.disk,
             headroom: if node.is_dead { Headroom::default() } else { self.headroom(id) },
             keeps: !node.is_leaving,
-            open: !node.is_dead && !node.is_leaving,
+            open: !node.is_dead && !node.is_leaving && !self.is_full(id),
+            is_full: self.is_full(id),
             ..Site::default()
         }
     }
@@ -278,7 +283,9 @@ impl Model {
 
     fn check_statement(&self, id: GroupId, group: &Group, need: Need, shortfall: Shortfall) {
         let from = match need {
-            Need::Leave(node) | Need::Reload(node) | Need::OtherZone(node) => Some(node),
+            Need::Leave(node) | Need::Reload(node) | Need::OtherZone(node) | Need::Headroom(node) => {
+                Some(node)
+            }
             Need::MoreVoters | Need::FewerVoters => None,
         };
         let others = self.nodes.iter().filter(|(node, it)| !it.is_leaving && !group.voters.contains(node));
@@ -289,7 +296,7 @@ impl Model {
         let excluded = self.picture().groups[&id].excluded.clone();
         let can_take = |node: &NodeId| {
             is_allowed(node)
-                && !self.nodes[node].is_dead
+                && self.site(*node).open
                 && !excluded.contains(node)
                 && self.lack(group, *node) == (0, 0)
         };
@@ -298,7 +305,7 @@ impl Model {
             Shortfall::Zones => !others.iter().any(is_allowed),
             Shortfall::Memory { node, bytes } => self.lack(group, node).0 == bytes,
             Shortfall::Disk { node, bytes } => self.lack(group, node).1 == bytes,
-            Shortfall::Unavailable { node } => self.nodes[&node].is_dead,
+            Shortfall::Unavailable { node } => !self.site(node).open,
             Shortfall::Failed { node } => excluded.contains(&node),
             Shortfall::Unhealthy { node } => {
                 group.voters.contains(&node) && !self.serving(group).contains(&node)
@@ -336,6 +343,10 @@ proptest! {
                 Some((Need::OtherZone(_), _)) => {
                     model.check_complete(id, group);
                     assert!(!board.well_placed(id), "g{id} is in the right zones");
+                }
+                Some((Need::Headroom(node), _)) => {
+                    model.check_complete(id, group);
+                    assert!(model.is_full(*node) && group.voters.contains(node), "g{id} is not on a full n{node}");
                 }
                 Some((need, shortfall)) => model.check_statement(id, group, *need, *shortfall),
             }

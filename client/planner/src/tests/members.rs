@@ -155,3 +155,17 @@ fn a_node_whose_learner_has_failed_is_tried_again_with_more_headroom_or_later() 
     failed.expire(600);
     assert_eq!(unmet(&failed, 150), None);
 }
+
+#[test]
+fn small_groups_leave_a_node_that_stays_full_and_the_large_one_says_what_is_missing() {
+    let mut picture = cluster(4, &[1, 2, 3], &[800, 0]).picture;
+    set_memory(&mut picture, 1, 0);
+    let full = site(&mut picture, 1);
+    (full.is_full, full.open) = (true, false);
+    let stuck = plan(&picture);
+    assert_eq!(stuck.after.groups[&id(1)].voters, [2, 3, 4].into());
+    assert!(matches!(stuck.unmet[&id(0)], (Need::Headroom(1), Shortfall::Memory { node: 4, .. })));
+
+    set_memory(&mut picture, 4, 4_000);
+    assert_eq!(plan(&picture).unmet, BTreeMap::new());
+}

@@ -1,7 +1,7 @@
 //! Decides which groups the planner may change, and turns its result into steps and obstacles.
 
 use super::request::Request;
-use super::{FewCopies, Plan, Step};
+use super::{FewCopies, IdleLearners, Plan, Step};
 use crate::admin::GroupInfo;
 use crate::admin::backoff::Backoff;
 use crate::admin::known::Census;
@@ -15,7 +15,9 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) fn plan(census: Census, request: Request, backoff: Arc<Mutex<Backoff>>) -> Plan {
+/// The previous plan has taken replicas off the `relieved` nodes. They need a moment to free the space, and do not count as
+/// full meanwhile.
+pub(super) fn plan(census: Census, request: Request, backoff: Arc<Mutex<Backoff>>, relieved: &[u64]) -> Plan {
     let mut planning = Planning {
         census: &census,
         request: &request,
@@ -24,6 +26,9 @@ pub(super) fn plan(census: Census, request: Request, backoff: Arc<Mutex<Backoff>
         obstacles: Vec::new(),
     };
     backoff.lock().apply_to(&mut planning.picture, &census.nodes);
+    for node in relieved {
+        planning.picture.sites.entry(*node).and_modify(|site| site.is_full = false);
+    }
     census.report.groups.iter().for_each(|group| planning.add_group(group));
     let planned = plan_members(&planning.picture, &planning.members, true);
     planning.add_unmet(&planned);
@@ -33,8 +38,11 @@ pub(super) fn plan(census: Census, request: Request, backoff: Arc<Mutex<Backoff>
     let failed_groups = backoff.lock().failed_groups.clone();
     steps.sort_by_key(|step| failed_groups.contains(&step.change.group));
     let few_copies = planning.few_copies(&planned.after);
+    let idle_learners = planning.idle_learners(&planned.after);
+    let is_relieved = |node: &u64| planning.picture.sites[node].is_full && !planned.after.sites[node].is_full;
+    let relieved = planning.picture.sites.keys().copied().filter(is_relieved).collect();
     let Planning { picture, obstacles, .. } = planning;
-    Plan { steps, obstacles, few_copies, request, census, picture, backoff }
+    Plan { steps, obstacles, few_copies, idle_learners, relieved, request, census, picture, backoff }
 }
 
 struct Planning<'a> {
@@ -112,6 +120,19 @@ impl Planning<'_> {
         interrupted.map(completion).chain(planned.changes.iter().copied()).map(step).collect()
     }
 
+    fn idle_learners(&self, after: &Picture) -> Vec<IdleLearners> {
+        let idle = |group: &GroupInfo| {
+            let placed = after.groups.get(&group.group_id).filter(|placed| !placed.learners.is_empty())?;
+            self.members.contains_key(&group.group_id).then(|| IdleLearners {
+                group_id: group.group_id,
+                name: group.name(),
+                learners: placed.learners.keys().copied().collect(),
+                voters: placed.voters.iter().copied().collect(),
+            })
+        };
+        self.census.report.groups.iter().filter_map(idle).collect()
+    }
+
     fn few_copies(&self, after: &Picture) -> Vec<FewCopies> {
         let few_copies = |group: &GroupInfo| {
             let voters = after.groups.get(&group.group_id)?.voters.len();
@@ -136,6 +157,9 @@ fn explain(need: Need, shortfall: Shortfall, after: &Placed) -> String {
         Need::Leave(node) => format!("cannot leave n{node}: {shortfall}"),
         Need::Reload(node) => {
             format!("does not fit into the memory of n{node}, and cannot move: {shortfall}")
+        }
+        Need::Headroom(node) => {
+            format!("refuses writes because n{node} is full, and cannot leave it: {shortfall}")
         }
         Need::OtherZone(node) => format!("keeps too many voters in the zone of n{node}: {shortfall}"),
     }

@@ -93,6 +93,7 @@ impl Facts<'_> {
         let has_resigned = store.is_some_and(|store| store.resigned);
         let zone = self.zone_of(id).unwrap_or_default();
         Site {
+            is_full: store.is_some_and(|store| store.disk_low || store.memory_low),
             priority: self.cluster.policy.priorities.of(id, &zone),
             zone,
             is_place_unknown: self.is_place_unknown(id),

@@ -23,6 +23,7 @@ fn picture(nodes: u64, used: &[NodeId], groups: u32, replicas: u32, zones: u64, 
         keeps: true,
         open: true,
         leads: true,
+        is_full: false,
         priority: 1,
         ..Site::default()
     };

@@ -58,7 +58,7 @@ fn unplaced(picture: &Picture, members: &BTreeMap<GroupId, Members>) -> Vec<Grou
         Need::Leave(_) | Need::MoreVoters => {
             matches!(shortfall, Shortfall::Memory { .. } | Shortfall::Disk { .. })
         }
-        Need::FewerVoters | Need::OtherZone(_) => false,
+        Need::FewerVoters | Need::OtherZone(_) | Need::Headroom(_) => false,
     };
     let unmet = plan_members(picture, members, false).unmet;
     unmet.into_iter().filter(|(_, unmet)| lacks_headroom(unmet)).map(|(group, _)| group).collect()

@@ -2,10 +2,10 @@
 
 use crate::commands::admin::report::Confirmation;
 use crate::context::Context;
-use crate::output::count;
+use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_client::admin::rebalance::{Cause, FewCopies, Plan, Step};
+use dtkv_client::admin::rebalance::{Cause, FewCopies, IdleLearners, Plan, Step};
 use dtkv_client::text::size;
 use serde_json::{Value, json};
 
@@ -42,12 +42,21 @@ pub fn steps(plan: &Plan) -> String {
     plan.steps.iter().fold(head, |text, step| text + "\n  " + &line(step))
 }
 
-/// The obstacles, and the groups that end with few copies.
+/// The obstacles, and the groups that end with few copies or with learners.
 pub fn remarks(plan: &Plan) -> Vec<String> {
     let mut lines = obstacles(plan);
     lines.extend(few_copies(plan, 1, "one copy, so the loss of a node loses keys"));
     lines.extend(few_copies(plan, 2, "two copies, so writes stop while a node is down"));
+    lines.extend(plan.idle_learners.iter().map(idle_learners));
     lines
+}
+
+fn idle_learners(IdleLearners { group_id, name, learners, voters }: &IdleLearners) -> String {
+    let voters = Vec::from_iter(voters.iter().map(u64::to_string)).join(",");
+    format!(
+        "{name} keeps a learner on {}; if nobody needs it, run dtkv group change {group_id} --voters {voters}",
+        nodes(learners)
+    )
 }
 
 pub fn obstacles(plan: &Plan) -> Vec<String> {
