@@ -237,11 +237,11 @@ impl Quotas {
         });
         let local = self.sizes(wanted.keys.keys().copied(), Group::is_ready);
         wanted.keys.retain(|id, _| !local.keys.contains_key(id));
-        self.note_sizes(local);
+        self.record_sizes(local);
         wanted
     }
 
-    pub fn note_sizes(&self, sizes: Sizes) {
+    pub fn record_sizes(&self, sizes: Sizes) {
         let (catalog, mut all) = (self.store.catalog(), self.by_name.lock());
         for (id, used) in sizes.iter() {
             if let Some(usage) = catalog.of_group(id).and_then(|keyspace| all.get_mut(&keyspace.name)) {

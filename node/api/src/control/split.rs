@@ -97,7 +97,7 @@ impl SplitDriver {
             }
             round = (round + 1) % ROUNDS_FOR_ALL;
             for group in if round == 0 { self.store.groups() } else { self.splitting_shards() } {
-                self.note_switch_of(&group);
+                self.record_switch_of(&group);
                 if (group.pending_attempt().is_some() || self.duty_of(&group).is_some())
                     && busy.insert(group.id())
                 {
@@ -111,7 +111,7 @@ impl SplitDriver {
     }
 
     /// A node that restarts has forgotten the announcements.
-    fn note_switch_of(&self, group: &Group) {
+    fn record_switch_of(&self, group: &Group) {
         if let Some((own, entry)) = group.shard().zip(self.store.catalog().of_group(group.id().0))
             && own.shard.keyspace == entry.name
             && own.shard.implied_shards() > entry.shards
@@ -140,7 +140,7 @@ impl SplitDriver {
         let outcome = match (group.pending_attempt(), self.duty_of(&group)) {
             (Some(attempt), _) => {
                 self.client.handler.throttle.reclaim_log_if_short();
-                self.settle_child(&group, attempt).await
+                self.resolve_child(&group, attempt).await
             }
             (_, Some((leader, duty))) => leader.carry_out(duty).await,
             (None, None) => Ok(()),
@@ -152,7 +152,7 @@ impl SplitDriver {
     }
 
     /// Only the parent knows whether its child will ever serve.
-    async fn settle_child(&self, child: &Group, attempt: u64) -> Result<(), Failure> {
+    async fn resolve_child(&self, child: &Group, attempt: u64) -> Result<(), Failure> {
         let id = child.id();
         let Some((number, shard @ 1..)) = numbers_of(id.0) else { return Ok(()) };
         let level = shard.ilog2();

@@ -37,7 +37,7 @@ impl UsagePoller {
             let ask = |peer| async move {
                 // Without an answer, the last known sizes stay.
                 let answer = self.peers.forward(Hop::own(peer, METHOD, GroupId(0), TIMEOUT), question).await;
-                self.quotas.note_sizes(answer.unwrap_or_default());
+                self.quotas.record_sizes(answer.unwrap_or_default());
             };
             if !question.is_empty() {
                 join_all(self.peers.others().map(ask)).await;
