@@ -123,7 +123,7 @@ async fn a_parent_from_before_its_splits_keeps_the_keys_of_a_lost_shard_and_give
         Cluster::start("split-give-up", "the test destroys shards", ClusterOptions::new(1, 1)).await?;
     let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
     shell
-        .run(&format!("{FILL}; dtkv backup create before -K carts; dtkv -K carts put cart.0.book 0"))
+        .run(&format!("{FILL}; dtkv backup create before -K carts; dtkv -K carts put -p cart.0.book 0"))
         .await?;
     let keys = shell.run("dtkv -K carts ls -r").await?;
     let parent = admin.keyspaces(true).await?.keyspaces[0].group_id(0);
