@@ -50,12 +50,12 @@ impl fmt::Display for Shortfall {
             }
             Shortfall::Memory { node, bytes } => write!(
                 f,
-                "n{node} lacks {} of memory for it, and no other node comes closer; raise the memory limit, or add a larger node",
+                "n{node} lacks {} of memory for it, and no other node comes closer; raise the memory limit, or add a node with more headroom",
                 about(bytes)
             ),
             Shortfall::Disk { node, bytes } => write!(
                 f,
-                "n{node} lacks {} of disk space for it, and no other node comes closer; enlarge the disk, or add a node with a larger one",
+                "n{node} lacks {} of disk space for it, and no other node comes closer; enlarge the disk, or add a node with more headroom",
                 about(bytes)
             ),
             Shortfall::Unavailable { node } => {

@@ -115,7 +115,7 @@ impl CatalogFollower {
         match self.read_catalog(true).await {
             // The copies may be all that is left to rebuild it from.
             Ok(Some(copy)) if copy.last_number == 0 && self.store.catalog().last_number > 0 => {
-                Err(Failure::precondition("it was replaced by an empty one"))
+                Err(Failure::precondition("it was replaced by an empty one; run dtkv keyspace repair"))
             }
             Ok(Some(copy)) => self.save_copy(copy).await,
             Err(failure) if failure.reason != Reason::GroupNotFound || self.has_heard_of_catalog() => {

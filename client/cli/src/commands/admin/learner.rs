@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Refuses to promote a learner that is not loaded. The leader itself refuses a node that is no learner or has no replica.
+/// Refuses to promote a learner that is not loaded. The leader itself refuses a node that is no learner.
 pub async fn check_new_voters(
     context: &Context,
     leader: &GroupStatus,
@@ -37,7 +37,9 @@ pub async fn check_loaded(
     loop {
         let own = match context.admin().node(node).group_status(id, false).await {
             Ok(own) => own,
-            Err(error) if error.reason() == Reason::GroupNotFound => return Ok(()),
+            Err(error) if error.reason() == Reason::GroupNotFound => {
+                return Err(not_caught_up(id, node, "has no replica"));
+            }
             Err(error) => {
                 return Err(not_caught_up(id, node, &format!("does not answer ({})", error.message())));
             }

@@ -263,7 +263,8 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         let kept_log = self.network.catch_up.sending(self.target, index);
         let (transport, target) = (&self.network.transport, self.target);
         let sending = async {
-            let (meta, records, state_bytes) = outgoing(snapshot.meta, snapshot.snapshot).await?;
+            let (meta, records, state_bytes) =
+                outgoing(snapshot.meta, snapshot.snapshot, vote.leader_id.term).await?;
             let header = snapshot_header(self.network.group, self.network.generation, &meta);
             let header = pb::SnapshotHeader { vote: Some(vote_to_pb(&vote)), state_bytes, ..header };
             let began = clock::now();
@@ -328,11 +329,15 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
 async fn outgoing(
     announced: SnapshotMeta,
     handle: SnapshotHandle,
+    term: u64,
 ) -> Result<(SnapshotMeta, Records, u64), StreamingError<TypeConfig>> {
     let snapshot = match handle {
         SnapshotHandle::Deferred(later) => {
             let later = later.await.map_err(|error| unsendable(&error.to_string()))?;
-            later.filter(|(meta, _)| meta.last_log_id >= announced.last_log_id)
+            // A sender that was deposed meanwhile must not pass on entries of a later term under its old vote.
+            let is_in_term =
+                |meta: &SnapshotMeta| meta.last_log_id.is_none_or(|id| id.committed_leader_id().term <= term);
+            later.filter(|(meta, _)| meta.last_log_id >= announced.last_log_id && is_in_term(meta))
         }
         handle => Some((announced, handle)),
     };
