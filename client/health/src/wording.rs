@@ -246,8 +246,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         ReplicaMissing => error(
             format!("{node} is a member of {groups}, but has no replica"),
             replace_node!(
-                "for a learner, run `dtkv group add-learner ID NODE`, which creates the replica. For a voter, repeat a \
-                 create that was interrupted. If the disk was lost,"
+                "for a learner, run `dtkv cluster rebalance` to remove it, or `dtkv group add-learner ID NODE` to create \
+                 its replica. For a voter, repeat a create that was interrupted. If the disk was lost,"
             ),
         )
         .group(format!("{node} is a member but has no replica")),

@@ -21,6 +21,8 @@ pub struct Members {
     pub replicas_min: usize,
     /// The voters that do not serve.
     pub unhealthy: BTreeSet<NodeId>,
+    /// The members whose node has no replica. A learner loses it if one driver destroys while another adds.
+    pub missing: BTreeSet<NodeId>,
 }
 
 /// Why the voters of a group change.
@@ -169,7 +171,8 @@ impl Planning {
             let group = self.picture.groups[&id].clone();
             for &learner in group.learners.keys() {
                 let cause = if self.leaves(learner) { Cause::Drain } else { Cause::Replicas };
-                if self.leaves(learner) || group.unloaded.contains(&learner) {
+                let is_missing = self.members[&id].missing.contains(&learner);
+                if self.leaves(learner) || is_missing || group.unloaded.contains(&learner) {
                     self.add(Change { group: id, remove: Some(learner), add: None, cause });
                     self.exclude(id, learner);
                 }
@@ -177,7 +180,7 @@ impl Planning {
         }
     }
 
-    /// A node that could not load a replica does not get it again in the same plan.
+    /// A node that has lost a replica or could not load it does not get it again in the same plan.
     fn exclude(&mut self, id: GroupId, node: NodeId) {
         if let Some(group) = self.picture.groups.get_mut(&id) {
             group.excluded.insert(node);

@@ -389,7 +389,7 @@ impl Driver {
     }
 
     /// `None` if the node has no replica.
-    async fn generation_on(&self, node: u64) -> Result<Option<u64>, Error> {
+    pub(super) async fn generation_on(&self, node: u64) -> Result<Option<u64>, Error> {
         let (id, node) = (self.group_id, self.admin.node(node).with_shards());
         match node.group_status(id, false).await {
             Ok(status) if status.generation != 0 => return Ok(Some(status.generation)),

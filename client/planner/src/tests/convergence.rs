@@ -164,6 +164,7 @@ impl Model {
         let members = |group: &Group| Members {
             replicas_min: group.count.count,
             unhealthy: &group.voters - &self.serving(group),
+            missing: BTreeSet::new(),
         };
         plan_members(&self.picture(), &led.map(|(id, group)| (*id, members(group))).collect(), true)
     }

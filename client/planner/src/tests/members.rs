@@ -9,6 +9,7 @@ fn members(picture: &Picture, unhealthy: &[NodeId]) -> BTreeMap<GroupId, Members
     let of = |group: &Placed| Members {
         replicas_min: group.replicas,
         unhealthy: BTreeSet::from_iter(unhealthy.to_vec()),
+        missing: BTreeSet::new(),
     };
     picture.groups.iter().map(|(id, group)| (*id, of(group))).collect()
 }
@@ -113,6 +114,17 @@ fn an_unloaded_voter_moves_and_an_unloaded_learner_is_removed() {
     let after = plan(&picture).after;
     assert_eq!(after.groups[&id(0)].voters, [1, 2, 5].into());
     assert!(after.groups[&id(0)].learners.is_empty());
+}
+
+#[test]
+fn a_learner_without_a_replica_is_removed_and_a_sound_one_stays() {
+    let mut picture = cluster(5, &[1, 2, 3], &[1]).picture;
+    shard(&mut picture, 0).learners.extend([(4, 0), (5, MIB)]);
+    let mut members = members(&picture, &[]);
+    members.get_mut(&id(0)).unwrap().missing.insert(4);
+    let after = plan_members(&picture, &members, false).after;
+    assert_eq!(after.groups[&id(0)].voters, [1, 2, 3].into());
+    assert_eq!(after.groups[&id(0)].learners, [(5, MIB)].into());
 }
 
 #[test]

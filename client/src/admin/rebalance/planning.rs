@@ -73,7 +73,8 @@ impl Planning<'_> {
             None => {
                 let replicas_min = self.request.voters_min(group, count);
                 let unhealthy = situation::unhealthy_voters(group).into_iter().collect();
-                self.members.insert(group.group_id, Members { replicas_min, unhealthy });
+                let missing = group.missing.iter().copied().collect();
+                self.members.insert(group.group_id, Members { replicas_min, unhealthy, missing });
             }
         }
     }

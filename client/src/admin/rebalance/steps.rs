@@ -74,6 +74,13 @@ impl Admin {
             false => Vec::from_iter(answering(step.change.remove).map(|node| node.node_id)),
         };
         let mut driver = Driver::new(self, group.group_id, situation::generation_of(group));
+        // A survey can reach a node just before another driver adds it, and the leader just after.
+        let is_missing_learner = |node: &u64| group.missing.contains(node) && group.learners.contains(node);
+        if let Some(node) = step.change.remove.filter(is_missing_learner)
+            && driver.generation_on(node).await?.is_some()
+        {
+            return Ok(Outcome::Outdated);
+        }
         let outcome = driver.reach(step.goal, new.as_ref()).await?;
         if matches!(outcome, Outcome::Reached) {
             for node in removed {

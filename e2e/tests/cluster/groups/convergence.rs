@@ -95,6 +95,15 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     ensure!(said.contains("the replica count of keyspace carts stays at 3"), "{said}");
     shell.run("dtkv cluster rebalance -y").await?;
     wait_for_copies(&cluster, 1, 3).await?;
+
+    // One driver adds a learner while another destroys the earlier replica on that node.
+    add(&mut cluster, &shell, &[6]).await?;
+    shell.run(&format!("dtkv group add-learner {SHARD} 6")).await?;
+    let added_at = cluster.client().admin().group_status(SHARD, true).await?.config_index;
+    cluster.admin(6).destroy_replica(SHARD, added_at + 1).await?;
+    shell.run("dtkv cluster rebalance -y").await?;
+    let left = groups(&cluster).await?;
+    ensure!(left.iter().all(|group| group.missing.is_empty()), "a member has no replica: {left:?}");
     promise!(shell.run("dtkv -K carts get key").await? == "v\n", "the key is lost");
     cluster.finish()
 }
