@@ -21,6 +21,12 @@ pub const ANNOTATION_REVISION: &str = "dtkv.dev/revision";
 pub const ANNOTATION_RETIRED: &str = "dtkv.dev/retired";
 /// Annotation on a node whose object was created for an existing volume.
 pub const ANNOTATION_ADOPTED: &str = "dtkv.dev/adopted";
+/// Annotation on a node with the reason for which the operator created it.
+pub const ANNOTATION_ADDED_FOR: &str = "dtkv.dev/added-for";
+/// Annotation on a node with the number of nodes that `spec.autoscale` kept once it was created.
+pub const ANNOTATION_AUTOSCALED_NODES: &str = "dtkv.dev/autoscaled-nodes";
+/// Annotation on a node that is "false" until it joins its cluster. A node without it counts as one that has served.
+pub const ANNOTATION_JOINED: &str = "dtkv.dev/joined";
 /// Annotation that a user sets on a node so that it is removed first when the cluster shrinks.
 pub const ANNOTATION_REMOVE_FIRST: &str = "dtkv.dev/remove-first";
 /// Annotation that a user sets on a node to move its groups away, and removes to let it take groups again.

@@ -1,5 +1,6 @@
 //! The controller of `DtKvCluster`: reads Kubernetes and the store for the decisions, and carries them out.
 
+pub mod addition;
 pub mod apply;
 pub mod build;
 pub mod convert;

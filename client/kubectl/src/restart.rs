@@ -115,8 +115,13 @@ fn restarted(cluster: &DtKvCluster, generation: Option<i64>) -> Option<usize> {
     let status = cluster.status.as_ref()?;
     let is_seen = status.observed_generation >= generation;
     let (updated, ready) = (status.updated_nodes.unwrap_or(0), status.ready_nodes.unwrap_or(0));
-    // The last pod counts as updated before it serves.
-    let done = if ready < wanted_nodes(cluster) { updated.saturating_sub(1) } else { updated };
+    let done = match ready < wanted_nodes(cluster) {
+        // The rest are added nodes that wait for a machine.
+        true if condition::is_true(&status.conditions, condition::READY) => wanted_nodes(cluster),
+        // The last pod counts as updated before it serves.
+        true => updated.saturating_sub(1),
+        false => updated,
+    };
     is_seen.then_some(done as usize)
 }
 

@@ -13,6 +13,18 @@ pub struct Autoscale {
     /// The operator adds no node beyond this number. Lower it to remove nodes. A higher spec.nodes overrules it.
     #[schemars(with = "i32", range(min = 1, max = 256))]
     pub max_nodes: u32,
+    /// How long the pod of an added node waits for a machine; 900 by default. It is then withdrawn for as long, and
+    /// tried again if the node is still needed.
+    #[schemars(with = "Option<i32>", range(min = 10, max = 86400))]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine_wait_seconds: Option<u32>,
+}
+
+impl Autoscale {
+    /// The field of that name, or its default.
+    pub fn machine_wait_seconds(&self) -> u32 {
+        self.machine_wait_seconds.unwrap_or(900)
+    }
 }
 
 /// When a shard splits by itself.

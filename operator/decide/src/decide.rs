@@ -22,6 +22,7 @@ const OPERATIONS: &[Operation] = &[
     (pause::run,                         ALL,                              First),
     (record_identity::run,               ALL,                              First),
 
+    (withdraw_new_nodes::run,            ALL,                              Always),
     (maintain_nodes::run,                ALL,                              Always),
     (delete_retired_nodes::run,          ALL,                              Always),
     (revive_groups::run,                 &[Leaderless, Normal],            Always),

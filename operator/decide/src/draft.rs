@@ -28,8 +28,8 @@ pub struct Draft<'a> {
     pub problems: BTreeMap<ProblemKind, String>,
     /// Moves that would balance the replicas, if that was computed.
     pub unbalanced: Option<u32>,
-    /// Why the cluster needs another node.
-    pub lacks_node: Option<String>,
+    /// Whether the cluster needs another node.
+    pub room: Room,
     /// New status of the rebalance objects.
     pub rebalances: BTreeMap<String, RebalanceStatus>,
     /// The new status of the recoveries that have not completed before.
@@ -40,6 +40,17 @@ pub struct Draft<'a> {
     pub postponed: Option<String>,
     activity: Option<Activity>,
     is_busy: bool,
+}
+
+/// Whether the nodes that have joined are enough for the data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Room {
+    /// It was not checked, or the sizes of some groups are unknown.
+    Unknown,
+    /// Another node would not help.
+    Enough,
+    /// Another node is needed, for this reason.
+    Short(String),
 }
 
 impl<'a> Draft<'a> {
@@ -59,7 +70,7 @@ impl<'a> Draft<'a> {
             events: Vec::new(),
             problems: BTreeMap::new(),
             unbalanced: None,
-            lacks_node: None,
+            room: Room::Unknown,
             rebalances: BTreeMap::new(),
             recoveries: BTreeMap::new(),
             keyspaces: BTreeMap::new(),

@@ -3,6 +3,7 @@
 
 mod group;
 mod placement;
+mod size;
 
 pub use group::{GroupFacts, Health, majority};
 
@@ -40,6 +41,9 @@ pub struct NodeFacts {
     pub lost: bool,
     /// It never was a member of a group, and its disk is not recorded.
     pub blank: bool,
+    /// It has never joined, so no group waits for it. Unlike `blank`, this trusts a record that may be out of date, so no
+    /// volume is deleted on its word.
+    pub new: bool,
     /// It is to have no replicas.
     pub offline: bool,
     /// It is to be removed, not only drained.
@@ -51,7 +55,7 @@ pub struct NodeFacts {
 impl NodeFacts {
     /// Whether it should serve and does not. A node that never had a replica does not count.
     pub fn is_down(&self) -> bool {
-        !self.serving && !self.blank
+        !self.serving && !self.new
     }
 }
 
@@ -97,23 +101,6 @@ impl<'a> Facts<'a> {
     /// Nodes that are not to be removed.
     pub fn staying(&self) -> impl Iterator<Item = NodeId> + use<'_, 'a> {
         self.nodes.iter().filter(|(_, node)| !node.departing).map(|(id, _)| *id)
-    }
-
-    /// The number of nodes that the cluster should have. Those that the operator has added stay, and are replaced if they
-    /// are lost. Nothing records that number, so nothing can lose it or fight over it.
-    pub fn wanted_nodes(&self) -> usize {
-        let replaced: BTreeSet<NodeId> =
-            self.cluster.nodes.values().filter_map(|node| node.object.as_ref()?.replaces).collect();
-        let counts = |(id, node): &(&NodeId, &NodeFacts)| {
-            !node.departing || !node.serving && self.is_named(**id) && !replaced.contains(id)
-        };
-        let policy = &self.cluster.policy;
-        self.nodes
-            .iter()
-            .filter(counts)
-            .count()
-            .min(policy.max_nodes.unwrap_or(0) as usize)
-            .max(policy.nodes as usize)
     }
 
     /// Nodes that should serve and do not, except lost ones that are already being removed.
@@ -221,14 +208,17 @@ fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_named: bool) -> Nod
         && store.is_some_and(|store| store.cluster_id == cluster.identity.cluster_id && store.node_id == id);
     let pod = node.pod.as_ref().filter(|pod| !pod.terminating);
     let ready = pod.is_some_and(|pod| pod.ready_since.is_some());
+    let seems_empty =
+        !is_named && recorded.incarnation.is_none() && store.is_none_or(|store| store.replicas == 0);
+    let blank = seems_empty && !object.adopted;
+    let has_joined = object.addition.is_none_or(|addition| addition.has_joined)
+        || store.is_some_and(|store| store.cluster_id.is_some());
     NodeFacts {
         joined,
         serving: joined && ready,
         lost,
-        blank: !is_named
-            && !object.adopted
-            && recorded.incarnation.is_none()
-            && store.is_none_or(|store| store.replicas == 0),
+        blank,
+        new: blank || seems_empty && !has_joined,
         offline: object.offline,
         departing: object.offline && (lost || !object.drain_requested),
         cordoned: node.pod.as_ref().is_some_and(|pod| pod.cordoned),

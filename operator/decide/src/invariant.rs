@@ -85,7 +85,8 @@ pub enum Invariant {
     /// S: no step leaves a group without a majority of healthy voters, and no restart begins while a group on the
     /// node has another unhealthy voter.
     I2,
-    /// The operator restarts one node at a time, and only while all others are up.
+    /// The operator restarts one node at a time, and only while all others are up. It withdraws only the pod of a node
+    /// that has never joined.
     I3,
     /// The operator removes a node only after it has left all groups and has no replica.
     I4,

@@ -35,6 +35,8 @@ pub struct Memory {
     pub stranded: BTreeMap<NodeId, Seconds>,
     /// Zones that were tried for empty nodes whose pods find no machine.
     pub unplaced: BTreeMap<NodeId, Tries>,
+    /// New nodes that get no pod at present.
+    pub withdrawn: BTreeMap<NodeId, Withdrawal>,
     /// When the leadership of a group was last handed over for balance.
     pub transfers: BTreeMap<GroupId, Seconds>,
 }
@@ -46,6 +48,23 @@ pub struct Progress {
     pub reached: Vec<u64>,
     /// When it reached the newest.
     pub since: Seconds,
+}
+
+/// Why a new node gets no pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Withdrawal {
+    /// Its pod could take the machine or the quota of a voter.
+    ForVoter {
+        /// The voter.
+        voter: NodeId,
+        /// It lasts at least until then.
+        until: Seconds,
+    },
+    /// Its pod has waited too long for a machine.
+    NoMachine {
+        /// From then on it is tried again, if it is needed.
+        until: Seconds,
+    },
 }
 
 /// Zones that were tried for a pod that finds no machine.

@@ -1,10 +1,12 @@
 //! One cluster as the operator observes it: plain data, read in every reconcile from the API server and from the store
 //! itself, never from a cache.
 
+mod addition;
 mod empty;
 mod loaded;
 mod origin;
 
+pub use addition::{AddedFor, Addition};
 pub use loaded::{Clients, Loaded};
 pub use origin::{LogEnd, Origin, Restore};
 
@@ -166,6 +168,8 @@ pub struct NodeObject {
     pub evict_leaders: bool,
     /// The lost node that this one replaces.
     pub replaces: Option<NodeId>,
+    /// `None` if it was found, or an operator up to 0.25.0 has created it.
+    pub addition: Option<Addition>,
     /// It was found, or made for a volume that was found, so the node may have replicas that no status records.
     pub adopted: bool,
     /// An annotation asks to drain the node and to keep it in the cluster.

@@ -52,6 +52,12 @@ pub enum Mistake {
     GenerationsMixed,
     /// A learner counts as loaded as soon as it has the log.
     LoadingIgnored,
+    /// The pod of a new node stays while a voter needs a machine.
+    NewNodesCompete,
+    /// A scale-in removes the only node of a zone if that node does not serve.
+    RestartCostsZone,
+    /// A node that was added for the headroom of one zone moves to another.
+    AddedNodesRelocated,
 }
 
 pub use plot::has;

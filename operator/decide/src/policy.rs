@@ -13,6 +13,8 @@ pub struct Policy {
     pub nodes: u32,
     /// The operator adds nodes up to this number if they are needed, and keeps them.
     pub max_nodes: Option<u32>,
+    /// How long the pod of such a node waits for a machine, and how long it is then withdrawn.
+    pub machine_wait: Seconds,
     /// When a shard splits by itself.
     pub splits: SplitRule,
     /// Specified groups; their ids are `1..=groups`.

@@ -2,7 +2,7 @@
 //! configuration; the executor adds the operator's epoch. Every step may be repeated.
 
 use crate::keyspace::Change;
-use crate::observed::{GroupId, LayoutRecord, NodeId};
+use crate::observed::{Addition, GroupId, LayoutRecord, NodeId};
 use crate::recovery::Source;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::{RateLimits, Shard};
@@ -53,6 +53,8 @@ pub enum Step {
         zone: Option<String>,
         /// The lost node that it replaces.
         replaces: Option<NodeId>,
+        /// Its record.
+        addition: Addition,
     },
     /// Creates the object of a node whose volume was found, and marks it as adopted.
     AdoptNode {
@@ -73,7 +75,7 @@ pub enum Step {
         /// Uid of the claim.
         uid: String,
     },
-    /// Writes the disk's incarnation into the node's status, once.
+    /// Records that the node may join, and then writes the disk's incarnation into its status, once.
     RecordIncarnation {
         /// The node.
         node: NodeId,
@@ -302,6 +304,8 @@ pub enum PodDeletion {
     Finished,
     /// It waits for a machine in a zone that is no longer its node's.
     Misplaced,
+    /// Its node has never joined, and gives way to a voter or has waited too long for a machine.
+    Withdrawn,
 }
 
 /// The subject of a step. Steps with different subjects do not depend on each other.

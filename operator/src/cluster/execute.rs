@@ -159,12 +159,13 @@ impl<'a> Executor<'a> {
             }
             Step::StartRestore => self.in_charge(restore::start(self.api, self.context, cluster)).await,
             Step::EndRestore => restore::end(self.api, cluster).await,
-            Step::CreateNode { node, zone, replaces } => {
+            Step::CreateNode { node, zone, replaces, addition } => {
                 let handed_out = identity::change(self.api, cluster, |kept| kept.hand_out(*node)).await;
                 match handed_out {
                     Ok(()) => {
                         self.context.failpoints.pass("within", step.name());
-                        let object = self.blueprint.node(*node, zone.clone(), *replaces);
+                        let mut object = self.blueprint.node(*node, zone.clone(), *replaces);
+                        super::addition::write(&mut object, *addition);
                         self.create_node(never_served::made_for(object, cluster)).await
                     }
                     Err(failure) => Err(failure),
@@ -178,7 +179,7 @@ impl<'a> Executor<'a> {
             Step::CreateVolume { node } => self.create_volume(*node, cluster).await,
             Step::RecordVolume { node, uid } => self.record_in_node(*node, Some(uid), None).await,
             Step::RecordIncarnation { node, incarnation } => {
-                self.record_in_node(*node, None, Some(incarnation)).await
+                self.record_incarnation(*node, incarnation).await
             }
             Step::CreatePod { node } => self.create_pod(*node).await,
             Step::DeletePod { node, uid, .. } => {

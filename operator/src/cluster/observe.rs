@@ -9,7 +9,7 @@ mod volume;
 use super::apply::controller;
 use super::build::Blueprint;
 use super::objects::Objects;
-use super::{convert, identity, never_served, recoveries};
+use super::{addition, convert, identity, never_served, recoveries};
 use crate::context::{Context, Remembered};
 use crate::machines::Machines;
 use crate::store;
@@ -133,6 +133,7 @@ fn node_object(object: &DtKvNode, objects: &Objects) -> NodeObject {
         offline: object.spec.offline,
         evict_leaders: object.spec.evict_leaders,
         replaces: object.spec.replaces,
+        addition: addition::read(object),
         adopted: is_set(names::ANNOTATION_ADOPTED) || objects.has_volumes() && controller(object).is_none(),
         drain_requested: is_set(names::ANNOTATION_DRAIN),
         remove_first: is_set(names::ANNOTATION_REMOVE_FIRST),

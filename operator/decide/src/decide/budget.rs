@@ -16,8 +16,10 @@ use crate::planted::{Mistake, has};
 pub fn min_available(facts: &Facts) -> Option<u32> {
     let pod = |id: &NodeId| facts.cluster.nodes[id].pod.as_ref().filter(|pod| !pod.terminating);
     let is_ready = |id: &NodeId| pod(id).is_some_and(|pod| pod.ready_since.is_some());
+    // The pod of a new node gets ready only once the operator has joined it, and the budget is written before that.
+    let is_new = |id: &NodeId| facts.nodes[id].new && facts.cluster.identity.bootstrapped;
     // The pod of a node that has lost its disk can be ready, and then Kubernetes counts it.
-    let counts = |id: &NodeId| !facts.nodes[id].lost || is_ready(id);
+    let counts = |id: &NodeId| !facts.nodes[id].lost && !is_new(id) || is_ready(id);
     let counted: Vec<NodeId> = facts.nodes.keys().copied().filter(counts).collect();
     if counted.len().max(facts.cluster.policy.nodes as usize) <= 1 {
         return None;
@@ -26,7 +28,7 @@ pub fn min_available(facts: &Facts) -> Option<u32> {
     if is_whole_but_for(facts, unready) || has(Mistake::BudgetRegardless) {
         return Some((counted.len() as u32).saturating_sub(1));
     }
-    let may_get_ready = |id: &&NodeId| counts(id) || pod(id).is_some();
+    let may_get_ready = |id: &&NodeId| counts(id) || pod(id).is_some() && !is_new(id);
     Some(facts.nodes.keys().filter(may_get_ready).count() as u32)
 }
 

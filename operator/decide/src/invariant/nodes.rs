@@ -51,6 +51,11 @@ pub(super) fn may_hide_replicas(cluster: &Cluster) -> bool {
 
 /// I3.
 pub fn one_node_down(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
+    if let Step::DeletePod { node, why: PodDeletion::Withdrawn, .. } = step {
+        return ensure(has_never_joined(cluster, *node), Invariant::I3, || {
+            format!("{step}: it may have joined")
+        });
+    }
     let Step::DeletePod { node, why: PodDeletion::Restart, .. } = step else { return Ok(()) };
     let another =
         before.iter().any(|other| matches!(other, Step::DeletePod { why: PodDeletion::Restart, .. }));
@@ -63,6 +68,13 @@ pub fn one_node_down(cluster: &Cluster, before: &[Step], step: &Step) -> Result<
     ensure(down.is_none(), Invariant::I3, || {
         format!("{step}: node {} is down", down.map_or(0, |(id, _)| *id))
     })
+}
+
+fn has_never_joined(cluster: &Cluster, id: NodeId) -> bool {
+    let Some(node) = cluster.nodes.get(&id) else { return false };
+    node.object.as_ref().is_some_and(|object| object.recorded.incarnation.is_none())
+        && node.store.answer().is_none_or(|store| store.replicas == 0)
+        && !leaders(cluster).any(|leader| leader.config.names(id))
 }
 
 /// All groups have a confirmed leader, and the node is a member of none.

@@ -24,6 +24,7 @@ impl Cluster {
                 paused: false,
                 grace_limit: None,
                 max_nodes: None,
+                machine_wait: 900,
                 splits: Default::default(),
                 revision: "r".to_owned(),
             },

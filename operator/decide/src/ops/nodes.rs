@@ -6,3 +6,4 @@ pub mod maintain_nodes;
 pub mod replace_lost_nodes;
 pub mod restart_broken_pods;
 pub mod roll_out;
+pub mod withdraw_new_nodes;

@@ -432,6 +432,7 @@ pub fn policy(nodes: u32, groups: u32, replicas: u32) -> Policy {
         paused: false,
         grace_limit: None,
         max_nodes: None,
+        machine_wait: 900,
         splits: Default::default(),
         revision: "r1".into(),
     }

@@ -1,9 +1,9 @@
-//! Deletes the objects of nodes, and sets their zones.
+//! Deletes the objects of nodes, and records their disks and zones.
 
 use super::Executor;
-use crate::cluster::{identity, never_served};
+use crate::cluster::{addition, identity, never_served};
 use crate::failure::Failure;
-use dtkv_crds::{DtKvCluster, DtKvNode};
+use dtkv_crds::{DtKvCluster, DtKvNode, names};
 use dtkv_operator_decide::observed::NodeId;
 use kube::ResourceExt;
 use serde_json::json;
@@ -22,6 +22,18 @@ impl Executor<'_> {
             identity::change(self.api, cluster, record).await?;
         }
         self.api.delete::<DtKvNode>(&object.name_any(), object.metadata.uid.as_deref()).await
+    }
+
+    /// The annotation comes first, so that a node that says it has never joined cannot have.
+    pub(super) async fn record_incarnation(&self, node: NodeId, incarnation: &str) -> Result<(), Failure> {
+        let object = self.node(node)?;
+        if addition::read(&object).is_some_and(|addition| !addition.has_joined) {
+            let annotations = json!({names::ANNOTATION_JOINED: "true"});
+            let change = json!({"metadata": {"resourceVersion": object.resource_version(), "annotations": annotations}});
+            let changed = self.api.merge::<DtKvNode>(&object.name_any(), &change).await?;
+            self.nodes.lock().insert(node, changed);
+        }
+        self.record_in_node(node, None, Some(incarnation)).await
     }
 
     /// Sets or changes the zone of a node. Older definitions forbid one or the other; then the node stays unchanged.

@@ -188,6 +188,7 @@ impl From<&Step> for ApiRequest {
 mod tests {
     use super::*;
     use crate::backoff::LONGEST;
+    use dtkv_operator_decide::observed::{AddedFor, Addition};
 
     fn refused() -> Failure {
         Failure::Foreign("x".to_owned())
@@ -210,7 +211,8 @@ mod tests {
 
     #[test]
     fn a_refused_step_about_the_cluster_holds_back_those_behind_it() {
-        let make = Step::CreateNode { node: 4, zone: None, replaces: None };
+        let addition = Addition { reason: AddedFor::Specification, autoscaled_nodes: 0, has_joined: false };
+        let make = Step::CreateNode { node: 4, zone: None, replaces: None, addition };
         let steps = [Step::CreatePod { node: 1 }, make.clone(), Step::DeleteNode { node: 2 }];
         let (mut refusals, now) = (Refusals::default(), Instant::now());
         refusals.note(ApiRequest::from(&make), &refused(), now);

@@ -53,6 +53,7 @@ pub fn unchecked(spec: &DtKvClusterSpec, revision: &str) -> Policy {
     Policy {
         nodes: spec.nodes,
         max_nodes: spec.autoscale.as_ref().map(|autoscale| autoscale.max_nodes),
+        machine_wait: spec.autoscale.clone().unwrap_or_default().machine_wait_seconds().into(),
         splits: split_rule(spec),
         groups: spec.groups.count,
         replicas: spec.groups.replicas,

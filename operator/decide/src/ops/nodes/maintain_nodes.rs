@@ -43,12 +43,13 @@ fn objects(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, fact
         }
         _ => {}
     }
+    let waits = draft.memory.withdrawn.contains_key(&id) || volumes::decides(draft, id);
     match (&node.pod, &node.volume) {
         (Some(pod), _) if (pod.finished || pod.machine_gone) && !pod.terminating => {
             let uid = pod.uid.clone();
             draft.take(Step::DeletePod { node: id, uid, why: PodDeletion::Finished });
         }
-        (None, Some(_)) if !facts.lost && !leaves && !volumes::decides(draft, id) => {
+        (None, Some(_)) if !facts.lost && !leaves && !waits => {
             draft.take(Step::CreatePod { node: id });
         }
         _ => {}
@@ -93,7 +94,7 @@ fn process(
     lead_nothing: bool,
 ) {
     let Some(store) = node.store.answer().filter(|store| store.node_id == id) else { return };
-    if facts.lost || draft.facts.has_tombstone(id) {
+    if facts.lost || draft.facts.has_tombstone(id) || draft.memory.withdrawn.contains_key(&id) {
         return;
     }
     if object.recorded.incarnation.is_none() {

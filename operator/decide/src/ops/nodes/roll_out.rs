@@ -8,6 +8,7 @@ use crate::facts::majority;
 use crate::observed::{GroupId, NodeId, Pod, Process, Seconds};
 use crate::ops::OperationState;
 use crate::ops::shared::members::successor;
+use crate::ops::shared::new_nodes::make_way_for;
 use crate::ops::shared::pods::{awaiting_restart, is_outdated, outdated, pod, restart};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
@@ -159,6 +160,8 @@ fn unfit(draft: &Draft, node: NodeId) -> Option<String> {
 
 fn resume(draft: &mut Draft, node: NodeId) -> OperationState {
     match pod(draft, node) {
+        // Operators up to 0.25.0 began with such a node.
+        _ if draft.facts.nodes[&node].new => cancel(draft, node),
         Some(pod) if !pod.terminating && is_outdated(draft, pod) => take_down(draft, node),
         Some(pod) => bring_back(draft, node, pod),
         None => OperationState::waiting(RollOut, format!("restart node {node}"), "its pod"),
@@ -175,8 +178,7 @@ fn take_down(draft: &mut Draft, node: NodeId) -> OperationState {
     let gives_way = unfit(draft, node).is_some()
         && next(draft, &outdated(draft)).is_some_and(|first| first != node && is_short(first));
     if !draft.cluster().policy.upgrade.automatic || draft.facts.nodes[&node].departing || gives_way {
-        let step = Step::SetEvictLeaders { node, evict: false };
-        return draft.begin(RollOut, format!("cancel the restart of node {node}"), step);
+        return cancel(draft, node);
     }
     if let Some(why) = unfit(draft, node) {
         report_deadlock(draft, &outdated(draft));
@@ -200,6 +202,13 @@ fn take_down(draft: &mut Draft, node: NodeId) -> OperationState {
             waiting_for,
         );
     }
+    if !make_way_for(draft, node) {
+        return OperationState::waiting(
+            RollOut,
+            format!("restart node {node}"),
+            "the pods of new nodes to be gone",
+        );
+    }
     if !single.is_empty() {
         let groups = list(single);
         draft.warn(
@@ -208,6 +217,11 @@ fn take_down(draft: &mut Draft, node: NodeId) -> OperationState {
         );
     }
     restart(draft, node, format!("restart node {node}"))
+}
+
+fn cancel(draft: &mut Draft, node: NodeId) -> OperationState {
+    let step = Step::SetEvictLeaders { node, evict: false };
+    draft.begin(RollOut, format!("cancel the restart of node {node}"), step)
 }
 
 fn is_over_time(draft: &Draft, node: NodeId) -> bool {

@@ -1,100 +1,15 @@
-//! Finds out whether the cluster needs another node: a repair or a split fits nowhere, or memory or disk is getting full,
-//! no move helps, and another node would.
+//! Finds out whether the nodes that have joined are enough.
 
-use crate::draft::Draft;
-use crate::observed::{GroupId, NodeId};
+use crate::draft::{Draft, Room};
 use crate::ops::OperationState;
-use crate::ops::shared::growth::{candidates, judge, situation};
-use crate::ops::shared::pods::outdated;
-use crate::ops::shared::{repairs, zones};
-use dtkv_contract::capacity;
-use dtkv_planner::growth::{Situation, Verdict};
-use dtkv_planner::room::{balanced, needs_relief, with_another};
-use dtkv_planner::{Members, Need, Picture, Shortfall, plan_members};
-use std::collections::BTreeMap;
+use crate::ops::shared::room::lack;
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    let mut situation = situation(draft);
-    situation.picture.groups.values_mut().for_each(|group| group.movable = true);
-    ignore_passing_obstacles(&mut situation.picture);
-    // The fullest node changes with the writes, and the status should not.
-    let tight = "the memory or the disk of a node is getting full, and no other node has room";
-    draft.lacks_node = repair_that_needs_node(draft)
-        .map(|group| format!("group {group} lacks a replica that fits on none of the nodes"))
-        .or_else(|| needs_relief(&situation.picture).map(|_| tight.to_owned()))
-        .or_else(|| {
-            split_without_room(draft, &situation)
-                .map(|name| format!("keyspace {name} has no room for another shard"))
-        });
+    draft.room = match lack(draft, &draft.facts.new_nodes()) {
+        Some(lack) => Room::Short(lack.why),
+        // Only its leader reports the size of a group.
+        None if draft.facts.all_confirmed() => Room::Enough,
+        None => Room::Unknown,
+    };
     OperationState::Idle
-}
-
-/// A node that takes no replicas at this moment soon does. A learner that has failed on one would fail on its like.
-fn ignore_passing_obstacles(picture: &mut Picture) {
-    picture.sites.values_mut().for_each(|site| site.open = site.keeps);
-    picture.groups.values_mut().for_each(|group| group.excluded.clear());
-}
-
-/// A group whose repair fits nowhere, and would fit with another node.
-fn repair_that_needs_node(draft: &Draft) -> Option<GroupId> {
-    let replicas_min = draft.cluster().policy.replicas as usize;
-    let possible = repairs::due(draft).into_iter().filter(|repair| repair.obstacle(draft).is_none());
-    let members: BTreeMap<GroupId, Members> =
-        possible.map(|repair| (repair.group, Members { replicas_min, ..Members::default() })).collect();
-    if members.is_empty() || draft.facts.staying().count() < draft.facts.wanted_nodes() {
-        return None;
-    }
-    let mut picture = draft.facts.for_repairs(&draft.memory);
-    ignore_passing_obstacles(&mut picture);
-    let before = unplaced(&picture, &members);
-    let after = unplaced(&with_new_node(draft, picture)?, &members);
-    before.iter().copied().find(|group| after.len() < before.len() && !after.contains(group))
-}
-
-/// The groups whose repair lacks headroom. Missing nodes and zones are specified, so `scale_out` adds them anyway.
-fn unplaced(picture: &Picture, members: &BTreeMap<GroupId, Members>) -> Vec<GroupId> {
-    let lacks_headroom = |(need, shortfall): &(Need, Shortfall)| match need {
-        Need::Reload(_) => true,
-        Need::Leave(_) | Need::MoreVoters => {
-            matches!(shortfall, Shortfall::Memory { .. } | Shortfall::Disk { .. })
-        }
-        Need::FewerVoters | Need::OtherZone(_) | Need::Headroom(_) => false,
-    };
-    let unmet = plan_members(picture, members, false).unmet;
-    unmet.into_iter().filter(|(_, unmet)| lacks_headroom(unmet)).map(|(group, _)| group).collect()
-}
-
-/// The cluster with the node that `scale_out` would create. That is like the newest one, unless the specification has
-/// changed: an estimate that is too high would add one useless node after the other.
-fn with_new_node(draft: &Draft, picture: Picture) -> Option<Picture> {
-    let policy = &draft.cluster().policy;
-    let (&newest, _) = picture.sites.iter().rfind(|(_, site)| site.keeps)?;
-    let mut picture = with_another(picture, newest);
-    let site = picture.sites.values_mut().next_back()?;
-    if let Some(limit) = policy.memory_limit.filter(|_| outdated(draft).contains(&newest)) {
-        site.headroom = capacity::of_empty_node(limit, policy.volume_bytes);
-    }
-    let staying: Vec<NodeId> = draft.facts.staying().collect();
-    if let Some(zone) = zones::emptiest(&zones::loads(draft, &staying), None, false) {
-        site.zone = zone;
-    }
-    Some(picture)
-}
-
-/// A keyspace whose next shard would fit with more nodes. Each of its replicas may need one.
-fn split_without_room<'a>(draft: &Draft<'a>, situation: &Situation) -> Option<&'a str> {
-    // New nodes go to each zone in turn, as the last ones have.
-    let newest = situation.picture.sites.iter().rev().filter(|(_, site)| site.keeps).map(|(id, _)| *id);
-    let with_more = |count| {
-        let picture = newest.clone().take(count).fold(situation.picture.clone(), with_another);
-        Situation { picture: balanced(picture), ..situation.clone() }
-    };
-    let (entry, _) = candidates(draft.cluster()).find(|(entry, wanted)| {
-        let lacks_room =
-            |situation: &Situation| matches!(judge(situation, entry, wanted), Verdict::NoRoom(_));
-        lacks_room(situation)
-            && lacks_room(&with_more(0))
-            && !lacks_room(&with_more(draft.cluster().policy.replicas as usize))
-    })?;
-    Some(&entry.name)
 }

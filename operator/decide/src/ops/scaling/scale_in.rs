@@ -8,6 +8,7 @@ use crate::ops::OperationState;
 use crate::ops::shared::capacity::{remaining, shortage};
 use crate::ops::shared::nodes::object;
 use crate::ops::shared::{volumes, zones};
+use crate::planted::{Mistake, has};
 use crate::policy::ZoneRule;
 use crate::step::Step;
 use std::cmp::Reverse;
@@ -56,18 +57,20 @@ fn shrink(draft: &mut Draft, staying: &[NodeId], surplus: usize) -> OperationSta
     state
 }
 
-/// Chooses the nodes to remove. The only node of a zone that is needed comes last. Otherwise in this order:
+/// Chooses the nodes to remove. The only node of a zone that `Required` needs comes last. Otherwise in this order:
 /// 1. named by a person
 /// 2. drained on request
-/// 3. not serving
-/// 4. on a cordoned machine
-/// 5. in the zone with the most nodes
-/// 6. with the least data
-/// 7. with the highest id
+/// 3. without data, because it is new or lost
+/// 4. not the only node of a zone that the groups use to survive the loss of another
+/// 5. not serving
+/// 6. on a cordoned machine
+/// 7. in the zone with the most nodes
+/// 8. with the least data
+/// 9. with the highest id
 fn choose(draft: &Draft, staying: &[NodeId], surplus: usize) -> Vec<NodeId> {
     let board = draft.board();
     let policy = &draft.cluster().policy;
-    let needed = if policy.zones == ZoneRule::Required { policy.replicas as usize } else { 0 };
+    let needed = policy.replicas as usize;
     let mut left: BTreeSet<NodeId> = staying.iter().copied().collect();
     let mut chosen = Vec::new();
     while chosen.len() < surplus {
@@ -84,10 +87,12 @@ fn choose(draft: &Draft, staying: &[NodeId], surplus: usize) -> Vec<NodeId> {
                 zone => zones[&zone] == 1 && known <= needed,
             };
             (
-                is_needed,
+                is_needed && policy.zones == ZoneRule::Required,
                 Reverse(object(draft, *id).is_some_and(|object| object.remove_first)),
                 Reverse(node.offline),
-                Reverse(node.lost || !node.serving),
+                Reverse(node.new || node.lost),
+                is_needed && !has(Mistake::RestartCostsZone),
+                Reverse(!node.serving),
                 Reverse(node.cordoned),
                 Reverse(zones[&draft.facts.zone_of(*id)]),
                 board.bytes(*id),

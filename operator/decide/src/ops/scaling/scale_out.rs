@@ -3,11 +3,12 @@
 
 use crate::decision::OperationKind::{Replace, ScaleOut};
 use crate::decision::ProblemKind;
-use crate::draft::Draft;
-use crate::observed::NodeId;
+use crate::draft::{Draft, Room};
+use crate::facts::NodeFacts;
+use crate::observed::{AddedFor, Addition, NodeId};
 use crate::ops::OperationState;
 use crate::ops::shared::nodes::{can_stay, is_gone, object};
-use crate::ops::shared::{failures, volumes, zones};
+use crate::ops::shared::{failures, new_nodes, room, volumes, zones};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
 use std::cmp::Reverse;
@@ -20,27 +21,34 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let missing = specified - staying.len();
         let leaving = reusable(draft, missing);
         let kept = keep(draft, &leaving);
-        let made = make(draft, &staying, missing - leaving.len());
+        let made = make(draft, &staying, missing - leaving.len(), AddedFor::Specification, None);
         return kept.or(made);
     }
     // There are enough nodes, but not in enough zones: the only node of one was lost. Another one is created there,
     // and then `scale_in` removes one elsewhere.
     let can_swap = staying.len() > specified && staying.iter().any(|id| volumes::is_redundant(draft, *id));
     if zones::lacks_one(draft, &staying) && !can_swap {
-        make(draft, &staying, 1)
+        make(draft, &staying, 1, AddedFor::Zone, None)
     } else {
         add_for_room(draft, &staying)
     }
 }
 
-/// Adds one node at a time, while all that stay serve and none is drained for a scale-in.
+/// Adds one node at a time, while all that stay serve and none is drained for a scale-in. A node that finds no machine
+/// holds up only those that it would make useless.
 fn add_for_room(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
+    let is_at_rest = |(id, node): (&NodeId, &NodeFacts)| {
+        node.serving != node.departing || new_nodes::lacks_machine(draft, *id)
+    };
     let may_add = draft.cluster().policy.max_nodes.is_some_and(|most| staying.len() < most as usize)
-        && draft.facts.nodes.values().all(|node| node.serving != node.departing);
-    let Some(why) = draft.lacks_node.clone().filter(|_| may_add) else { return OperationState::Idle };
-    let state = make(draft, staying, 1);
+        && staying.len() == draft.facts.wanted_nodes()
+        && matches!(draft.room, Room::Short(_))
+        && draft.facts.nodes.iter().all(is_at_rest);
+    let Some(lack) = may_add.then(|| room::lack(draft, &[])).flatten() else { return OperationState::Idle };
+    let state = make(draft, staying, 1, AddedFor::Headroom, lack.zone);
     if matches!(state, OperationState::Working(_)) {
-        draft.announce("NodeAdded", format!("the cluster grows to {} nodes: {why}", staying.len() + 1));
+        draft
+            .announce("NodeAdded", format!("the cluster grows to {} nodes: {}", staying.len() + 1, lack.why));
     }
     state
 }
@@ -64,7 +72,14 @@ fn keep(draft: &mut Draft, leaving: &[NodeId]) -> OperationState {
     state
 }
 
-fn make(draft: &mut Draft, staying: &[NodeId], count: usize) -> OperationState {
+/// Creates nodes in the `needed_zone`, or else in the emptiest ones.
+fn make(
+    draft: &mut Draft,
+    staying: &[NodeId],
+    count: usize,
+    reason: AddedFor,
+    needed_zone: Option<String>,
+) -> OperationState {
     if count == 0 {
         return OperationState::Idle;
     }
@@ -77,17 +92,22 @@ fn make(draft: &mut Draft, staying: &[NodeId], count: usize) -> OperationState {
     let chooses = !draft.cluster().scheduling.do_volumes_choose || has(Mistake::VolumesIgnored);
     let replaced = unreplaced(draft);
     let first = if has(Mistake::IdsReused) { 1 } else { draft.cluster().identity.next_node_id };
+    let autoscaled =
+        if reason == AddedFor::Headroom { staying.len() + 1 } else { draft.facts.autoscaled_nodes() };
     let mut state = OperationState::Idle;
     for turn in 0..count {
         let node = first + turn as NodeId;
         let replaces = replaced.get(turn).copied();
         let lost = replaces.and_then(|node| draft.facts.zone_of(node));
-        let zone = zones::emptiest(&loads, lost.as_ref(), is_unsure).filter(|_| chooses);
+        let emptiest = || zones::emptiest(&loads, lost.as_ref(), is_unsure);
+        let zone = needed_zone.clone().or_else(emptiest).filter(|_| chooses);
         if let Some(load) = zone.as_ref().and_then(|zone| loads.get_mut(zone)) {
             load.0 += 1;
         }
-        let kind = if replaces.is_some() { Replace } else { ScaleOut };
-        let step = Step::CreateNode { node, zone, replaces };
+        let (kind, reason) =
+            if replaces.is_some() { (Replace, AddedFor::Replacement) } else { (ScaleOut, reason) };
+        let addition = Addition { reason, autoscaled_nodes: autoscaled as u32, has_joined: false };
+        let step = Step::CreateNode { node, zone, replaces, addition };
         state = state.or(draft.begin(kind, format!("create node {node}"), step));
     }
     state

@@ -2,7 +2,7 @@
 
 use super::zones;
 use crate::draft::Draft;
-use crate::observed::NodeId;
+use crate::observed::{GroupId, NodeId};
 use crate::placement::{Board, Margin, Shortfall};
 use std::collections::BTreeSet;
 
@@ -31,6 +31,7 @@ pub fn too_little_headroom(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<Str
         .for_each(|(id, site)| (site.keeps, site.open) = (rest.contains(id), rest.contains(id)));
     picture.groups.values_mut().for_each(|group| group.excluded.clear());
     let mut board = Board::new(&picture);
+    let misplaced: BTreeSet<GroupId> = board.misplaced().collect();
     for (&id, group) in &picture.groups {
         let surplus = group.voters.len().saturating_sub(group.replicas);
         for &from in group.voters.difference(rest).skip(surplus) {
@@ -48,7 +49,12 @@ pub fn too_little_headroom(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<Str
             ));
         }
     }
-    None
+    // A replica that fits nowhere in its zone goes to another one.
+    board.misplaced().any(|group| !misplaced.contains(&group)).then(|| {
+        "the data would fit only with too many replicas of a group in one zone; raise spec.resources.limits.memory or \
+         spec.storage.size, or remove keys"
+            .to_owned()
+    })
 }
 
 /// The planner's text, with the field that sets the size of the nodes.

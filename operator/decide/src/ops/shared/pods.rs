@@ -22,10 +22,12 @@ pub fn outdated(draft: &Draft) -> Vec<NodeId> {
     draft.facts.staying().filter(old).collect()
 }
 
-/// The outdated nodes, if the specification lets the operator restart another one.
+/// The outdated nodes, if the specification lets the operator restart another one. No rollout waits for a new node.
 pub fn awaiting_restart(draft: &Draft) -> Vec<NodeId> {
-    let (outdated, upgrade) = (outdated(draft), &draft.cluster().policy.upgrade);
-    let updated = draft.facts.staying().count() - outdated.len();
+    let has_joined = |id: &NodeId| !draft.facts.nodes[id].new;
+    let outdated: Vec<NodeId> = outdated(draft).into_iter().filter(has_joined).collect();
+    let updated = draft.facts.staying().filter(has_joined).count() - outdated.len();
+    let upgrade = &draft.cluster().policy.upgrade;
     let may_restart = upgrade.automatic && upgrade.max_nodes.is_none_or(|most| updated < most as usize);
     if may_restart { outdated } else { Vec::new() }
 }

@@ -1,11 +1,13 @@
-//! Moves empty nodes to another zone when no machine takes their pods, each time after a longer pause. Also deletes
-//! waiting pods that are pinned to another zone than their node has now, so that new ones are created.
+//! Moves empty nodes to another zone when no machine takes their pods, each time after a longer pause. A node that was
+//! added for the headroom of its zone stays there. Also deletes waiting pods that are pinned to another zone than their
+//! node has now, so that new ones are created.
 
 use crate::draft::Draft;
 use crate::memory::Tries;
 use crate::observed::{Binding, NodeId, Pod, Process, Seconds};
 use crate::ops::OperationState;
 use crate::ops::shared::zones;
+use crate::planted::{Mistake, has};
 use crate::policy::ZoneRule;
 use crate::step::{PodDeletion, Step};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,10 +38,8 @@ fn has_machine(pod: Option<&Pod>) -> bool {
 
 /// The pod of a node, if it waits for a machine, and since when.
 fn waiting<'a>(draft: &Draft<'a>, id: NodeId) -> Option<(&'a Pod, Seconds)> {
-    let pod = draft.cluster().nodes[&id]
-        .pod
-        .as_ref()
-        .filter(|pod| !pod.terminating && pod.process == Process::Absent)?;
+    let pod = draft.cluster().nodes[&id].pod.as_ref().filter(|_| !draft.memory.withdrawn.contains_key(&id));
+    let pod = pod.filter(|pod| !pod.terminating && pod.process == Process::Absent)?;
     Some((pod, pod.unplaced_since?))
 }
 
@@ -68,7 +68,11 @@ fn relocate(draft: &mut Draft, id: NodeId) -> bool {
         .volume
         .as_ref()
         .is_none_or(|volume| volume.zone.is_none() && volume.binding != Binding::Awaited);
+    let helps_only_here = draft.facts.is_for_headroom(id)
+        && cluster.zones.contains(current)
+        && !has(Mistake::AddedNodesRelocated);
     if !facts.blank
+        || helps_only_here
         || facts.departing
         || !is_free
         || pod.pinned_to.as_ref().is_some_and(|zone| zone != current)

@@ -1,0 +1,46 @@
+//! How many nodes a cluster should have, and which of them it can do without.
+
+use super::{Facts, NodeFacts};
+use crate::observed::{AddedFor, Addition, NodeId};
+use std::collections::BTreeSet;
+
+impl Facts<'_> {
+    /// The number of nodes that the cluster should have.
+    pub fn wanted_nodes(&self) -> usize {
+        self.autoscaled_nodes().max(self.cluster.policy.nodes as usize)
+    }
+
+    /// The number of nodes that `spec.autoscale` keeps, and replaces if they are lost. Nodes that only `spec.nodes` has
+    /// asked for do not raise it. Without a record, all nodes count.
+    pub fn autoscaled_nodes(&self) -> usize {
+        let replaced: BTreeSet<NodeId> =
+            self.cluster.nodes.values().filter_map(|node| node.object.as_ref()?.replaces).collect();
+        let counts = |(id, node): &(&NodeId, &NodeFacts)| {
+            !node.departing || !node.serving && self.is_named(**id) && !replaced.contains(id)
+        };
+        let counted: Vec<NodeId> = self.nodes.iter().filter(counts).map(|(id, _)| *id).collect();
+        let newest = counted.last().and_then(|id| self.addition(*id));
+        let recorded = newest.map_or(usize::MAX, |addition| addition.autoscaled_nodes as usize);
+        counted.len().min(recorded).min(self.cluster.policy.max_nodes.unwrap_or(0) as usize)
+    }
+
+    /// The nodes that stay and have never joined.
+    pub fn new_nodes(&self) -> Vec<NodeId> {
+        self.staying().filter(|id| self.nodes[id].new).collect()
+    }
+
+    /// Whether `spec.autoscale` has added a node.
+    pub fn is_for_headroom(&self, id: NodeId) -> bool {
+        self.addition(id).is_some_and(|addition| addition.reason == AddedFor::Headroom)
+    }
+
+    /// The new nodes that `spec.autoscale` has added beyond `spec.nodes`. The cluster is as specified without them.
+    pub fn optional_nodes(&self) -> Vec<NodeId> {
+        let beyond = self.staying().count().saturating_sub(self.cluster.policy.nodes as usize);
+        self.new_nodes().into_iter().rev().filter(|id| self.is_for_headroom(*id)).take(beyond).collect()
+    }
+
+    fn addition(&self, id: NodeId) -> Option<Addition> {
+        self.cluster.nodes.get(&id)?.object.as_ref()?.addition
+    }
+}

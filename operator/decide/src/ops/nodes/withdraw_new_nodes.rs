@@ -1,0 +1,57 @@
+//! Takes the pod from a node that has never joined while a voter may need its machine or its quota, and after it has
+//! waited too long for a machine. Otherwise a waiting pod stays, because it makes an autoscaler add that machine.
+
+use crate::draft::Draft;
+use crate::memory::Withdrawal;
+use crate::observed::{NodeId, Process};
+use crate::ops::OperationState;
+use crate::ops::shared::new_nodes::withdraw;
+use crate::ops::shared::pods::pod;
+use crate::ops::shared::room;
+
+pub fn run(draft: &mut Draft) -> OperationState {
+    let (now, wait) = (draft.cluster().now, draft.cluster().policy.machine_wait);
+    let (new, optional) = (draft.facts.new_nodes(), draft.facts.optional_nodes());
+    draft.memory.withdrawn.retain(|id, _| new.contains(id));
+    for id in new {
+        let is_optional = optional.contains(&id);
+        let unplaced_since = pod(draft, id).filter(|pod| !pod.terminating).and_then(|pod| pod.unplaced_since);
+        if let Some(voter) = draft.facts.nodes.keys().copied().find(|voter| competes(draft, id, *voter)) {
+            withdraw(draft, id, Withdrawal::ForVoter { voter, until: now });
+        } else if is_optional && unplaced_since.is_some_and(|since| now >= since + wait) {
+            withdraw(draft, id, Withdrawal::NoMachine { until: now + wait });
+        } else if may_return(draft, id, is_optional) {
+            draft.memory.withdrawn.remove(&id);
+        }
+    }
+    OperationState::Idle
+}
+
+/// Whether the pod of a new node could take the place of a voter's. One that is being replaced needs the new node more.
+fn competes(draft: &Draft, new: NodeId, voter: NodeId) -> bool {
+    let facts = draft.facts;
+    if !facts.is_named(voter) || facts.nodes[&voter].lost || facts.nodes[&voter].offline {
+        return false;
+    }
+    let zones = facts.zone_of(new).zip(facts.zone_of(voter));
+    let are_apart =
+        facts.cluster.scheduling.are_pods_pinned && zones.is_some_and(|(one, other)| one != other);
+    match pod(draft, voter) {
+        // A quota knows no zones.
+        None => true,
+        // A pod on a machine without contact frees nothing.
+        Some(pod) if pod.terminating => pod.process != Process::Unknown,
+        Some(pod) => pod.unplaced_since.is_some() && !are_apart,
+    }
+}
+
+fn may_return(draft: &Draft, id: NodeId, is_optional: bool) -> bool {
+    let now = draft.cluster().now;
+    match draft.memory.withdrawn.get(&id) {
+        Some(Withdrawal::ForVoter { until, .. }) => now >= *until,
+        Some(Withdrawal::NoMachine { until }) if is_optional => {
+            now >= *until && room::lack(draft, &[id]).is_some()
+        }
+        Some(Withdrawal::NoMachine { .. }) | None => true,
+    }
+}
