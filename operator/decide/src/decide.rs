@@ -2,7 +2,7 @@
 
 mod budget;
 mod phase;
-pub(crate) mod progress;
+pub mod progress;
 mod report;
 
 use crate::decision::Decision;

@@ -166,7 +166,7 @@ impl ProblemKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
     /// `Ready`, `Available`, `Progressing`, `Degraded`, `Balanced`, `PlacementSatisfied`, `ScaleInBlocked`,
-    /// `NodeNeeded`, `Bootstrapped` or `Intact`.
+    /// `NodeNeeded`, `Bootstrapped`, `Intact` or `Stalled`. The last is left out unless it is true.
     pub kind: &'static str,
     /// `Unknown` when the store could not be asked.
     pub status: Truth,

@@ -48,6 +48,8 @@ pub struct Progress {
     pub reached: Vec<u64>,
     /// When it reached the newest.
     pub since: Seconds,
+    /// The condition `Stalled` is not set before this time, because the cluster was ready or nothing worked on it.
+    pub grace_until: Seconds,
 }
 
 /// Why a new node gets no pod.

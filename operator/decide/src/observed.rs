@@ -4,10 +4,12 @@
 mod addition;
 mod empty;
 mod loaded;
+mod obstacles;
 mod origin;
 
 pub use addition::{AddedFor, Addition};
 pub use loaded::{Clients, Loaded};
+pub use obstacles::{Cause, Obstacles};
 pub use origin::{LogEnd, Origin, Restore};
 
 use crate::footprint::Footprint;
@@ -44,6 +46,10 @@ pub struct Cluster {
     pub name: String,
     /// The specification.
     pub policy: Policy,
+    /// It increases with every edit of the specification.
+    pub generation: i64,
+    /// What stands in the way outside of the store.
+    pub obstacles: Obstacles,
     /// The object is being deleted.
     pub deleting: bool,
     /// The parts of the status that are written once, or only increase.

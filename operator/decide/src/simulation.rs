@@ -1,6 +1,7 @@
 //! A model of Kubernetes and of the store, in which the operator runs against random faults and changes of the
 //! specification. The model knows the true state, and judges the operator's steps by that, not by its observations.
 
+mod conditions;
 mod disasters;
 mod evictions;
 mod execute;
@@ -15,6 +16,7 @@ mod mistakes;
 mod operator;
 mod places;
 mod repairs;
+mod scarcity;
 mod store;
 mod tests;
 mod watch;

@@ -1,6 +1,7 @@
 //! Converts between Kubernetes objects and the plain data of decisions.
 
 use dtkv_crds::{Approval, DtKvRebalance, Enforcement, RebalanceKind, RebalancePhase, condition};
+use dtkv_operator_decide::decide::progress::RESUMED_GRACE;
 use dtkv_operator_decide::decision::{MovePhase, MoveStatus, NodeState, Operation};
 use dtkv_operator_decide::memory::{MoveReason, Progress};
 use dtkv_operator_decide::observed::{LayoutNode, LayoutRecord, Seconds};
@@ -215,10 +216,15 @@ pub fn progress_object(progress: &Progress) -> Option<dtkv_crds::WorkProgress> {
 }
 
 /// Reads the progress of work from the status of a cluster.
-pub fn progress(cluster: &dtkv_crds::DtKvCluster) -> Option<Progress> {
-    let progress = cluster.status.as_ref()?.progress.as_ref()?;
+pub fn progress(cluster: &dtkv_crds::DtKvCluster, now: Seconds) -> Option<Progress> {
+    let status = cluster.status.as_ref()?;
+    let progress = status.progress.as_ref()?;
     let reached = vec![u64::from_str_radix(&progress.state, 16).ok()?];
-    Some(Progress { reached, since: Seconds::try_from(progress.since.0.as_second()).ok()? })
+    let since = Seconds::try_from(progress.since.0.as_second()).ok()?;
+    // The work may have stood still only because no operator ran.
+    let grace_until =
+        if condition::is_true(&status.conditions, condition::STALLED) { 0 } else { now + RESUMED_GRACE };
+    Some(Progress { reached, since, grace_until })
 }
 
 /// Converts the state of a node.

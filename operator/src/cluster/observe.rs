@@ -16,7 +16,7 @@ use crate::store;
 use ask::{Answers, add_samples, ask};
 use dtkv_crds::{DtKvNode, names};
 use dtkv_operator_decide::observed::{
-    Cluster, Group, GroupId, Identity, Node, NodeId, NodeObject, Reach, Recorded, Seconds, Volume,
+    Cluster, Group, GroupId, Identity, Node, NodeId, NodeObject, Obstacles, Reach, Recorded, Seconds, Volume,
 };
 use dtkv_operator_decide::policy::Policy;
 use k8s_openapi::api::core::v1::Pod as KubePod;
@@ -29,6 +29,7 @@ pub async fn observe(
     context: &Context,
     objects: &mut Objects,
     policy: Policy,
+    obstacles: Obstacles,
     remembered: &Remembered,
     confirm: bool,
 ) -> Cluster {
@@ -46,9 +47,11 @@ pub async fn observe(
         .iter()
         .map(|it| (it.name_any(), recoveries::observe(it, &cluster_id, &answers.replicas)));
     let mut memory = remembered.memory.clone();
-    memory.progress = memory.progress.or_else(|| convert::progress(&objects.cluster));
+    memory.progress = memory.progress.or_else(|| convert::progress(&objects.cluster, seconds_now()));
     let mut cluster = Cluster {
         name: objects.cluster.name_any(),
+        generation: objects.cluster.metadata.generation.unwrap_or_default(),
+        obstacles,
         deleting: objects.cluster.metadata.deletion_timestamp.is_some(),
         groups: groups(&answers, &policy, &identity),
         identity,
@@ -85,7 +88,8 @@ pub fn addresses(objects: &Objects) -> BTreeMap<NodeId, String> {
     objects.pods.iter().filter_map(|(node, pod)| Some((*node, address(pod)?))).collect()
 }
 
-fn seconds_now() -> Seconds {
+/// The time as decisions count it.
+pub fn seconds_now() -> Seconds {
     Seconds::try_from(jiff::Timestamp::now().as_second()).unwrap_or_default()
 }
 

@@ -12,6 +12,7 @@ use super::execute::{Executor, StepResults};
 use super::objects::Objects;
 use super::observe::observe;
 use super::problems::api_server::{ApiRequest, Refusals};
+use super::problems::nodes::NodeProblems;
 use super::security::report::Report;
 use super::security::{self, Security};
 use super::specification::{Wanted, wanted};
@@ -24,7 +25,7 @@ use dtkv_operator_decide::decide::decide;
 use dtkv_operator_decide::decision::Decision;
 use dtkv_operator_decide::epoch::{self, Standing};
 use dtkv_operator_decide::footprint::footprints;
-use dtkv_operator_decide::observed::Cluster;
+use dtkv_operator_decide::observed::{Cluster, Obstacles};
 use dtkv_operator_decide::policy::Policy;
 use dtkv_operator_decide::step::Step;
 use kube::ResourceExt;
@@ -163,19 +164,21 @@ impl Reconcile<'_> {
         };
         // New pods may need objects that could not be written.
         policy.upgrade.automatic &= kept.is_ok();
-        let (observed, mut decision, epoch) = self.decide(&mut objects, policy, &mut refusals).await?;
-        if wanted.is_unknown {
-            problems::hold_back(&mut decision, "a valid specification");
-        } else if let Err(why) = kept
-            && !observed.identity.bootstrapped
-        {
-            problems::hold_back(&mut decision, &format!("services and configuration: {why}"));
-        }
+        let hold = match kept {
+            _ if wanted.is_unknown => Some("a valid specification".to_owned()),
+            Err(why) if !identity::recorded(&objects.cluster).bootstrapped => {
+                Some(format!("services and configuration: {why}"))
+            }
+            _ => None,
+        };
+        let certificates =
+            Report::new(&security, self.context, &objects).obstacle().filter(|_| !security.has_stage);
+        let hold = certificates.map(|why| format!("certificates: {why}")).or(hold);
+        let obstacles = Obstacles { hold, spec_error: wanted.spec_error.clone(), ..Obstacles::default() };
+        let (observed, mut decision, epoch) =
+            self.decide(&mut objects, policy, obstacles, &mut refusals).await?;
         if !security.has_stage {
             decision.steps.retain(|step| !matches!(step, Step::CreatePod { .. }));
-            if let Some(why) = Report::new(&security, self.context, &objects).obstacle() {
-                problems::hold_back(&mut decision, &format!("certificates: {why}"));
-            }
         }
         Ok(Assessment { objects, wanted, observed, decision, epoch, refusals, security })
     }
@@ -232,15 +235,20 @@ impl Reconcile<'_> {
         &self,
         objects: &mut Objects,
         policy: Policy,
+        obstacles: Obstacles,
         refusals: &mut Refusals,
     ) -> Result<(Cluster, Decision, Result<u64, String>), Failure> {
         let mut remembered = self.context.remembered(objects.uid());
         let mut is_confirmed = remembered.is_busy;
-        let mut observed = observe(self.context, objects, policy.clone(), &remembered, is_confirmed).await;
+        let mut observed =
+            observe(self.context, objects, policy.clone(), obstacles.clone(), &remembered, is_confirmed)
+                .await;
         let mut epoch = self.epoch(objects, &observed).await?;
         loop {
             let seen = observed.nodes.values().filter_map(|node| Some(node.store.answer()?.epoch)).max();
             observed.epoch = epoch.clone().unwrap_or(seen.unwrap_or_default());
+            let of_nodes = NodeProblems::of(objects, &observed, jiff::Timestamp::now());
+            observed.obstacles = problems::obstacles(objects, &observed, refusals, &of_nodes);
             let mut decision = decide(&observed);
             decision.steps = refusals.pass(decision.steps, Instant::now());
             if is_confirmed || decision.steps.is_empty() {
@@ -248,7 +256,8 @@ impl Reconcile<'_> {
             }
             remembered = self.context.remembered(objects.uid());
             is_confirmed = true;
-            observed = observe(self.context, objects, policy.clone(), &remembered, true).await;
+            observed =
+                observe(self.context, objects, policy.clone(), obstacles.clone(), &remembered, true).await;
             epoch = self.epoch(objects, &observed).await?;
         }
     }

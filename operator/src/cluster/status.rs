@@ -14,6 +14,7 @@ use crate::failure::{Failure, is_not_found};
 use crate::metrics::Metrics;
 use dtkv_crds::condition::{self, Condition, Status};
 use dtkv_crds::{DtKvCluster, DtKvClusterStatus, DtKvNode, DtKvRebalance, GroupsStatus, bounded, names};
+use dtkv_operator_decide::decide::progress::STALLED_AFTER;
 use dtkv_operator_decide::decision::{Decision, NodeState, Truth};
 use dtkv_operator_decide::observed::Cluster;
 use dtkv_operator_decide::quantity;
@@ -36,6 +37,20 @@ const KEPT_OF_CLUSTER: [&str; 9] = [
 ];
 /// Permanent fields in the status of a node.
 const KEPT_OF_NODE: [&str; 2] = ["volumeUid", "incarnation"];
+
+/// The conditions that are unknown while a cluster cannot be observed.
+pub const NEED_OBSERVATION: [&str; 9] = [
+    condition::AVAILABLE,
+    condition::READY,
+    condition::PROGRESSING,
+    condition::DEGRADED,
+    condition::BALANCED,
+    condition::PLACEMENT_SATISFIED,
+    condition::SCALE_IN_BLOCKED,
+    condition::NODE_NEEDED,
+    condition::INTACT,
+];
+const NOT_OBSERVED: &str = "NotObserved";
 
 /// Facts for the status that are not part of the decision.
 pub struct Findings<'a> {
@@ -289,13 +304,28 @@ fn conditions(
     all
 }
 
-/// The status of a cluster that cannot be observed: whether it serves is unknown, and everything else stays as last
-/// reported.
+/// The status of a cluster that cannot be observed: its conditions are unknown, and its figures stay as last reported.
 pub fn unseen_status(object: &DtKvCluster, why: &str, now: Timestamp) -> DtKvClusterStatus {
     let mut status = object.status.clone().unwrap_or_default();
     let generation = object.metadata.generation;
-    for kind in [condition::AVAILABLE, condition::READY] {
-        condition::set(&mut status.conditions, kind, Status::Unknown, "NotObserved", why, generation, now);
+    for kind in NEED_OBSERVATION {
+        condition::set(&mut status.conditions, kind, Status::Unknown, NOT_OBSERVED, why, generation, now);
+    }
+    // No observation leaves this one unknown, so its time is that of the first failure.
+    let since =
+        condition::get(&status.conditions, condition::PROGRESSING).map(|it| it.last_transition_time.0);
+    if since.is_some_and(|since| now.as_second() - since.as_second() >= STALLED_AFTER as i64) {
+        condition::set(
+            &mut status.conditions,
+            condition::STALLED,
+            Status::True,
+            NOT_OBSERVED,
+            why,
+            generation,
+            now,
+        );
+    } else {
+        status.conditions.retain(|it| it.type_ != condition::STALLED || it.observed_generation == generation);
     }
     DtKvClusterStatus {
         cluster_id: None,
@@ -321,7 +351,7 @@ pub fn count(metrics: &Metrics, namespace: &str, name: &str, decision: &Decision
         };
         metrics.condition(namespace, name, condition.kind, status);
     }
-    for optional in [condition::ACCESS_READY, condition::KEYSPACES_OBSERVED] {
+    for optional in [condition::ACCESS_READY, condition::KEYSPACES_OBSERVED, condition::STALLED] {
         if decision.conditions.iter().all(|found| found.kind != optional) {
             metrics.remove_condition(namespace, name, optional);
         }

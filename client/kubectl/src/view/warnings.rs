@@ -136,7 +136,7 @@ fn unseen_rules(access: &DtKvAccess) -> Option<String> {
 /// Conditions with a bad status.
 fn conditions(view: &ClusterView) -> Vec<String> {
     let is_bad = |condition: &&ConditionView| match condition.kind.as_str() {
-        condition::NODE_NEEDED => condition.status == "True",
+        condition::NODE_NEEDED | condition::STALLED => condition.status == "True",
         condition::DEGRADED | condition::SCALE_IN_BLOCKED => condition.status != "False",
         condition::PROGRESSING => condition.reason.contains("Stalled"),
         // A cluster may be balancing, or have more urgent work. Other warnings show why it is not ready.

@@ -1,12 +1,13 @@
 //! The condition `Ready`: the cluster serves and is as specified. Helm, Flux and `kubectl wait` wait for it. So it
 //! ignores whatever may last forever without harm to clients: balance, plans that wait for an approval, nodes that
-//! were drained on request, updates that the user carries out. A paused cluster is ready if it is as specified;
-//! otherwise the message names the pause as the cause.
+//! were drained on request, added nodes that wait for a machine, updates that the user carries out. A paused cluster is
+//! ready if it is as specified; otherwise the message names the pause as the cause.
 
 use super::condition;
 use crate::decision::{Condition, ProblemKind, Truth};
 use crate::draft::{Draft, list, nodes};
 use crate::observed::NodeId;
+use dtkv_client::keyspace::CATALOG_GROUP;
 
 /// A difference from the specification, as a reason and a sentence.
 type Unfinished = (&'static str, String);
@@ -15,6 +16,13 @@ pub(super) fn ready(draft: &Draft, available: &Condition) -> Condition {
     let says = |status, reason, message: String| condition("Ready", status, reason, message);
     if available.status != Truth::True {
         return says(available.status, available.reason, available.message.clone());
+    }
+    if refuses_writes(draft) {
+        return says(
+            Truth::False,
+            "WritesRefused",
+            "every group refuses writes, because nodes are full".into(),
+        );
     }
     let (silent, away): (Vec<NodeId>, Vec<NodeId>) =
         not_serving(draft).into_iter().partition(|id| draft.cluster().nodes[id].is_unheard());
@@ -34,12 +42,33 @@ pub(super) fn ready(draft: &Draft, available: &Condition) -> Condition {
         None if !silent.is_empty() => {
             says(Truth::Unknown, "NodesSilent", format!("no answer from {}", nodes(silent)))
         }
-        None => says(
-            Truth::True,
-            "AsSpecified",
-            "all groups have a leader, and all nodes are as specified".into(),
-        ),
+        None => says(Truth::True, "AsSpecified", as_specified(draft)),
     }
+}
+
+fn as_specified(draft: &Draft) -> String {
+    let (kept, least) = (draft.facts.wanted_nodes(), draft.cluster().policy.nodes as usize);
+    let mut message = "all groups have a leader, and all nodes are as specified".to_owned();
+    if kept > least {
+        message += &format!(
+            "; spec.autoscale keeps {kept} nodes although spec.nodes is {least}, until you lower maxNodes"
+        );
+    }
+    message
+}
+
+/// One full voter stops the writes of its group.
+fn refuses_writes(draft: &Draft) -> bool {
+    let picture = &draft.facts.picture;
+    let is_full = |node: &NodeId| picture.sites.get(node).is_some_and(|site| site.is_full);
+    let mut groups = picture.groups.iter().filter(|(id, _)| **id != CATALOG_GROUP).peekable();
+    groups.peek().is_some() && groups.all(|(_, group)| group.voters.iter().any(is_full))
+}
+
+/// The nodes that stay, and that the specification cannot do without.
+fn required(draft: &Draft) -> Vec<NodeId> {
+    let optional = draft.facts.optional_nodes();
+    draft.facts.staying().filter(|id| !optional.contains(id)).collect()
 }
 
 /// The problem that prevents a change, as the reason of the condition.
@@ -49,7 +78,7 @@ fn problem(draft: &Draft, problem: ProblemKind) -> Option<Unfinished> {
 
 fn not_serving(draft: &Draft) -> Vec<NodeId> {
     let serves = |id: &NodeId| draft.facts.nodes[id].serving || draft.facts.nodes[id].offline;
-    draft.facts.staying().filter(|id| !serves(id)).collect()
+    required(draft).into_iter().filter(|id| !serves(id)).collect()
 }
 
 fn size(draft: &Draft) -> Option<Unfinished> {
@@ -80,7 +109,7 @@ fn pods(draft: &Draft) -> Option<Unfinished> {
     let policy = &draft.cluster().policy;
     let revision = |id: &NodeId| draft.cluster().nodes[id].pod.as_ref().map(|pod| &pod.revision);
     let (updated, outdated): (Vec<NodeId>, Vec<NodeId>) =
-        draft.facts.staying().partition(|id| revision(id) == Some(&policy.revision));
+        required(draft).into_iter().partition(|id| revision(id) == Some(&policy.revision));
     let most = policy.upgrade.max_nodes.map_or(usize::MAX, |most| most as usize);
     let is_due = policy.upgrade.automatic && !outdated.is_empty() && updated.len() < most;
     let stalled = problem(draft, ProblemKind::RolloutStalled);
@@ -102,6 +131,3 @@ fn volumes(draft: &Draft) -> Option<Unfinished> {
     let text = || draft.problems.get(&ProblemKind::VolumeCannotGrow).cloned().unwrap_or_else(in_progress);
     (!small.is_empty()).then(|| ("ResizingVolumes", text()))
 }
-
-#[cfg(test)]
-mod tests;

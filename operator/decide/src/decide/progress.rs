@@ -7,22 +7,26 @@ use crate::conditions::describe;
 use crate::decision::{Operation, OperationKind, ProblemKind};
 use crate::draft::Draft;
 use crate::facts::Facts;
-use crate::observed::Seconds;
+use crate::memory::MoveNote;
+use crate::observed::{Restore, Seconds};
 use crate::step::Step;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Work is stalled after this time without progress.
 pub const STALLED_AFTER: Seconds = 600;
+/// After a time in which no operator has worked on a cluster, it gets this long before it counts as stalled.
+pub const RESUMED_GRACE: Seconds = 120;
 /// How many states are remembered.
 const REACHED_MAX: usize = 64;
 
-/// Notes the progress of the current work, and raises a problem if there has been none for long.
-pub fn watch(draft: &mut Draft, operation: Option<&Operation>) {
+/// Notes the progress of the current work, and raises a problem if there has been none for long. `unready` says what the
+/// cluster waits for, which counts as work too. Returns whether it has been without both readiness and progress that long.
+pub(crate) fn watch(draft: &mut Draft, operation: Option<&Operation>, unready: Option<&str>) -> bool {
     let cluster = draft.cluster();
-    let work = operation.map(describe).or_else(|| draft.postponed.take());
+    let work = operation.map(describe).or_else(|| draft.postponed.take()).or(unready.map(str::to_owned));
     let Some(work) = work.filter(|_| !cluster.policy.paused) else {
         draft.memory.progress = None;
-        return;
+        return false;
     };
     let kind = operation.map(|operation| operation.kind);
     let state = state(draft.facts, kind);
@@ -32,14 +36,28 @@ pub fn watch(draft: &mut Draft, operation: Option<&Operation>) {
         progress.reached.push(state);
         progress.since = cluster.now;
     }
+    if unready.is_none() {
+        progress.grace_until = cluster.now + STALLED_AFTER;
+    }
     let intended = if kind == Some(OperationKind::RollOut) { cluster.policy.upgrade.min_ready } else { 0 };
-    if cluster.now < progress.since + intended + STALLED_AFTER {
-        return;
+    let (deadline, grace_until) = (progress.since + intended + STALLED_AFTER, progress.grace_until);
+    if cluster.now < deadline || is_copying(draft, deadline) {
+        return false;
     }
     let repeated = draft.steps.iter().find(|step| !matches!(step, Step::EvictLeaders { .. }));
     let cause = repeated.map(|step| format!("; the operator keeps trying ({step}), see its other events"));
     let text = format!("no progress for {} minutes: {work}{}", STALLED_AFTER / 60, cause.unwrap_or_default());
     draft.raise(ProblemKind::Stalled, text);
+    cluster.now >= grace_until
+}
+
+/// A large group may take longer than the deadline. Its copy has limits of its own, and fails without progress.
+fn is_copying(draft: &Draft, deadline: Seconds) -> bool {
+    let cluster = draft.cluster();
+    let is_in_time = |note: &MoveNote| {
+        note.since < deadline && cluster.now < note.since + cluster.policy.rebalance.catch_up
+    };
+    cluster.restore == Some(Restore::Running(None)) || draft.memory.moves.values().any(is_in_time)
 }
 
 /// A hash of what is specified, and of what work achieves. It leaves out whatever also changes by failed attempts,
@@ -48,7 +66,7 @@ fn state(facts: &Facts, kind: Option<OperationKind>) -> u64 {
     let (cluster, mut hasher) = (facts.cluster, DefaultHasher::new());
     let (policy, identity) = (&cluster.policy, &cluster.identity);
     kind.map(OperationKind::reason).hash(&mut hasher);
-    (policy.nodes, policy.groups, policy.replicas, policy.volume_bytes, &policy.revision).hash(&mut hasher);
+    (cluster.generation, &policy.revision).hash(&mut hasher);
     (identity.bootstrapped, identity.groups).hash(&mut hasher);
     for (id, node) in &cluster.nodes {
         let object = node.object.as_ref().map(|it| (it.offline, it.evict_leaders, &it.recorded.incarnation));

@@ -1,7 +1,7 @@
 //! Derives from a finished draft the status of the cluster, its nodes and groups, and the disruption budget.
 
 use super::{budget, progress};
-use crate::conditions;
+use crate::conditions::{self, Summary};
 use crate::decision::{Decision, GroupCounts, NodeState, NodeStatus};
 use crate::draft::Draft;
 use crate::observed::NodeId;
@@ -13,12 +13,13 @@ const NAMED: usize = 32;
 
 /// Makes the decision.
 pub fn conclude(mut draft: Draft) -> Decision {
-    let operation = draft.operation();
-    progress::watch(&mut draft, operation.as_ref());
     let groups = count_groups(&draft);
+    let operation = draft.operation();
+    let mut summary = Summary::of(&draft, operation, &groups);
+    summary.is_stalled = progress::watch(&mut draft, summary.operation.as_ref(), summary.unready());
     Decision {
-        conditions: conditions::all(&draft, operation.as_ref(), &groups),
-        operation,
+        conditions: conditions::all(&draft, &summary, &groups),
+        operation: summary.operation,
         min_available: budget::min_available(draft.facts),
         moves: moves::statuses(&draft),
         nodes: node_statuses(&draft),

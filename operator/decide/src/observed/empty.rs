@@ -28,6 +28,8 @@ impl Cluster {
                 splits: Default::default(),
                 revision: "r".to_owned(),
             },
+            generation: 1,
+            obstacles: Default::default(),
             deleting: false,
             identity: Identity::default(),
             epoch: 0,

@@ -19,8 +19,11 @@ impl World {
         }
     }
 
+    /// The probe of a pod fails until its node has joined.
     fn is_ready(&self, node: NodeId) -> bool {
-        self.pods.get(&node).is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating)
+        let is_new =
+            self.objects.get(&node).is_some_and(|object| object.addition.is_some_and(|it| !it.has_joined));
+        !is_new && self.pods.get(&node).is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating)
     }
 
     /// A pod that is not ready may be evicted if enough others are ready (`IfHealthyBudget`).

@@ -50,7 +50,10 @@ impl World {
                 self.backup.iter_mut().for_each(|backup| backup.pod = pod.clone());
                 Ok(())
             }
-            Step::CreateNode { node, zone, replaces } => self.create_node(*node, zone.clone(), *replaces),
+            Step::CreateNode { node, zone, replaces, addition } => {
+                let (zone, replaces, addition) = (zone.clone(), *replaces, Some(*addition));
+                self.create_node(*node, NodeObject { zone, replaces, addition, ..NodeObject::default() })
+            }
             Step::AdoptNode { node, zone } => self.adopt(*node, zone.clone()),
             Step::DeletePod { node, uid, why } => self.delete_pod(*node, uid, *why),
             Step::DeleteVolume { node, uid } | Step::RetireVolume { node, uid } => {
@@ -104,7 +107,9 @@ impl World {
                 self.object(*node)?.recorded.volume.get_or_insert(uid.clone());
             }
             Step::RecordIncarnation { node, incarnation } => {
-                self.object(*node)?.recorded.incarnation.get_or_insert(incarnation.clone());
+                let object = self.object(*node)?;
+                object.addition.iter_mut().for_each(|addition| addition.has_joined = true);
+                object.recorded.incarnation.get_or_insert(incarnation.clone());
             }
             Step::SetZone { node, zone } => self.object(*node)?.zone = Some(zone.clone()),
             Step::SetOffline { node, offline } => self.object(*node)?.offline = *offline,
@@ -114,14 +119,14 @@ impl World {
         Ok(())
     }
 
-    fn create_node(&mut self, node: NodeId, zone: Option<String>, replaces: Option<NodeId>) -> StepResult {
+    fn create_node(&mut self, node: NodeId, object: NodeObject) -> StepResult {
         if self.identity.next_node_id != node {
             return Err("the next id is another one".into());
         }
         self.identity.next_node_id = node + 1;
         self.history.made_node(node);
         self.note_new_node(node);
-        self.objects.insert(node, NodeObject { zone, replaces, ..NodeObject::default() });
+        self.objects.insert(node, object);
         Ok(())
     }
 
@@ -155,6 +160,9 @@ impl World {
         if self.pods.contains_key(&node) || !self.objects.contains_key(&node) {
             return Ok(());
         }
+        if self.is_quota_used_up() {
+            return Err("exceeded quota".into());
+        }
         let pod = Pod {
             uid: self.fresh("pod"),
             revision: self.policy.revision.clone(),
@@ -177,6 +185,10 @@ impl World {
         if why == PodDeletion::Restart && self.runs(node) {
             self.history.restarted(node);
             self.judge_restart(node);
+        }
+        if why == PodDeletion::Withdrawn {
+            let has_joined = self.disk(node).is_some_and(|disk| disk.cluster_id.is_some());
+            self.history.claim(!has_joined, || format!("node {node} is withdrawn after it has joined"));
         }
         if why == PodDeletion::Removal {
             self.judge_removal(node, "its pod was deleted");

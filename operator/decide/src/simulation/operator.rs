@@ -35,6 +35,7 @@ impl Operator {
         let decision = decide(&seen);
         assert_eq!(decision, decide(&seen), "the same picture, another decision");
         assert_eq!(decision.refused, [], "refused at {}", world.now);
+        world.check_conditions(&decision);
         decision
     }
 
@@ -50,8 +51,8 @@ impl Operator {
             world.recoveries.get_mut(name).unwrap().status = status.clone();
         }
         for step in &decision.steps {
-            if let Step::CreateNode { node, .. } = step {
-                world.judge_new_node(*node);
+            if let Step::CreateNode { node, addition, .. } = step {
+                world.judge_new_node(*node, addition.reason);
             }
         }
         world.execute(&decision.steps, self.epoch, most);
@@ -171,6 +172,11 @@ pub fn assert_wanted(world: &World, operator: &mut Operator) {
         let found = decision.conditions.iter().find(|condition| condition.kind == kind).unwrap();
         assert_eq!(found.status, Truth::False, "{found:?}");
     }
+    assert!(
+        decision.conditions.iter().all(|condition| condition.kind != "Stalled"),
+        "{:?}",
+        decision.conditions
+    );
     assert_eq!(decision.min_available, (policy.nodes > 1).then_some(policy.nodes - 1));
     if policy.rebalance.mode != RebalanceMode::Manual {
         assert_spread(world, &members);

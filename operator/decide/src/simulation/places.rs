@@ -1,7 +1,9 @@
 //! The zones of machines, pods and volumes, and the room on machines.
 
 use super::world::World;
-use crate::observed::{Binding, Cluster, FAILED_NODES_MAX, NodeId, NodeObject, Scheduling, Seconds, Volume};
+use crate::observed::{
+    AddedFor, Binding, Cluster, FAILED_NODES_MAX, NodeId, NodeObject, Obstacles, Scheduling, Seconds, Volume,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How the storage driver places volumes.
@@ -36,6 +38,10 @@ pub struct Places {
     pub full: Seconds,
     /// No machine of these zones takes another pod until then.
     pub closed: BTreeMap<String, Seconds>,
+    /// The number of machines in each zone, each of which takes one pod. A zone that is not named has enough.
+    pub machines: BTreeMap<String, usize>,
+    /// A quota for the number of pods.
+    pub quota: Option<usize>,
     /// The storage driver has no room for another volume until then.
     pub exhausted: Seconds,
     /// The operator may not read machines until then.
@@ -44,7 +50,7 @@ pub struct Places {
     pub vanishing: Seconds,
     /// The number of changes of the specification, and the nodes created since the last change or since a new node
     /// served.
-    generation: u64,
+    pub generation: u64,
     tried: BTreeSet<NodeId>,
     /// The change that a node was created for, as its object records.
     made_for: BTreeMap<NodeId, u64>,
@@ -84,14 +90,15 @@ impl World {
         }
     }
 
-    /// Every waiting pod gets a machine, if one has room.
+    /// Every waiting pod gets a machine, if one has room. The one that has waited longest comes first.
     pub fn place_pods(&mut self) {
         if self.now < self.places.full {
             return;
         }
         let waits =
             |(_, pod): &(&NodeId, &crate::observed::Pod)| pod.unplaced_since.is_some() && !pod.terminating;
-        let waiting: Vec<NodeId> = self.pods.iter().filter(waits).map(|(node, _)| *node).collect();
+        let mut waiting: Vec<NodeId> = self.pods.iter().filter(waits).map(|(node, _)| *node).collect();
+        waiting.sort_by_key(|node| self.pods[node].created);
         for node in waiting {
             let Some(zone) = self.zone_for(node) else { continue };
             let Some(pod) = self.pods.get_mut(&node) else { continue };
@@ -116,13 +123,28 @@ impl World {
         };
         let crowd =
             |zone: &&String| self.pods.values().filter(|pod| pod.zone.as_ref() == Some(*zone)).count();
-        let is_open = |zone: &&String| self.places.closed.get(*zone).is_none_or(|until| self.now >= *until);
+        let is_open = |zone: &&String| {
+            self.places.closed.get(*zone).is_none_or(|until| self.now >= *until)
+                && self.places.machines.get(*zone).is_none_or(|machines| crowd(zone) < *machines)
+        };
         let fits = |zone: &&String| pinned.is_none_or(|pin| pin == *zone) && is_usable(zone);
         self.zones.iter().filter(is_open).filter(fits).min_by_key(crowd).cloned().map(Some)
     }
 
     pub fn has_machine(&self, node: NodeId) -> bool {
         self.pods.get(&node).is_some_and(|pod| pod.unplaced_since.is_none())
+    }
+
+    /// Whether the quota refuses another pod. One that is being deleted still counts.
+    pub fn is_quota_used_up(&self) -> bool {
+        self.places.quota.is_some_and(|quota| self.pods.len() >= quota)
+    }
+
+    /// What the operator has heard from the API server.
+    pub fn obstacles(&self) -> Obstacles {
+        let lacks_pod = self.objects.keys().any(|node| !self.pods.contains_key(node));
+        let refusals = (lacks_pod && self.is_quota_used_up()).then(|| "exceeded quota".to_owned());
+        Obstacles { refusals: refusals.into_iter().collect(), ..Obstacles::default() }
     }
 
     /// What the operator knows, apart from zones.
@@ -181,7 +203,7 @@ impl World {
     }
 
     /// The operator creates nodes only if they are needed, and stops if none of them serves.
-    pub fn judge_new_node(&mut self, node: NodeId) {
+    pub fn judge_new_node(&mut self, node: NodeId, reason: AddedFor) {
         let is_gone = |node: &&NodeId| !self.objects.contains_key(*node);
         let failed = self.places.tried.iter().filter(is_gone).count();
         self.history
@@ -194,6 +216,7 @@ impl World {
             pinned || bound || self.pods.contains_key(node) && self.has_machine(*node)
         };
         let is_guess = staying.len() >= self.policy.nodes as usize && !staying.iter().all(is_placed);
+        let is_guess = is_guess && reason != AddedFor::Headroom;
         self.history.claim(!is_guess, || format!("node {node} is made in vain: {staying:?} are enough"));
     }
 

@@ -268,6 +268,8 @@ impl World {
         self.hide_machines(Cluster {
             name: "sample".into(),
             policy: self.policy.clone(),
+            generation: self.places.generation as i64,
+            obstacles: self.obstacles(),
             deleting: self.deleting,
             identity: self.identity.clone(),
             epoch,

@@ -1,9 +1,10 @@
 //! Collects the nodes of a cluster that have a problem, for its status.
 
-use super::{ClusterProblem, pod};
+use super::pod;
 use crate::cluster::objects::Objects;
 use dtkv_crds::{DtKvNode, condition};
 use dtkv_operator_decide::draft;
+use dtkv_operator_decide::observed::Cause;
 use dtkv_operator_decide::observed::{Cluster, Node, NodeId, Process, Seconds};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod as KubePod;
@@ -20,7 +21,7 @@ pub struct NodeProblems(BTreeMap<NodeId, Found>);
 
 #[derive(Debug)]
 struct Found {
-    problem: ClusterProblem,
+    problem: Cause,
     is_lasting: bool,
 }
 
@@ -52,7 +53,7 @@ impl NodeProblems {
     }
 
     /// The problem of a node.
-    pub fn get(&self, node: NodeId) -> Option<&ClusterProblem> {
+    pub fn get(&self, node: NodeId) -> Option<&Cause> {
         self.0.get(&node).map(|found| &found.problem)
     }
 
@@ -63,25 +64,25 @@ impl NodeProblems {
     }
 
     /// The problems that last, each with its nodes.
-    pub fn lasting(&self) -> impl Iterator<Item = ClusterProblem> {
+    pub fn lasting(&self) -> impl Iterator<Item = Cause> {
         grouped(self.0.iter().filter(|(_, found)| found.is_lasting))
     }
 }
 
 /// Combines nodes with the same problem.
-fn grouped<'a>(all: impl Iterator<Item = (&'a NodeId, &'a Found)>) -> impl Iterator<Item = ClusterProblem> {
-    let mut nodes: BTreeMap<&ClusterProblem, Vec<NodeId>> = BTreeMap::new();
+fn grouped<'a>(all: impl Iterator<Item = (&'a NodeId, &'a Found)>) -> impl Iterator<Item = Cause> {
+    let mut nodes: BTreeMap<&Cause, Vec<NodeId>> = BTreeMap::new();
     for (id, found) in all {
         nodes.entry(&found.problem).or_default().push(*id);
     }
-    let mut groups: Vec<(Vec<NodeId>, &ClusterProblem)> =
+    let mut groups: Vec<(Vec<NodeId>, &Cause)> =
         nodes.into_iter().map(|(problem, nodes)| (nodes, problem)).collect();
     groups.sort();
-    let text = |(nodes, problem): (Vec<NodeId>, &ClusterProblem)| ClusterProblem {
+    let text = |(nodes, problem): (Vec<NodeId>, &Cause)| Cause {
         reason: problem.reason,
         message: format!("{}: {}: {}", draft::nodes(nodes), problem.reason, problem.message),
     };
-    let texts: Vec<ClusterProblem> = groups.into_iter().take(NAMED_MAX).map(text).collect();
+    let texts: Vec<Cause> = groups.into_iter().take(NAMED_MAX).map(text).collect();
     texts.into_iter()
 }
 
@@ -91,18 +92,18 @@ fn is_wanted(node: &Node) -> bool {
 
 /// An empty node that fits on no machine moves from zone to zone. Between two pods, the problem of the last one still
 /// applies.
-fn between_places(object: &DtKvNode) -> Option<ClusterProblem> {
+fn between_places(object: &DtKvNode) -> Option<Cause> {
     let known = condition::get(&object.status.as_ref()?.conditions, condition::READY)?;
     let is_same = known.reason == pod::UNSCHEDULABLE;
-    is_same.then(|| ClusterProblem { reason: pod::UNSCHEDULABLE, message: known.message.clone() })
+    is_same.then(|| Cause { reason: pod::UNSCHEDULABLE, message: known.message.clone() })
 }
 
 /// If a machine is silent, Kubernetes does not update the state of its containers, so the pod itself shows no problem.
-fn silent_machine(pod: &KubePod, node: &Node) -> Option<ClusterProblem> {
+fn silent_machine(pod: &KubePod, node: &Node) -> Option<Cause> {
     let view =
         node.pod.as_ref().filter(|view| view.process == Process::Unknown && view.ready_since.is_none())?;
     let machine = pod.spec.as_ref()?.node_name.as_ref().filter(|_| !view.terminating)?;
-    Some(ClusterProblem {
+    Some(Cause {
         reason: "MachineSilent",
         message: format!(
             "Kubernetes node {machine} does not report; if it is permanently lost, delete its Node object"
@@ -110,7 +111,7 @@ fn silent_machine(pod: &KubePod, node: &Node) -> Option<ClusterProblem> {
     })
 }
 
-fn full(node: &Node) -> Option<ClusterProblem> {
+fn full(node: &Node) -> Option<Cause> {
     let store = node.store.answer()?;
     let (reason, message) = if store.disk_low {
         (
@@ -125,13 +126,13 @@ fn full(node: &Node) -> Option<ClusterProblem> {
     } else {
         return None;
     };
-    Some(ClusterProblem { reason, message: message.to_owned() })
+    Some(Cause { reason, message: message.to_owned() })
 }
 
 /// Keeps the text of a problem as long as pod and problem are the same, so that the status does not change all the
 /// time: logs may contain ports or durations, and not every report of a failed pull has the cause. The scheduler's
 /// message is stable.
-fn steady(new: ClusterProblem, object: &DtKvNode, node: &Node) -> ClusterProblem {
+fn steady(new: Cause, object: &DtKvNode, node: &Node) -> Cause {
     let Some(status) = object.status.as_ref().filter(|_| new.reason != pod::UNSCHEDULABLE) else {
         return new;
     };
@@ -141,10 +142,10 @@ fn steady(new: ClusterProblem, object: &DtKvNode, node: &Node) -> ClusterProblem
     let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
     match known {
         Some(known) if known.message.starts_with(&new.message) => {
-            ClusterProblem { message: known.message.clone(), ..new }
+            Cause { message: known.message.clone(), ..new }
         }
         Some(known) if without_digits(&known.message) == without_digits(&new.message) => {
-            ClusterProblem { message: known.message.clone(), ..new }
+            Cause { message: known.message.clone(), ..new }
         }
         _ => new,
     }
@@ -158,7 +159,7 @@ mod tests {
     use dtkv_operator_decide::observed::{Pod, Reach, Store};
 
     fn found(reason: &'static str, message: &str, is_lasting: bool) -> Found {
-        Found { problem: ClusterProblem { reason, message: message.to_owned() }, is_lasting }
+        Found { problem: Cause { reason, message: message.to_owned() }, is_lasting }
     }
 
     #[test]
@@ -200,7 +201,7 @@ mod tests {
             ("R", "cannot pull image: port 4567", "b", "cannot pull image: port 4567"),
             ("S", "cannot pull image", "a", "cannot pull image"),
         ] {
-            let new = ClusterProblem { reason, message: message.to_owned() };
+            let new = Cause { reason, message: message.to_owned() };
             assert_eq!(steady(new, &object, &node(uid)).message, expected, "{reason} {message} {uid}");
         }
     }

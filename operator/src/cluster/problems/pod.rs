@@ -3,8 +3,8 @@
 
 mod container;
 
-use super::ClusterProblem;
 use crate::cluster::events::cut;
+use dtkv_operator_decide::observed::Cause;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodCondition, PodStatus};
 use kube::ResourceExt;
@@ -19,12 +19,12 @@ const SET_UP_SECONDS: i64 = 60;
 const SCHEDULER_ASIDES: [&str; 2] = [" no new claims to deallocate", " preemption:"];
 
 /// The problem of a pod, if it has one; `claim` is its volume claim.
-pub fn of_pod(pod: &Pod, claim: Option<&PersistentVolumeClaim>, now: Timestamp) -> Option<ClusterProblem> {
+pub fn of_pod(pod: &Pod, claim: Option<&PersistentVolumeClaim>, now: Timestamp) -> Option<Cause> {
     let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
     if status.phase.as_deref() == Some("Failed") {
         let reason = if status.reason.as_deref() == Some("Evicted") { "Evicted" } else { "PodFailed" };
         let why = status.message.as_ref().or(status.reason.as_ref());
-        return Some(ClusterProblem::new(reason, quoted(why.map_or("", String::as_str))));
+        return Some(Cause::new(reason, quoted(why.map_or("", String::as_str))));
     }
     if condition(status, "Ready").is_some_and(|ready| ready.status == "True") {
         return None;
@@ -40,9 +40,9 @@ fn condition<'a>(status: &'a PodStatus, kind: &str) -> Option<&'a PodCondition> 
 }
 
 /// The problem of a node that waits for its volume before it gets a pod.
-pub fn of_claim(claim: &PersistentVolumeClaim) -> Option<ClusterProblem> {
+pub fn of_claim(claim: &PersistentVolumeClaim) -> Option<Cause> {
     let message = || format!("{}; see: kubectl describe pvc {}", pending(claim), claim.name_any());
-    is_pending(claim).then(|| ClusterProblem::new("VolumePending", message()))
+    is_pending(claim).then(|| Cause::new("VolumePending", message()))
 }
 
 fn is_pending(claim: &PersistentVolumeClaim) -> bool {
@@ -57,7 +57,7 @@ fn pending(claim: &PersistentVolumeClaim) -> String {
 
 /// The scheduler's message, with the volume claim if that is the reason. The details are only in the events of the
 /// claim.
-fn unscheduled(scheduled: &PodCondition, claim: Option<&PersistentVolumeClaim>) -> ClusterProblem {
+fn unscheduled(scheduled: &PodCondition, claim: Option<&PersistentVolumeClaim>) -> Cause {
     let said = scheduled.message.as_deref().unwrap_or_default();
     let end = SCHEDULER_ASIDES.iter().filter_map(|aside| said.find(aside)).min().unwrap_or(said.len());
     let mut message = quoted(said[..end].trim_end_matches([' ', '.', ',']));
@@ -66,16 +66,11 @@ fn unscheduled(scheduled: &PodCondition, claim: Option<&PersistentVolumeClaim>) 
     if let Some(claim) = claim.filter(|claim| is_about_volumes && is_pending(claim)) {
         message = format!("{message}; {}", pending(claim));
     }
-    ClusterProblem::new(UNSCHEDULABLE, message)
+    Cause::new(UNSCHEDULABLE, message)
 }
 
 /// Problems with volumes or the network are only reported in events, so this refers to them.
-fn not_set_up(
-    pod: &Pod,
-    status: &PodStatus,
-    scheduled: &PodCondition,
-    now: Timestamp,
-) -> Option<ClusterProblem> {
+fn not_set_up(pod: &Pod, status: &PodStatus, scheduled: &PodCondition, now: Timestamp) -> Option<Cause> {
     let since = scheduled.last_transition_time.as_ref()?.0.as_second();
     let mut containers = status.container_statuses.iter().flatten();
     let is_waiting =
@@ -83,7 +78,7 @@ fn not_set_up(
     (is_waiting && now.as_second() >= since + SET_UP_SECONDS).then(|| {
         let name = pod.name_any();
         let message = format!("volumes, images or network are not ready; see: kubectl describe pod {name}");
-        ClusterProblem::new("ContainerCreating", message)
+        Cause::new("ContainerCreating", message)
     })
 }
 

@@ -6,9 +6,12 @@ use crate::cluster::problems::api_server::Refusals;
 use crate::cluster::problems::nodes::NodeProblems;
 use crate::cluster::problems::oom_kill;
 use crate::cluster::security::report::Report;
-use crate::cluster::{keyspaces, problems, status};
+use crate::cluster::{keyspaces, observe, problems, status};
 use crate::failure::Failure;
 use dtkv_crds::{DtKvCluster, condition};
+use dtkv_operator_decide::decide::decide;
+use dtkv_operator_decide::decide::progress::RESUMED_GRACE;
+use dtkv_operator_decide::decision::Decision;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::core::error_boundary::InvalidObject;
@@ -28,15 +31,18 @@ impl Reconcile<'_> {
         let Assessment { objects, wanted, observed, decision, refusals, security, .. } = assessment;
         let now = Timestamp::now();
         let of_nodes = NodeProblems::of(objects, observed, now);
-        let all = problems::all(objects, refusals, &of_nodes, observed.policy.volume_bytes);
+        // The steps may have met or ended a refusal.
+        let obstacles = problems::obstacles(objects, observed, refusals, &of_nodes);
+        if obstacles != observed.obstacles {
+            observed.obstacles = obstacles;
+            let Decision { conditions, operation, .. } = decide(observed);
+            (decision.conditions, decision.operation) = (conditions, operation);
+        }
         let security = Report::new(security, self.context, objects);
         security.add_to(decision);
         if !objects.cluster.spec.keyspaces.is_empty() {
             decision.conditions.push(objects.keyspaces.condition());
         }
-        problems::explain(decision, &of_nodes, observed.policy.paused);
-        problems::hold_ready(decision, refusals, wanted.spec_error.as_deref());
-        problems::degrade(decision, &all);
         let metrics = &self.context.metrics;
         for (step, violation) in &decision.refused {
             tracing::error!(cluster = self.name, ?step, ?violation, "an invariant prevented this step");
@@ -55,7 +61,10 @@ impl Reconcile<'_> {
         for event in &decision.events {
             events.publish(&about, event.warning, event.reason, &event.note).await;
         }
-        for problem in &all {
+        for refusal in &observed.obstacles.refusals {
+            events.publish(&about, true, "Refused", refusal).await;
+        }
+        for problem in &observed.obstacles.faults {
             events.publish(&about, true, problem.reason, &problem.message).await;
         }
         for (id, object) in &objects.nodes {
@@ -88,13 +97,18 @@ impl Reconcile<'_> {
         let uid = live.uid().unwrap_or_default();
         let times = self.context.remember(&uid, |remembered| {
             remembered.unseen = remembered.unseen.saturating_add(1);
+            if let Some(progress) =
+                remembered.memory.progress.as_mut().filter(|_| remembered.unseen >= UNSEEN)
+            {
+                progress.grace_until = progress.grace_until.max(observe::seconds_now() + RESUMED_GRACE);
+            }
             remembered.unseen
         });
         if times < UNSEEN {
             return;
         }
         let why = failure.to_string();
-        for kind in [condition::AVAILABLE, condition::READY] {
+        for kind in status::NEED_OBSERVATION {
             self.context.metrics.condition(self.namespace, self.name, kind, "Unknown");
         }
         self.context.events.publish(&live.object_ref(&()), true, "NotObserved", &why).await;

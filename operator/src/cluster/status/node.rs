@@ -1,10 +1,11 @@
 //! Computes the status of a node.
 
 use super::super::convert;
-use crate::cluster::problems::{ClusterProblem, oom_kill};
+use crate::cluster::problems::oom_kill;
 use dtkv_crds::condition::{self, Condition, Status};
 use dtkv_crds::{DtKvNode, DtKvNodeStatus, GROUPS_LISTED_MAX, HostedGroup, Role, names};
 use dtkv_operator_decide::decision::{Decision, NodeState, NodeStatus};
+use dtkv_operator_decide::observed::Cause;
 use dtkv_operator_decide::observed::{Cluster, Group, Node, NodeId, Reach};
 use jiff::Timestamp;
 
@@ -14,7 +15,7 @@ pub fn node_status(
     id: NodeId,
     observed: &Cluster,
     decision: &Decision,
-    problem: Option<&ClusterProblem>,
+    problem: Option<&Cause>,
     now: Timestamp,
 ) -> DtKvNodeStatus {
     let live = object.status.clone().unwrap_or_default();
@@ -59,7 +60,7 @@ fn conditions(
     object: &DtKvNode,
     node: &Node,
     decided: Option<&NodeStatus>,
-    problem: Option<&ClusterProblem>,
+    problem: Option<&Cause>,
     observed: &Cluster,
     now: Timestamp,
 ) -> Vec<Condition> {

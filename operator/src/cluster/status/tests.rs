@@ -1,11 +1,11 @@
 use super::*;
-use crate::cluster::problems::ClusterProblem;
 use crate::cluster::tests::at;
 use dtkv_crds::{DtKvClusterSpec, DtKvNodeSpec, GROUPS_LISTED_MAX, MESSAGE_MAX};
 use dtkv_operator_decide::decision::{
     Condition as Decided, Event, MovePhase, MoveStatus, NodeStatus, Operation, OperationKind,
 };
 use dtkv_operator_decide::memory::MoveReason;
+use dtkv_operator_decide::observed::Cause;
 use dtkv_operator_decide::observed::{Node, NodeObject, Pod, Reach, Store};
 use std::collections::BTreeMap;
 
@@ -136,7 +136,7 @@ fn a_cluster_shows_what_its_fullest_nodes_have_left() {
 #[test]
 fn a_node_says_why_its_pod_does_not_run() {
     let object = DtKvNode::new("orders-1", DtKvNodeSpec::new("orders", 1, None));
-    let problem = ClusterProblem { reason: "Unschedulable", message: "too little memory".to_owned() };
+    let problem = Cause { reason: "Unschedulable", message: "too little memory".to_owned() };
     let status = node_status(&object, 1, &Cluster::empty(), &Decision::default(), Some(&problem), at(1));
     let ready = condition::get(&status.conditions, condition::READY).expect("set");
     assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "Unschedulable"));
@@ -220,9 +220,10 @@ fn that_a_node_once_served_stays_known() {
 #[test]
 fn the_progress_of_work_outlives_the_operator_in_the_status() {
     let mut decision = Decision::default();
-    let progress = dtkv_operator_decide::memory::Progress { reached: vec![u64::MAX], since: 1_000 };
+    let progress =
+        dtkv_operator_decide::memory::Progress { reached: vec![u64::MAX], since: 1_000, grace_until: 2_120 };
     decision.memory.progress = Some(progress);
     let mut object = object();
     object.status = Some(cluster_status(&object, &Cluster::empty(), &decision, None, Timestamp::UNIX_EPOCH));
-    assert_eq!(convert::progress(&object), decision.memory.progress);
+    assert_eq!(convert::progress(&object, 2_000), decision.memory.progress);
 }

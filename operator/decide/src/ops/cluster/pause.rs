@@ -1,4 +1,4 @@
-//! Changes nothing while the cluster is paused, or once another operator is in charge.
+//! Changes nothing while the cluster is paused or lacks what every step needs, or once another operator is in charge.
 
 use crate::decision::OperationKind::Frozen;
 use crate::draft::Draft;
@@ -19,5 +19,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     if cluster.policy.paused {
         return OperationState::blocked(Frozen, "paused", "spec.paused to be false");
     }
-    OperationState::Idle
+    match &cluster.obstacles.hold {
+        Some(waiting_for) => OperationState::blocked(Frozen, "leave everything as it is", waiting_for),
+        None => OperationState::Idle,
+    }
 }

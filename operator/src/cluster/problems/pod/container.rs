@@ -1,6 +1,6 @@
 //! Finds out why a container does not run.
 
-use super::{ClusterProblem, quoted};
+use super::{Cause, quoted};
 use dtkv_crds::names;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, PodStatus};
@@ -19,13 +19,13 @@ const WAITING: [&str; 7] = [
 ];
 
 /// The problem of the first container that has one, in the order in which they start.
-pub fn problem(status: &PodStatus, now: Timestamp) -> Option<ClusterProblem> {
+pub fn problem(status: &PodStatus, now: Timestamp) -> Option<Cause> {
     let first = status.init_container_statuses.iter().flatten().map(|container| (container, true));
     let others = status.container_statuses.iter().flatten().map(|container| (container, false));
     first.chain(others).find_map(|(container, may_end)| of(container, may_end, now))
 }
 
-fn of(container: &ContainerStatus, may_end: bool, now: Timestamp) -> Option<ClusterProblem> {
+fn of(container: &ContainerStatus, may_end: bool, now: Timestamp) -> Option<Cause> {
     let state = container.state.as_ref()?;
     let last = container.last_state.as_ref().and_then(|last| last.terminated.as_ref());
     if let Some(waiting) = &state.waiting {
@@ -36,10 +36,7 @@ fn of(container: &ContainerStatus, may_end: bool, now: Timestamp) -> Option<Clus
             "CrashLoopBackOff" => last.map(|last| ended(container, last)),
             other => {
                 let reason = WAITING.into_iter().find(|known| *known == other).unwrap_or("ContainerWaiting");
-                Some(ClusterProblem::new(
-                    reason,
-                    format!("{} cannot start: {}", called(container), quoted(message)),
-                ))
+                Some(Cause::new(reason, format!("{} cannot start: {}", called(container), quoted(message))))
             }
         };
     }
@@ -60,26 +57,23 @@ fn called(container: &ContainerStatus) -> String {
 }
 
 /// Kubernetes alternates between two reasons, and only one of them has the cause.
-fn no_image(container: &ContainerStatus, message: &str) -> ClusterProblem {
+fn no_image(container: &ContainerStatus, message: &str) -> Cause {
     let image = &container.image;
     let again = format!("Back-off pulling image \"{image}\"");
     let why = message.strip_prefix(again.as_str()).unwrap_or(message);
     let why = why.trim_start_matches([':', ' ']).trim_start_matches("ErrImagePull: ");
     let why = if why.is_empty() { String::new() } else { format!(": {}", quoted(why)) };
-    ClusterProblem::new("ImagePullBackOff", format!("cannot pull image {image}{why}"))
+    Cause::new("ImagePullBackOff", format!("cannot pull image {image}{why}"))
 }
 
-fn ended(container: &ContainerStatus, how: &ContainerStateTerminated) -> ClusterProblem {
+fn ended(container: &ContainerStatus, how: &ContainerStateTerminated) -> Cause {
     let who = called(container);
     if how.reason.as_deref() == Some("OOMKilled") {
-        return ClusterProblem::new(
-            "OOMKilled",
-            format!("{who} was killed because it reached its memory limit"),
-        );
+        return Cause::new("OOMKilled", format!("{who} was killed because it reached its memory limit"));
     }
     let words = last_words(how.message.as_deref().unwrap_or_default());
     let words = if words.is_empty() { words } else { format!(": {words}") };
-    ClusterProblem::new("CrashLoopBackOff", format!("{who} keeps exiting with code {}{words}", how.exit_code))
+    Cause::new("CrashLoopBackOff", format!("{who} keeps exiting with code {}{words}", how.exit_code))
 }
 
 /// The last message of a log, without its time. Indented lines belong to the line before them.

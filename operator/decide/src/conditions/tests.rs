@@ -1,8 +1,8 @@
 use crate::decide::decide;
 use crate::decision::Truth;
 use crate::observed::{
-    Cluster, Config, Group, Identity, Leader, Node, NodeId, NodeObject, Peer, Pod, Process, Reach, Recorded,
-    Replica, Store, Volume,
+    Cause, Cluster, Config, Group, Identity, Leader, Node, NodeId, NodeObject, Peer, Pod, Process, Reach,
+    Recorded, Replica, Store, Volume,
 };
 
 const NOW: u64 = 10_000;
@@ -66,14 +66,16 @@ fn cluster() -> Cluster {
     cluster
 }
 
-/// Status, reason and message of the condition after a change.
-fn ready(change: impl FnOnce(&mut Cluster)) -> (Truth, &'static str, String) {
+/// Status, reason and message of a condition after a change.
+fn after(kind: &str, change: impl FnOnce(&mut Cluster)) -> Option<(Truth, &'static str, String)> {
     let mut cluster = cluster();
     change(&mut cluster);
-    let conditions = decide(&cluster).conditions;
-    let ready =
-        conditions.into_iter().find(|condition| condition.kind == "Ready").expect("it is always there");
-    (ready.status, ready.reason, ready.message)
+    let found = decide(&cluster).conditions.into_iter().find(|condition| condition.kind == kind)?;
+    Some((found.status, found.reason, found.message))
+}
+
+fn ready(change: impl FnOnce(&mut Cluster)) -> (Truth, &'static str, String) {
+    after("Ready", change).expect("it is always there")
 }
 
 fn is_not_ready(reason: &str, message: &str, change: impl FnOnce(&mut Cluster)) {
@@ -133,4 +135,68 @@ fn a_node_that_only_the_operator_cannot_reach_is_unknown() {
     };
     let (status, reason, _) = ready(silence);
     assert_eq!((status, reason), (Truth::Unknown, "NodesSilent"));
+}
+
+fn silence(cluster: &mut Cluster) {
+    cluster.nodes.values_mut().for_each(|node| node.store = Reach::Silent);
+    cluster.groups.insert(1, Group::default());
+}
+
+#[test]
+fn a_refusal_degrades_a_cluster_whatever_else_is_known() {
+    let changes: [(fn(&mut Cluster), _, _); 3] = [
+        (|cluster| pod(cluster, 1).ready_since = None, "NodeDown", "node 1 down; exceeded quota"),
+        (|_| (), "Refused", "exceeded quota"),
+        (silence, "Refused", "exceeded quota"),
+    ];
+    for (change, reason, message) in changes {
+        let refused = |cluster: &mut Cluster| {
+            change(cluster);
+            cluster.obstacles.refusals = vec!["exceeded quota".to_owned()];
+        };
+        assert_eq!(after("Degraded", refused), Some((Truth::True, reason, message.to_owned())));
+        assert_ne!(after("Progressing", refused).map(|it| it.1), Some("Stable"));
+    }
+    assert_eq!(after("Degraded", |_| ()).map(|it| it.0), Some(Truth::False));
+    assert_eq!(after("Degraded", silence).map(|it| it.0), Some(Truth::Unknown));
+}
+
+#[test]
+fn an_invalid_specification_stalls_a_cluster_at_once() {
+    let invalid = |cluster: &mut Cluster| cluster.obstacles.spec_error = Some("too much".to_owned());
+    is_not_ready("InvalidSpecification", "too much", invalid);
+    assert_eq!(after("Stalled", invalid), Some((Truth::True, "InvalidSpecification", "too much".to_owned())));
+    assert_eq!(after("Stalled", silence), None);
+    let (status, reason, message) = ready(|cluster| {
+        invalid(cluster);
+        silence(cluster);
+    });
+    assert_eq!((status, reason), (Truth::Unknown, "StoreUnreachable"));
+    assert_eq!(message, "too much; no node answers the operator");
+}
+
+#[test]
+fn a_cluster_that_refuses_all_writes_is_not_ready() {
+    is_not_ready("WritesRefused", "MemoryFull", |cluster| {
+        let Some(Node { store: Reach::Answered(store), .. }) = cluster.nodes.get_mut(&2) else { return };
+        store.memory_low = true;
+        cluster.obstacles.pods = Some("node 2: MemoryFull".to_owned());
+        cluster.obstacles.faults = vec![Cause::new("MemoryFull", "node 2: MemoryFull")];
+    });
+}
+
+#[test]
+fn a_zone_with_machines_and_without_a_node_is_reported_if_the_groups_need_it() {
+    let in_zones = |of_nodes: [&'static str; 3]| {
+        after("PlacementSatisfied", |cluster| {
+            cluster.zones = ["a", "b", "c"].map(str::to_owned).into();
+            for (id, zone) in (1..).zip(of_nodes) {
+                pod(cluster, id).zone = Some(zone.to_owned());
+            }
+        })
+    };
+    assert_eq!(in_zones(["a", "b", "c"]).map(|it| it.0), Some(Truth::True));
+    let (status, reason, message) = in_zones(["a", "a", "c"]).expect("it is always there");
+    assert_eq!((status, reason), (Truth::False, "TooFewZones"));
+    assert!(message.contains("no node is in b;"), "{message}");
 }

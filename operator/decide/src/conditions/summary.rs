@@ -1,0 +1,167 @@
+//! One description of the state of a cluster: whether it serves, how it differs from its specification, what is wrong
+//! with it, and what the operator does.
+
+use super::{condition, describe, intact, is_silent, ready};
+use crate::decision::{Condition, GroupCounts, Operation, ProblemKind, Truth};
+use crate::draft::{Draft, list, nodes};
+use crate::facts::Health;
+use crate::observed::{Cause, NodeId};
+use crate::ops::shared::groups::await_restore;
+
+pub(super) const INVALID: &str = "InvalidSpecification";
+const REFUSED: &str = "Refused";
+
+/// The state of a cluster after a decision.
+pub struct Summary {
+    /// Whether it serves.
+    pub(super) available: Condition,
+    /// Whether it also is as specified.
+    pub(super) ready: Condition,
+    /// What is wrong with it, the most serious first.
+    pub(super) faults: Vec<Cause>,
+    /// What the operator does.
+    pub operation: Option<Operation>,
+    /// It has been without readiness and without progress for long.
+    pub is_stalled: bool,
+}
+
+impl Summary {
+    /// Whether it is stalled depends on earlier reconciles, and is left to the caller.
+    pub fn of(draft: &Draft, mut operation: Option<Operation>, counts: &GroupCounts) -> Summary {
+        let (obstacles, is_paused) = (&draft.cluster().obstacles, draft.cluster().policy.paused);
+        let available = available(draft, operation.as_ref(), counts);
+        let ready = with_obstacles(draft, ready::ready(draft, &available));
+        let waiting = operation.as_mut().filter(|operation| !operation.waiting_for.is_empty() && !is_paused);
+        if let Some((operation, pods)) = waiting.zip(obstacles.pods.as_ref()) {
+            operation.waiting_for = format!("{}; {pods}", operation.waiting_for);
+        }
+        let refusals = obstacles.refusals.iter().map(|message| Cause::new(REFUSED, message));
+        let faults = fault(draft, counts)
+            .into_iter()
+            .chain(refusals)
+            .chain(obstacles.faults.iter().cloned())
+            .collect();
+        Summary { available, ready, faults, operation, is_stalled: false }
+    }
+
+    /// Why it is not known to be ready.
+    pub fn unready(&self) -> Option<&str> {
+        (self.ready.status != Truth::True).then_some(&self.ready.message)
+    }
+}
+
+fn available(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts) -> Condition {
+    let says = |status, reason, message: String| condition("Available", status, reason, message);
+    if let Some(why) = draft.problems.get(&ProblemKind::AllVolumesLost) {
+        return says(Truth::False, "AllVolumesLost", why.clone());
+    }
+    if let Some(Cause { reason, message }) = restore(draft, operation) {
+        return says(Truth::False, reason, message);
+    }
+    if !draft.cluster().identity.bootstrapped {
+        return says(Truth::False, "NotBootstrapped", "the groups have not been created yet".into());
+    }
+    if is_silent(draft) {
+        return says(Truth::Unknown, "StoreUnreachable", "no node answers the operator".into());
+    }
+    let (lost, unknown): (Vec<_>, Vec<_>) = draft.facts.without_leader().partition(|(id, health)| {
+        matches!(health, Health::NoQuorum | Health::Lost) && !draft.facts.may_serve_unheard(*id)
+    });
+    let [lost, unknown] = [lost, unknown].map(|groups| list(groups.iter().map(|(id, _)| id)));
+    if !lost.is_empty() {
+        return says(Truth::False, "GroupsWithoutQuorum", format!("groups {lost} have no quorum"));
+    }
+    if !unknown.is_empty() {
+        return says(
+            Truth::Unknown,
+            "GroupsNotConfirmed",
+            format!("groups {unknown} have no confirmed leader"),
+        );
+    }
+    if draft.facts.is_catalog_unknown() {
+        return says(
+            Truth::Unknown,
+            "CatalogUnreadable",
+            "the operator cannot read the catalog of keyspaces".into(),
+        );
+    }
+    let groups = draft.facts.groups.len();
+    let message = format!("groups with a leader: {groups} of {groups}; fully replicated: {}", counts.healthy);
+    says(Truth::True, "AllGroupsHaveQuorum", message)
+}
+
+/// A cluster is not ready while its specification is invalid or its services are refused. The message of one that is not
+/// ready has every obstacle.
+fn with_obstacles(draft: &Draft, ready: Condition) -> Condition {
+    let obstacles = &draft.cluster().obstacles;
+    let (status, reason) = match (ready.status, &obstacles.spec_error) {
+        (Truth::True | Truth::False, Some(_)) => (Truth::False, INVALID),
+        (Truth::True, None) if obstacles.are_objects_refused => (Truth::False, REFUSED),
+        (Truth::True, None) => return ready,
+        (status, _) => (status, ready.reason),
+    };
+    let own = [Some(&ready.message), obstacles.pods.as_ref()]
+        .into_iter()
+        .flatten()
+        .filter(|_| ready.status != Truth::True);
+    let messages: Vec<&str> =
+        obstacles.spec_error.iter().chain(&obstacles.refusals).chain(own).map(String::as_str).collect();
+    condition(ready.kind, status, reason, messages.join("; "))
+}
+
+/// The most serious fault of the store.
+fn fault(draft: &Draft, counts: &GroupCounts) -> Option<Cause> {
+    let problem = |kind: ProblemKind| Some(Cause::new(kind.reason(), draft.problems.get(&kind)?));
+    let of_volumes =
+        problem(ProblemKind::ConflictingIdentities).or_else(|| problem(ProblemKind::VolumesDeleted));
+    if of_volumes.is_some() || draft.cluster().identity.bootstrapped && is_silent(draft) {
+        return of_volumes;
+    }
+    let is_sick = counts.under_replicated + counts.without_quorum > 0;
+    intact::fault(draft)
+        .map(|(reason, message)| Cause::new(reason, message))
+        .or_else(|| problem(ProblemKind::NodesNeverServed))
+        .or_else(|| problem(ProblemKind::ReplacementHeld))
+        .or_else(|| problem(ProblemKind::DrainStalled))
+        .or_else(|| is_sick.then(|| Cause::new("GroupsUnderReplicated", under_replicated(draft))))
+        .or_else(|| down(draft))
+        .or_else(|| problem(ProblemKind::RolloutStalled))
+        .or_else(|| {
+            problem(ProblemKind::VolumeCannotGrow).map(|it| Cause { reason: "VolumeResizeFailed", ..it })
+        })
+        .or_else(|| problem(ProblemKind::ForeignVolumes))
+}
+
+/// A node whose pod is ready may well serve, although the operator cannot ask it.
+fn down(draft: &Draft) -> Option<Cause> {
+    let (silent, down): (Vec<NodeId>, Vec<NodeId>) =
+        draft.facts.down().partition(|id| draft.cluster().nodes[id].is_unheard());
+    match (down.is_empty(), silent.is_empty()) {
+        (false, _) => Some(Cause::new("NodeDown", format!("{} down", nodes(down)))),
+        (true, false) => {
+            Some(Cause::new("NodeDown", format!("the operator gets no answer from {}", nodes(silent))))
+        }
+        (true, true) => None,
+    }
+}
+
+fn under_replicated(draft: &Draft) -> String {
+    let (groups, replicas) = (&draft.facts.groups, draft.cluster().policy.replicas);
+    let sick = groups.iter().filter(|(_, group)| group.health != Health::Healthy);
+    let small = groups.iter().filter(|(_, group)| group.has_fewer_voters(replicas));
+    let parts = [
+        (list(sick.map(|(id, _)| id)), "unhealthy replicas".to_owned()),
+        (list(small.map(|(id, _)| id)), format!("fewer than {replicas} voters")),
+    ];
+    let found = parts.iter().filter(|(ids, _)| !ids.is_empty());
+    let cause = draft.problems.get(&ProblemKind::ReplicaFitsNowhere).cloned();
+    found.map(|(ids, what)| format!("groups {ids} have {what}")).chain(cause).collect::<Vec<_>>().join("; ")
+}
+
+/// The state of a backup that is being restored.
+pub(super) fn restore(draft: &Draft, operation: Option<&Operation>) -> Option<Cause> {
+    await_restore(draft.cluster()).then(|| match draft.problems.get(&ProblemKind::RestoreFailed) {
+        Some(why) => Cause::new(ProblemKind::RestoreFailed.reason(), why),
+        None => Cause::new("Restoring", operation.map(describe).unwrap_or_default()),
+    })
+}
