@@ -177,7 +177,7 @@ pub async fn begun_from(admin: &Admin, catalog: &Catalog, options: &Options) -> 
     let unfinished = restore_state(identities()).unfinished.map(|restore| restore.backup);
     // Otherwise a group may be from a restore that ended long ago.
     let is_first_restore = options.is_whole() && backup_history(identities()).newest_at_ms == 0;
-    if unfinished.is_none() && !is_first_restore {
+    if unfinished.is_none() && !is_first_restore && options.keyspaces.is_empty() {
         return Ok(None);
     }
     // Other parts of the cluster may have come from other backups.
@@ -194,8 +194,9 @@ pub async fn begun_from(admin: &Admin, catalog: &Catalog, options: &Options) -> 
     let origins = first.into_iter().flat_map(|group| &group.replicas).flat_map(|replica| &replica.origin);
     let entries = admin.keyspaces(false).await?.keyspaces;
     let mut begun: Vec<&str> = origins.filter_map(|origin| Some(origin.backup.rsplit_once('/')?.0)).collect();
-    begun.extend(entries.iter().filter(|entry| is_named(&entry.name)).map(|entry| entry.backup.as_str()));
     begun.retain(|backup| is_first_restore || unfinished.as_deref() == Some(*backup));
+    // An entry names its backup only until the keyspace is ready.
+    begun.extend(entries.iter().filter(|entry| is_named(&entry.name)).map(|entry| entry.backup.as_str()));
     let found = catalog.backups.iter().find(|backup| begun.contains(&name(&backup.manifest).as_str()));
     Ok(found.map(|backup| backup.location.clone()))
 }

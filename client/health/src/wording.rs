@@ -216,7 +216,11 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             format!("has {detail} client connections open"),
             "let clients share connections, or raise limits.connections_max and the limit of open files",
         ),
-        DiskFull => full("a nearly full disk", "enlarge the disk, remove keys, or add a node and run `dtkv cluster rebalance`"),
+        DiskFull => full(
+            "a nearly full disk",
+            "enlarge the disk, remove keys and shrink any history that keeps them, or add a node and run `dtkv cluster \
+             rebalance`",
+        ),
         MemoryFull => full("nearly full memory", "raise the limit, remove keys, or add a node and run `dtkv cluster rebalance`"),
         Overloaded => of_node(
             format!("refuses requests{cause}"),
@@ -226,7 +230,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         UnusableFile => of_node(detail.clone(), "correct the file, which the node then loads by itself"),
         CertificateExpires => of_node(
             format!("has a certificate {detail}"),
-            "renew it with `dtkv cert node` and a CA that lasts longer, or on Kubernetes see `kubectl dtkv status`",
+            "renew it with `dtkv cert node` and the same CA. If that expires too, take the steps of `dtkv cert ca --help`: \
+             other nodes and clients must trust a new CA first. On Kubernetes, see `kubectl dtkv status`",
         ),
         RulesDiffer => of_node(
             format!("has other access rules{cause}"),
@@ -247,7 +252,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             format!("{node} is a member of {groups}, but has no replica"),
             replace_node!(
                 "for a learner, run `dtkv cluster rebalance` to remove it, or `dtkv group add-learner ID NODE` to create \
-                 its replica. For a voter, repeat a create that was interrupted. If the disk was lost,"
+                 its replica. For a voter, repeat a create that was interrupted. If most voters have no replica, stop \
+                 their nodes and see `dtkv group revive --help`. If the disk was lost,"
             ),
         )
         .group(format!("{node} is a member but has no replica")),
@@ -348,9 +354,10 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         QuotaNearlyFull => warning(format!("Keyspace {keyspace} is nearly full: it uses {detail}"), make_room).subject("nearly full"),
         HistoryCutShort => warning(
             format!("The history of keyspace {keyspace} reaches back less than half of {detail}"),
-            "move keys that change often to another keyspace, or raise the size with `dtkv keyspace set NAME \
-             --history-size SIZE`. It is at most 1 GiB and a quarter of the quota, so you may have to raise that too. To \
-             accept a shorter history, lower `--history`. On Kubernetes, change spec.history of its DtKvKeyspace",
+            "raise the size with `dtkv keyspace set NAME --history-size SIZE`. It is at most 1 GiB and a quarter of the \
+             quota, so you may have to raise that too. To accept a shorter history, lower `--history`. On Kubernetes, \
+             change spec.history of its DtKvKeyspace. If you move keys that change often to another keyspace instead, \
+             this warning stays until the history has grown back",
         )
         .subject("history cut short"),
         RateLimitsNotEnforced => {
@@ -370,8 +377,12 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         .subject(format!("the restore from {detail}; see dtkv backup finish-restore --help")),
         MixedClusters => error(format!("The nodes belong to different clusters{cause}"), "check their addresses")
             .subject(format!("the nodes belong to different clusters{cause}")),
-        NoCluster => warning("No node belongs to a cluster yet".to_owned(), "create one with `dtkv cluster init`")
-            .subject("no node belongs to a cluster yet; see dtkv cluster init --help"),
+        NoCluster => warning(
+            "No node belongs to a cluster yet".to_owned(),
+            "create one with `dtkv cluster init --groups 0`, and name all its nodes in `--endpoints`. To restore one, run \
+             `dtkv backup restore URL` instead. If the cluster exists, ask another of its nodes",
+        )
+        .subject("no node belongs to a cluster yet; see dtkv cluster init --help"),
         GroupsUnknown => warning(
             "Groups may be missing, because some nodes did not answer".to_owned(),
             "bring back those nodes. If their disks are gone for good, `dtkv node remove` names what is lost with them",

@@ -106,7 +106,7 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
     let (running, lock) = (old.client().keyspace("carts"), "cart.7.lock");
     let token = running.lock(lock)?.try_lock(PATIENCE, Duration::ZERO).await?.context("the lock is free")?;
     let last = running.put("cart.7.book", "old").await?.index;
-    shell.run("dtkv backup create one -K carts").await?;
+    let one = shell.json("dtkv backup create one -K carts").await?;
     running.put("cart.7.book", "new").await?;
     let restore = "dtkv backup restore one/*/* -K carts --as monday";
     ensure!(
@@ -127,8 +127,16 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
         .await?;
     promise!(back["values"] == 0 && back["temporary"] == 1, "a temporary key has become permanent: {back}");
 
-    // A newer backup, which the interrupted restore must not switch to.
-    shell.run("dtkv backup create b").await?;
+    // Newer backups, which the interrupted restores must not switch to.
+    shell.run("dtkv backup create one -K carts; dtkv backup create b").await?;
+    let entries = admin(&old).keyspaces(true).await?.keyspaces;
+    let monday = entries.iter().find(|entry| entry.name == "monday").context("the restored keyspace")?;
+    let backup = format!("{}/{}", old.cluster_id(), one["id"].as_str().unwrap_or_default());
+    let begun = Keyspace { state: State::Creating.into(), backup, ..monday.clone() };
+    Catalog::open(&admin(&old)).await?.swap(Some(monday), Some(&begun)).await?;
+    ensure!(
+        shell.json("dtkv backup restore one/latest -K carts --as monday").await?["restored_earlier"] == 4
+    );
     let backup = format!("{}/{}", old.cluster_id(), whole["id"].as_str().unwrap_or_default());
     old.finish()?;
 
