@@ -19,8 +19,9 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
-/// Field manager of the changes that this program makes.
-pub const MANAGER: &str = "kubectl-dtkv";
+/// Field manager of the changes that this program makes. The name must not begin with `kubectl`: Flux takes over
+/// the fields of such managers, and removes those that Git lacks.
+pub const MANAGER: &str = "dtkv-kubectl";
 
 const NOT_INSTALLED: &str = "The definitions (CRDs) of DtKV are not installed, or have another version. Install the operator's chart: \
      helm install dtkv-operator charts/dtkv-operator";
@@ -234,7 +235,8 @@ impl Kubernetes {
         self.api::<K>().create(&how, object).await.map_err(from_api)
     }
 
-    /// Changes some fields of an object.
+    /// Changes some fields of an object. Unlike an apply, a merge patch also changes and removes the fields of other
+    /// managers, such as `kubectl-dtkv`, the plugin up to 0.25.0.
     pub async fn patch<K>(&self, name: &str, change: &Value) -> Result<K, CommandError>
     where
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,

@@ -51,8 +51,20 @@ async fn pausing_changes_only_its_field_and_only_if_necessary() {
     let changes = fake.changes.lock().clone();
     let [(method, path, body)] = &changes[..] else { panic!("{changes:?}") };
     assert_eq!(method, http::Method::PATCH);
-    assert!(path.contains("dtkvclusters/orders?") && path.contains("fieldManager=kubectl-dtkv"), "{path}");
+    assert!(path.contains("dtkvclusters/orders?") && path.contains("fieldManager=dtkv-kubectl"), "{path}");
     assert_eq!(*body, json!({ "spec": { "paused": true } }));
+}
+
+#[tokio::test]
+async fn a_pause_of_the_earlier_field_manager_can_be_resumed() {
+    let fields = json!({ "f:spec": { "f:paused": {} } });
+    let owner = json!({ "manager": "kubectl-dtkv", "operation": "Update", "fieldsV1": fields });
+    let fake = shop(&json!({ "metadata": { "managedFields": [owner] }, "spec": { "paused": true } }));
+    paused::run(&fake.connect(), &fake::global(), None, false).await.expect("resumed");
+    let changes = fake.changes.lock().clone();
+    let [(_, _, body)] = &changes[..] else { panic!("{changes:?}") };
+    // An apply would name the kind, and conflict with that manager.
+    assert_eq!(*body, json!({ "spec": { "paused": false } }));
 }
 
 #[tokio::test]
