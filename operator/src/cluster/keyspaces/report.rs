@@ -23,6 +23,8 @@ const AT_ONCE: usize = 16;
 const USAGE_INTERVAL: Seconds = 10;
 /// Time after which unchanged ConfigMaps are read again.
 const CHECK_INTERVAL: Seconds = 60;
+/// The message while no cause of a wait is known.
+const WAITING: &str = "waiting for the cluster";
 
 /// What spares the API server a request for each keyspace in each reconcile.
 #[derive(Clone, Debug, Default)]
@@ -128,9 +130,9 @@ impl Report<'_> {
     fn check_store(&self, object: &DtKvKeyspace) -> Result<(), Finding> {
         let keyspace = object.keyspace();
         let (entry, wait) = (self.observed.catalog.entry(&keyspace), self.waits.get(&keyspace));
-        let usual =
-            if self.observed.policy.paused { "the cluster is paused" } else { "waiting for the cluster" };
-        let waiting = |reason| (reason, wait.map_or(usual, String::as_str).to_owned());
+        let pause = self.observed.policy.paused.then_some("the cluster is paused");
+        let obstacle = pause.or(wait.map(String::as_str));
+        let waiting = |reason| (reason, obstacle.unwrap_or(WAITING).to_owned());
         if !are_supported(&self.objects.cluster) {
             return Err(("NodesTooOld", TOO_OLD.to_owned()));
         }
@@ -158,10 +160,7 @@ impl Report<'_> {
                     waiting("ChangingQuota")
                 }
                 0 if self.lacks_history(entry) => waiting("ChangingHistory"),
-                0 if entry.shards < object.spec.shards => {
-                    let reason = if entry.split().is_some() { "Splitting" } else { "SplitPending" };
-                    entry.growth_note().map_or_else(|| waiting(reason), |note| (reason, note))
-                }
+                0 if entry.shards < object.spec.shards => too_few_shards(entry, object.spec.shards, obstacle),
                 0 if rate_limits::are_in_force(self.observed, entry) => return Ok(()),
                 0 if self.observed.enforces_rate_limits() => waiting("ChangingRateLimits"),
                 0 => ("NodesTooOld", rate_limits::TOO_OLD.to_owned()),
@@ -221,6 +220,18 @@ impl Report<'_> {
     }
 }
 
+/// The entry keeps the last decision on a split, which may be about an earlier specification. So a present obstacle
+/// comes first. Nodes finish a split that has begun, whatever the operator waits for.
+fn too_few_shards(entry: &Keyspace, wanted: u32, obstacle: Option<&str>) -> Finding {
+    let (reason, why) = match (entry.split(), obstacle, entry.growth_note()) {
+        (Some(_), _, growth) => ("Splitting", growth.unwrap_or_default()),
+        (None, Some(obstacle), _) => ("SplitPending", obstacle.to_owned()),
+        (None, None, Some(growth)) => ("SplitPending", format!("the last decision on a split: {growth}")),
+        (None, None, None) => ("SplitPending", WAITING.to_owned()),
+    };
+    (reason, format!("{} of {wanted} shards exist; {why}", entry.shards))
+}
+
 /// Whether an interval has passed. If so, the next one begins.
 fn is_due(began: &mut Seconds, interval: Seconds, now: Seconds) -> bool {
     let is_due = began.abs_diff(now) >= interval;
@@ -228,4 +239,22 @@ fn is_due(began: &mut Seconds, interval: Seconds, now: Seconds) -> bool {
         *began = now;
     }
     is_due
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pending_split_names_the_pause_and_not_an_earlier_split() {
+        let mut entry = Keyspace { shards: 20, ..Keyspace::default() };
+        entry.growth.get_or_insert_default().note = "20 shards were asked for".to_owned();
+        for (obstacle, why) in [
+            (Some("the cluster is paused"), "the cluster is paused"),
+            (None, "the last decision on a split: 20 shards were asked for"),
+        ] {
+            let expected = ("SplitPending", format!("20 of 22 shards exist; {why}"));
+            assert_eq!(too_few_shards(&entry, 22, obstacle), expected);
+        }
+    }
 }
