@@ -5,6 +5,8 @@ mod phase;
 pub(crate) mod progress;
 mod report;
 
+pub use progress::STALLED_AFTER;
+
 use crate::decision::Decision;
 use crate::draft::Draft;
 use crate::facts::Facts;

@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::status::LOST;
+use super::status::{INVALID, LOST};
 use super::{Finding, history, rate_limits, size};
 use dtkv_client::keyspace::{CLUSTER_SHARDS_MAX, KEYSPACES_MAX, check_name, check_shape};
 use dtkv_client::v1::keyspace::State;
@@ -118,13 +118,11 @@ fn charge(entry: &Keyspace, sizes: &Sizes) -> u64 {
 
 fn wish(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
     let (partition_depth, shards) = (object.spec.partition_depth, object.spec.shards);
-    check_name(&object.keyspace())
-        .and(check_shape(partition_depth, shards))
-        .map_err(|why| ("Invalid", why))?;
+    check_name(&object.keyspace()).and(check_shape(partition_depth, shards)).map_err(|why| (INVALID, why))?;
     let quota_bytes = match &object.spec.quota {
         Some(quota) => quantity::bytes(&quota.0)
             .filter(|bytes| *bytes > 0)
-            .ok_or(("Invalid", "spec.quota must be a quantity between 1Ki and 7Ei, like 8Gi".to_owned()))?,
+            .ok_or((INVALID, "spec.quota must be a quantity between 1Ki and 7Ei, like 8Gi".to_owned()))?,
         None => 0,
     };
     let max_shards = object.spec.max_shards.unwrap_or(0);

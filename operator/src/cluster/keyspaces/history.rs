@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::status::INVALID;
 use super::{Finding, size};
 use dtkv_client::admin::HistoryView;
 use dtkv_client::text::parse_duration;
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 /// The limits that an object asks for; None if the history is to stay as it is.
 pub fn wish(object: &DtKvKeyspace) -> Result<Option<HistoryLimits>, Finding> {
     let invalid =
-        || ("Invalid", "spec.history needs an age like 90d, and its size is from 64Ki to 1Gi".to_owned());
+        || (INVALID, "spec.history needs an age like 90d, and its size is from 64Ki to 1Gi".to_owned());
     object.spec.history.as_ref().map(|history| limits(history).ok_or_else(invalid)).transpose()
 }
 

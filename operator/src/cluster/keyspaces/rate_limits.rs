@@ -7,6 +7,7 @@
 mod tests;
 
 use super::Finding;
+use super::status::INVALID;
 use dtkv_client::v1::Keyspace;
 use dtkv_crds::{Allowance, DtKvKeyspace, KeyspaceRateLimits, names};
 use dtkv_operator_decide::keyspace::{Catalog, Rates};
@@ -71,7 +72,7 @@ fn parse(field: &str, limits: Option<&KeyspaceRateLimits>) -> Result<Rates, Stri
 }
 
 fn specified(object: &DtKvKeyspace) -> Result<Rates, Finding> {
-    parse("spec.rateLimits", object.spec.rate_limits.as_ref()).map_err(|why| ("Invalid", why))
+    parse("spec.rateLimits", object.spec.rate_limits.as_ref()).map_err(|why| (INVALID, why))
 }
 
 /// Checks that an object gets the limits that it specifies. No limit stands in the way of destroying a keyspace.

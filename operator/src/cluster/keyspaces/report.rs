@@ -45,6 +45,8 @@ pub struct Report<'a> {
     pub observed: &'a Cluster,
     /// What the decisions wait for, by keyspace.
     pub waits: &'a BTreeMap<String, String>,
+    /// Whether the cluster is paused, or has work that has not stalled.
+    pub is_wait_expected: bool,
     /// Its rules and CAs.
     pub security: ForKeyspaces<'a>,
 }
@@ -94,7 +96,8 @@ impl Report<'_> {
                 failed => ready = ready.and(failed),
             }
         }
-        status::set_ready(&mut wanted, ready.err().unwrap_or_else(|| self.conclusion(object)));
+        let finding = ready.err().unwrap_or_else(|| self.conclusion(object));
+        status::set_ready(&mut wanted, finding, self.is_wait_expected);
         let (name, live) = (object.name_any(), object.status.as_ref().map(json));
         if let Err(failure) = crate::cluster::status::write::<DtKvKeyspace>(&api, &name, live, &wanted).await
         {
@@ -146,7 +149,7 @@ impl Report<'_> {
                 (status::UNKNOWN, why.to_owned())
             }
             None if object.asks_to_destroy() && wait.is_none() => (
-                "Destroyed",
+                status::DESTROYED,
                 "the data is deleted; delete this object, or remove spec.destroy to begin empty".to_owned(),
             ),
             _ if object.asks_to_destroy() => waiting("Destroying"),

@@ -1,6 +1,6 @@
 //! Sets the parts of the status of a `DtKvKeyspace`. Pure.
 
-use super::{Finding, size};
+use super::{Finding, size, stalled};
 use dtkv_client::v1::Keyspace;
 use dtkv_crds::condition::{self, READY, Status, WITHIN_QUOTA};
 use dtkv_crds::{DtKvKeyspace, DtKvKeyspaceStatus};
@@ -12,6 +12,10 @@ pub const UNKNOWN: &str = "CatalogUnknown";
 pub const LOST: &str = "KeyspaceLost";
 /// The reason for which it is true.
 pub const SERVING: &str = "Serving";
+/// The reason of an object whose `spec.destroy` has been carried out.
+pub const DESTROYED: &str = "Destroyed";
+/// The reason for a mistake in the object itself.
+pub const INVALID: &str = "Invalid";
 
 /// The last status, for the current generation.
 pub fn of(object: &DtKvKeyspace) -> DtKvKeyspaceStatus {
@@ -20,7 +24,10 @@ pub fn of(object: &DtKvKeyspace) -> DtKvKeyspaceStatus {
     status
 }
 
-pub fn set_ready(status: &mut DtKvKeyspaceStatus, (reason, message): Finding) {
+/// Sets `Ready`, and `Stalled`, which follows from it. `is_wait_expected` as in [`stalled::is_wait_expected`].
+pub fn set_ready(status: &mut DtKvKeyspaceStatus, finding: Finding, is_wait_expected: bool) {
+    stalled::set(status, &finding, is_wait_expected, Timestamp::now());
+    let (reason, message) = finding;
     let holds = if reason == UNKNOWN { Status::Unknown } else { (reason == SERVING).into() };
     condition::set(
         &mut status.conditions,

@@ -5,7 +5,7 @@ use super::{Finding, PAGE, status};
 use crate::api::{Cursor, Lean, Named, Namespaced};
 use crate::context::Context;
 use crate::failure::Failure;
-use dtkv_crds::{Allowance, DtKvCluster, DtKvKeyspace, names};
+use dtkv_crds::{Allowance, DtKvCluster, DtKvKeyspace, condition, names};
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 use std::collections::BTreeMap;
@@ -14,6 +14,8 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Time that another operator gets to write the first status.
 const UNCLAIMED: SignedDuration = SignedDuration::from_mins(1);
+/// The reason of an object for which none has.
+const NOT_MANAGED: &str = "NotManaged";
 
 /// The allowances of clusters by namespace and name; `None` if there is no such cluster.
 type Clusters = BTreeMap<(String, String), Option<Vec<Allowance>>>;
@@ -61,12 +63,13 @@ async fn finding(
     let (cluster, own) = (object.cluster(), object.namespace()?);
     let (namespace, name) = &cluster;
     if !managed.iter().any(|it| it.as_ref().is_none_or(|it| it == namespace)) {
-        let has_conditions = object.status.as_ref().is_some_and(|status| !status.conditions.is_empty());
-        let is_unclaimed = !has_conditions && Timestamp::now() > object.creation_timestamp()?.0 + UNCLAIMED;
+        let ready = object.status.as_ref().and_then(|it| condition::get(&it.conditions, condition::READY));
+        let is_claimed = ready.is_some_and(|it| it.reason != NOT_MANAGED);
+        let is_unclaimed = !is_claimed && Timestamp::now() > object.creation_timestamp()?.0 + UNCLAIMED;
         let why = format!(
             "no operator has reported a cluster in the namespace {namespace}; check spec.clusterRef.namespace"
         );
-        return is_unclaimed.then_some(("NotManaged", why));
+        return is_unclaimed.then_some((NOT_MANAGED, why));
     }
     if !clusters.contains_key(&cluster) {
         let live = api.within(namespace).get::<DtKvCluster>(name).await.ok()?;
@@ -94,7 +97,7 @@ async fn write(api: &Namespaced, object: &DtKvKeyspace, finding: Finding) {
     let shards = wanted.shards;
     status::clear_figures(&mut wanted);
     wanted.shards = shards;
-    status::set_ready(&mut wanted, finding);
+    status::set_ready(&mut wanted, finding, false);
     if object.status.as_ref() == Some(&wanted) {
         return;
     }

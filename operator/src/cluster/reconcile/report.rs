@@ -77,6 +77,7 @@ impl Reconcile<'_> {
             objects,
             observed,
             waits,
+            is_wait_expected: keyspaces::stalled::is_wait_expected(decision, observed.policy.paused),
             security: security.for_keyspaces(),
         };
         of_keyspaces.write(&self.api).await;

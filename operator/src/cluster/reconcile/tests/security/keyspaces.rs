@@ -152,3 +152,26 @@ async fn the_rights_of_backup_pods_are_extended_after_an_upgrade() {
         );
     }
 }
+
+#[tokio::test]
+async fn an_object_that_waits_for_a_person_stalls_after_the_timeout() {
+    let (server, _) = shared().await;
+    let long_ago = "2020-01-01T00:00:00Z";
+    for (managed, expected) in [("shop", "NoAllowance"), ("of-another-operator", "NotManaged")] {
+        let object = json!({
+            "metadata": {"name": "a", "namespace": "other", "creationTimestamp": long_ago},
+            "spec": {"clusterRef": {"name": "orders", "namespace": "shop"}},
+        });
+        server.put(&serde_json::from_value::<DtKvKeyspace>(object).expect("valid"));
+        let api = Namespaced::new(server.client(), "other", Metrics::default());
+        for is_stalled in [false, true] {
+            strays::report(&api, &[Some(managed.to_owned())]).await.expect("listed");
+            let mut object: DtKvKeyspace = server.get("other/a").expect("the object");
+            let conditions = &mut object.status.get_or_insert_default().conditions;
+            let stalled = conditions.iter_mut().find(|it| it.type_ == condition::STALLED).expect("Stalled");
+            assert_eq!((stalled.status == "True", stalled.reason.as_str()), (is_stalled, expected));
+            stalled.last_transition_time.0 = long_ago.parse().expect("a time");
+            server.put(&object);
+        }
+    }
+}
