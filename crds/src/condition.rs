@@ -37,6 +37,8 @@ pub const TRUST_PUBLISHED: &str = "TrustPublished";
 pub const KEYSPACES_OBSERVED: &str = "KeyspacesObserved";
 /// A keyspace accepts writes that grow its data.
 pub const WITHIN_QUOTA: &str = "WithinQuota";
+/// False on a keyspace that began empty because the restore of its cluster did not bring it back. Otherwise missing.
+pub const RESTORED: &str = "Restored";
 
 /// A node serves; a cluster serves and matches its specification.
 pub const READY: &str = "Ready";

@@ -278,7 +278,8 @@ pub struct DtKvKeyspaceStatus {
     /// Name of the ConfigMap for pods, once it is written.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config_map: Option<String>,
-    /// Conditions: Ready, Stalled, and WithinQuota if there is a quota.
+    /// Conditions: Ready, Stalled, WithinQuota if there is a quota, and Restored (false) if the keyspace began empty in
+    /// a cluster that was just restored.
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

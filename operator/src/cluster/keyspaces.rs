@@ -5,6 +5,7 @@ mod config_map;
 mod history;
 mod rate_limits;
 pub mod report;
+mod restored;
 pub mod stalled;
 mod status;
 pub mod strays;

@@ -1,6 +1,6 @@
 //! Writes the ConfigMap and the status of each `DtKvKeyspace` at the end of a reconcile.
 
-use super::{Finding, TOO_OLD, are_supported, config_map, rate_limits, status};
+use super::{Finding, TOO_OLD, are_supported, config_map, rate_limits, restored, status};
 use crate::api::Namespaced;
 use crate::cluster::apply::json;
 use crate::cluster::objects::Objects;
@@ -8,12 +8,12 @@ use crate::cluster::security::report::ForKeyspaces;
 use crate::context::Context;
 use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::keyspace::State;
-use dtkv_crds::{DtKvKeyspace, condition, names};
+use dtkv_crds::{DtKvKeyspace, DtKvKeyspaceStatus, condition, names};
 use dtkv_operator_decide::keyspace::Catalog;
 use dtkv_operator_decide::observed::{Cluster, Seconds};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use kube::ResourceExt;
+use kube::{Resource, ResourceExt};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -88,6 +88,7 @@ impl Report<'_> {
             None if self.knows_catalog() => wanted.serving_shards = wanted.shards.and(Some(0)),
             None => {}
         }
+        self.report_restore(object, &mut wanted).await;
         let mut ready = self.check_store(object).and_then(|()| self.check_rules(object));
         // New pods wait for the ConfigMap. Running ones need new CAs, whatever else is wrong.
         if ready.is_ok() || wanted.config_map.is_some() {
@@ -102,6 +103,17 @@ impl Report<'_> {
         if let Err(failure) = crate::cluster::status::write::<DtKvKeyspace>(&api, &name, live, &wanted).await
         {
             tracing::warn!(keyspace, %failure, "cannot write the status of a keyspace");
+        }
+    }
+
+    /// The event is about the cluster, because the operator may not write events in the namespaces of teams.
+    async fn report_restore(&self, object: &DtKvKeyspace, status: &mut DtKvKeyspaceStatus) {
+        let cluster = &self.objects.cluster;
+        let warning = restored::warning(object, cluster, self.observed).filter(|_| self.knows_catalog());
+        restored::set(status, object, self.observed, warning.as_deref());
+        if let Some(warning) = warning {
+            let about = cluster.object_ref(&());
+            self.context.events.publish(&about, true, restored::NOT_RESTORED, &warning).await;
         }
     }
 

@@ -5,6 +5,7 @@ mod fitting;
 mod memory;
 mod metadata;
 mod reasons;
+mod restores;
 mod retention;
 mod security;
 
