@@ -7,7 +7,17 @@ spec:
   version: 0.25.0
   bootstrap:
     backup:
-      # The same as spec.to of its DtKvBackupSchedule.
+      # The same as spec.to below.
       from: {url: "s3://backups/orders", credentialsSecretName: bucket, keySecretName: backup-key}
       id: latest
       optional: true
+---
+apiVersion: dtkv.dev/v1alpha1
+kind: DtKvBackupSchedule
+metadata:
+  name: nightly
+spec:
+  clusterRef: {name: orders}
+  schedule: "0 3 * * *"
+  to: {url: "s3://backups/orders", credentialsSecretName: bucket, keySecretName: backup-key}
+  keep: {last: 7, days: 30}

@@ -5,6 +5,7 @@ pub mod controllers;
 pub mod restore;
 pub(crate) mod run;
 pub(crate) mod schedule;
+pub(crate) mod unscheduled;
 
 mod access;
 mod cron;

@@ -57,6 +57,15 @@ fn the_shared_cluster_can_replace_the_minimal_one() {
     store(schema(&definition), Some(&old), &example("shared.yaml")).expect("accepted as a change");
 }
 
+#[test]
+fn the_manifest_for_disasters_makes_the_backups_that_it_restores() {
+    let mut all = examples();
+    all.retain(|(name, _)| name == "restore-or-empty.yaml");
+    let [(_, cluster), (_, schedule)] = &all[..] else { panic!("{all:?}") };
+    assert_eq!(schedule["spec"]["to"], cluster["spec"]["bootstrap"]["backup"]["from"]);
+    assert_eq!(schedule["spec"]["clusterRef"]["name"], cluster["metadata"]["name"]);
+}
+
 fn accept(objects: Vec<(String, Value)>) {
     for (name, object) in objects {
         let kind = object["kind"].as_str().expect("kind");

@@ -1,6 +1,7 @@
 //! Reports the result of a reconcile: status, events and metrics.
 
 use super::{Assessment, Reconcile};
+use crate::backup::unscheduled;
 use crate::cluster::execute::StepResults;
 use crate::cluster::problems::api_server::Refusals;
 use crate::cluster::problems::nodes::NodeProblems;
@@ -57,6 +58,9 @@ impl Reconcile<'_> {
         }
         for problem in &all {
             events.publish(&about, true, problem.reason, &problem.message).await;
+        }
+        if let Some(warning) = unscheduled::warning(&self.api, &objects.cluster, &observed.policy).await {
+            events.publish(&about, true, unscheduled::REASON, &warning).await;
         }
         for (id, object) in &objects.nodes {
             if let Some(kill) = observed.nodes.get(id).and_then(|node| oom_kill::unrecorded(object, node)) {

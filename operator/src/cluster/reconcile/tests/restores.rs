@@ -5,7 +5,7 @@ use crate::cluster::keyspaces::report::Report;
 use crate::cluster::security::report::ForKeyspaces;
 use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::keyspace::State;
-use dtkv_crds::DtKvKeyspace;
+use dtkv_crds::{DtKvBackupSchedule, DtKvKeyspace};
 use dtkv_operator_decide::keyspace::Catalog;
 use dtkv_operator_decide::observed::{Group, Origin, Replica};
 use k8s_openapi::api::events::v1::Event;
@@ -95,5 +95,29 @@ async fn restored_and_new_keyspaces_are_not_reported() {
         let server = with_carts(created_at);
         assert!(!warns(&server, of_group, of_carts).await);
         assert!(warnings(&server, "KeyspaceNotRestored").is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_bootstrap_from_a_location_without_a_schedule_gets_a_warning() {
+    for (scheduled, is_copy, expected) in [
+        (None, false, 1),
+        (Some("s3://backups/order"), false, 1),
+        (Some("s3://backups/orders/"), false, 0),
+        (None, true, 0),
+    ] {
+        let (server, mut cluster) = (Server::default(), cluster());
+        let from = json!({"url": "s3://backups/orders"});
+        let source = json!({"from": from, "id": "latest", "copy": is_copy, "optional": !is_copy});
+        cluster.spec.version = "0.25.0".to_owned();
+        cluster.spec.bootstrap = serde_json::from_value(json!({"backup": source})).expect("valid");
+        server.put(&cluster);
+        if let Some(url) = scheduled {
+            let mut schedule = DtKvBackupSchedule::new("nightly", Default::default());
+            schedule.spec.to.url = url.to_owned();
+            server.put(&schedule);
+        }
+        often(&context(server.client())).await;
+        assert_eq!(warnings(&server, "NoBackupSchedule").len(), expected, "{scheduled:?}");
     }
 }
