@@ -1,7 +1,7 @@
 # Three small nodes and one shard. As the data grows, the operator splits shards and adds nodes.
 apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster
-metadata: {name: orders}
+metadata: {name: growing}
 spec:
   version: 0.25.0
   autoscale: {maxNodes: 24}
@@ -17,6 +17,6 @@ apiVersion: dtkv.dev/v1alpha1
 kind: DtKvKeyspace
 metadata: {name: carts}
 spec:
-  clusterRef: {name: orders}
+  clusterRef: {name: growing}
   partitionDepth: 3
   maxShards: 64

@@ -57,6 +57,12 @@ fn the_shared_cluster_can_replace_the_minimal_one() {
     store(schema(&definition), Some(&old), &example("shared.yaml")).expect("accepted as a change");
 }
 
+/// Its groups and volumes are smaller, so it would be refused as a change of the README's cluster.
+#[test]
+fn the_growing_cluster_can_run_beside_the_minimal_one() {
+    assert_ne!(example("growing.yaml")["metadata"]["name"], example("minimal.yaml")["metadata"]["name"]);
+}
+
 #[test]
 fn the_manifest_for_disasters_makes_the_backups_that_it_restores() {
     let mut all = examples();

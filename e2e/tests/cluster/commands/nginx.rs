@@ -132,15 +132,18 @@ async fn nginx_follows_services_through_mistakes_and_an_outage() -> Result<()> {
     let prepare = format!(
         r#"mkdir bin; echo 'exec {} -e stderr -p "$HOME" "$@"' | sed '1i #!/bin/sh' >bin/nginx; chmod +x bin/nginx
         dtkv keyspace create config
-        dtkv put -p nginx.listen {nginx}
-        dtkv put -p services.web.a {a} --ttl 1h"#,
+        dtkv put -p nginx.listen {nginx}"#,
         program.display()
     );
     shell.run(&prepare).await?;
     save_template(&shell, TEMPLATE)?;
 
     let pod = pod()?;
-    shell.run(&line_of(&pod.init_containers.context("no first file")?[0], &shell)?).await?;
+    let first_file = line_of(&pod.init_containers.context("no first file")?[0], &shell)?;
+    shell.run(&first_file).await?;
+    promise!(read(&shell, FILE).contains("server 127.0.0.1:1 down;"), "no file before the first service");
+    shell.run(&format!("dtkv put -p services.web.a {a} --ttl 1h")).await?;
+    shell.run(&first_file).await?;
     let _nginx = Nginx(shell.start(&line_of(&pod.containers[0], &shell)?)?);
     let _render =
         shell.start(&format!("export DTKV_TIMEOUT=1s; {}", line_of(&pod.containers[1], &shell)?))?;
@@ -153,7 +156,7 @@ async fn nginx_follows_services_through_mistakes_and_an_outage() -> Result<()> {
     let good = read(&shell, FILE);
     for (mistake, cause) in [
         (TEMPLATE.replace("{% endfor %}", ""), "syntax error"),
-        (TEMPLATE.replace("services.web", "services.wbe"), "services.wbe does not exist"),
+        (TEMPLATE.replace("\"services.web\", []", "\"services.wbe\""), "services.wbe does not exist"),
         (TEMPLATE.replace("proxy_pass", "proxy_past"), "unknown directive \"proxy_past\""),
         (String::new(), "the result is empty"),
     ] {

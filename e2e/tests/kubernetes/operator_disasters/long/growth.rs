@@ -46,6 +46,8 @@ async fn three_small_nodes_grow_and_split_under_a_writer() -> Result<()> {
     let store = Managed::install(Namespace::create("growth").await?, "orders", &["--set", VALUES]).await?;
     let (namespace, keyspace) = (&store.namespace, names::keyspace(store.namespace.name(), "carts"));
     let manifest = std::fs::read_to_string(workspace("crds/examples/growing.yaml"))?;
+    // The schedule of the manual is for this name.
+    let manifest = manifest.replace("name: growing", "name: orders");
     namespace
         .apply(&manifest.replace("namespace: dtkv", &format!("namespace: {}", namespace.name())))
         .await?;
