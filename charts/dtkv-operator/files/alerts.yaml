@@ -38,6 +38,15 @@ groups:
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.cluster }} cannot shrink to the specified number of nodes"
           description: The condition ScaleInBlocked of the DtKvCluster has the reason.
+      - alert: DtkvNodeNeeded
+        expr: max by (namespace, cluster) (dtkv_operator_condition{type="NodeNeeded"}) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has needed another node for 30 minutes"
+          description: >-
+            Memory or disk is getting full, and full nodes refuse writes. The condition NodeNeeded of the DtKvCluster
+            says whether to raise `spec.nodes` or `spec.autoscale.maxNodes`, or to add a machine.
       - alert: DtkvClusterNotReconciled
         expr: time() - max by (namespace, cluster) (dtkv_operator_last_success_timestamp_seconds) > 600
         for: 5m

@@ -214,3 +214,15 @@ tests:
       - expr: sum by (instance) (ALERTS{alertname="DtkvConnectionsNearLimit", alertstate="firing"})
         eval_time: 6m
         exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: a cluster that lacks a node raises an alert, unless it gets one in time
+    interval: 30s
+    input_series:
+      - {series: 'dtkv_operator_condition{namespace="n", cluster="full", type="NodeNeeded"}', values: 1x70}
+      - {series: 'dtkv_operator_condition{namespace="n", cluster="grown", type="NodeNeeded"}', values: 1x40 0x29}
+      - {series: 'dtkv_operator_condition{namespace="n", cluster="paused", type="NodeNeeded"}', values: -1x70}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="DtkvNodeNeeded", alertstate="firing"}', eval_time: 19m}
+      - expr: sum by (cluster) (ALERTS{alertname="DtkvNodeNeeded", alertstate="firing"})
+        eval_time: 31m
+        exp_samples: [{labels: '{cluster="full"}', value: 1}]
