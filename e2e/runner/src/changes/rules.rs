@@ -84,7 +84,7 @@ pub const BY_PATH: &[Rule] = &[
     (&["node/docs/reference/metrics.md"], &[RELEASED_OUTPUT]),
     (&["operator/docs/reference/metrics.md"], &[OPERATOR_METRICS]),
     (&["operator/docs/backup.md"], &[Tests("dtkv-e2e kubernetes::operator_disasters::")]),
-    (&["operator/docs/install.md", "operator/tests/golden/"], &[MANIFESTS]),
+    (&["operator/docs/gitops.md", "operator/docs/install.md", "operator/tests/golden/"], &[MANIFESTS]),
     (&["e2e/docs/tests.md"], &[Tests("dtkv-test-runner script::")]),
     // The lists of released interfaces.
     (&["e2e/tests/data/released/"], &[OPERATOR_METRICS, Tests(KUBERNETES)]),
