@@ -1,6 +1,6 @@
 //! Writes the ConfigMap and the status of each `DtKvKeyspace` at the end of a reconcile.
 
-use super::{Finding, TOO_OLD, are_supported, config_map, rate_limits, status};
+use super::{Finding, TOO_OLD, are_supported, config_map, rate_limits, restored, status};
 use crate::api::Namespaced;
 use crate::cluster::apply::json;
 use crate::cluster::objects::Objects;
@@ -8,12 +8,12 @@ use crate::cluster::security::report::ForKeyspaces;
 use crate::context::Context;
 use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::keyspace::State;
-use dtkv_crds::{DtKvKeyspace, condition, names};
+use dtkv_crds::{DtKvKeyspace, DtKvKeyspaceStatus, condition, names};
 use dtkv_operator_decide::keyspace::Catalog;
 use dtkv_operator_decide::observed::{Cluster, Seconds};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use kube::ResourceExt;
+use kube::{Resource, ResourceExt};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -23,6 +23,8 @@ const AT_ONCE: usize = 16;
 const USAGE_INTERVAL: Seconds = 10;
 /// Time after which unchanged ConfigMaps are read again.
 const CHECK_INTERVAL: Seconds = 60;
+/// The message while no cause of a wait is known.
+const WAITING: &str = "waiting for the cluster";
 
 /// What spares the API server a request for each keyspace in each reconcile.
 #[derive(Clone, Debug, Default)]
@@ -43,6 +45,8 @@ pub struct Report<'a> {
     pub observed: &'a Cluster,
     /// What the decisions wait for, by keyspace.
     pub waits: &'a BTreeMap<String, String>,
+    /// Whether the cluster is paused, or has work that has not stalled.
+    pub is_wait_expected: bool,
     /// Its rules and CAs.
     pub security: ForKeyspaces<'a>,
 }
@@ -84,6 +88,7 @@ impl Report<'_> {
             None if self.knows_catalog() => wanted.serving_shards = wanted.shards.and(Some(0)),
             None => {}
         }
+        self.report_restore(object, &mut wanted).await;
         let mut ready = self.check_store(object).and_then(|()| self.check_rules(object));
         // New pods wait for the ConfigMap. Running ones need new CAs, whatever else is wrong.
         if ready.is_ok() || wanted.config_map.is_some() {
@@ -92,11 +97,23 @@ impl Report<'_> {
                 failed => ready = ready.and(failed),
             }
         }
-        status::set_ready(&mut wanted, ready.err().unwrap_or_else(|| self.conclusion(object)));
+        let finding = ready.err().unwrap_or_else(|| self.conclusion(object));
+        status::set_ready(&mut wanted, finding, self.is_wait_expected);
         let (name, live) = (object.name_any(), object.status.as_ref().map(json));
         if let Err(failure) = crate::cluster::status::write::<DtKvKeyspace>(&api, &name, live, &wanted).await
         {
             tracing::warn!(keyspace, %failure, "cannot write the status of a keyspace");
+        }
+    }
+
+    /// The event is about the cluster, because the operator may not write events in the namespaces of teams.
+    async fn report_restore(&self, object: &DtKvKeyspace, status: &mut DtKvKeyspaceStatus) {
+        let cluster = &self.objects.cluster;
+        let warning = restored::warning(object, cluster, self.observed).filter(|_| self.knows_catalog());
+        restored::set(status, object, self.observed, warning.as_deref());
+        if let Some(warning) = warning {
+            let about = cluster.object_ref(&());
+            self.context.events.publish(&about, true, restored::NOT_RESTORED, &warning).await;
         }
     }
 
@@ -128,9 +145,9 @@ impl Report<'_> {
     fn check_store(&self, object: &DtKvKeyspace) -> Result<(), Finding> {
         let keyspace = object.keyspace();
         let (entry, wait) = (self.observed.catalog.entry(&keyspace), self.waits.get(&keyspace));
-        let usual =
-            if self.observed.policy.paused { "the cluster is paused" } else { "waiting for the cluster" };
-        let waiting = |reason| (reason, wait.map_or(usual, String::as_str).to_owned());
+        let pause = self.observed.policy.paused.then_some("the cluster is paused");
+        let obstacle = pause.or(wait.map(String::as_str));
+        let waiting = |reason| (reason, obstacle.unwrap_or(WAITING).to_owned());
         if !are_supported(&self.objects.cluster) {
             return Err(("NodesTooOld", TOO_OLD.to_owned()));
         }
@@ -144,7 +161,7 @@ impl Report<'_> {
                 (status::UNKNOWN, why.to_owned())
             }
             None if object.asks_to_destroy() && wait.is_none() => (
-                "Destroyed",
+                status::DESTROYED,
                 "the data is deleted; delete this object, or remove spec.destroy to begin empty".to_owned(),
             ),
             _ if object.asks_to_destroy() => waiting("Destroying"),
@@ -158,10 +175,7 @@ impl Report<'_> {
                     waiting("ChangingQuota")
                 }
                 0 if self.lacks_history(entry) => waiting("ChangingHistory"),
-                0 if entry.shards < object.spec.shards => {
-                    let reason = if entry.split().is_some() { "Splitting" } else { "SplitPending" };
-                    entry.growth_note().map_or_else(|| waiting(reason), |note| (reason, note))
-                }
+                0 if entry.shards < object.spec.shards => too_few_shards(entry, object.spec.shards, obstacle),
                 0 if rate_limits::are_in_force(self.observed, entry) => return Ok(()),
                 0 if self.observed.enforces_rate_limits() => waiting("ChangingRateLimits"),
                 0 => ("NodesTooOld", rate_limits::TOO_OLD.to_owned()),
@@ -221,6 +235,18 @@ impl Report<'_> {
     }
 }
 
+/// The entry keeps the last decision on a split, which may be about an earlier specification. So a present obstacle
+/// comes first. Nodes finish a split that has begun, whatever the operator waits for.
+fn too_few_shards(entry: &Keyspace, wanted: u32, obstacle: Option<&str>) -> Finding {
+    let (reason, why) = match (entry.split(), obstacle, entry.growth_note()) {
+        (Some(_), _, growth) => ("Splitting", growth.unwrap_or_default()),
+        (None, Some(obstacle), _) => ("SplitPending", obstacle.to_owned()),
+        (None, None, Some(growth)) => ("SplitPending", format!("the last decision on a split: {growth}")),
+        (None, None, None) => ("SplitPending", WAITING.to_owned()),
+    };
+    (reason, format!("{} of {wanted} shards exist; {why}", entry.shards))
+}
+
 /// Whether an interval has passed. If so, the next one begins.
 fn is_due(began: &mut Seconds, interval: Seconds, now: Seconds) -> bool {
     let is_due = began.abs_diff(now) >= interval;
@@ -228,4 +254,22 @@ fn is_due(began: &mut Seconds, interval: Seconds, now: Seconds) -> bool {
         *began = now;
     }
     is_due
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pending_split_names_the_pause_and_not_an_earlier_split() {
+        let mut entry = Keyspace { shards: 20, ..Keyspace::default() };
+        entry.growth.get_or_insert_default().note = "20 shards were asked for".to_owned();
+        for (obstacle, why) in [
+            (Some("the cluster is paused"), "the cluster is paused"),
+            (None, "the last decision on a split: 20 shards were asked for"),
+        ] {
+            let expected = ("SplitPending", format!("20 of 22 shards exist; {why}"));
+            assert_eq!(too_few_shards(&entry, 22, obstacle), expected);
+        }
+    }
 }

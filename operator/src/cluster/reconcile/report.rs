@@ -1,6 +1,7 @@
 //! Reports the result of a reconcile: status, events and metrics.
 
 use super::{Assessment, Reconcile};
+use crate::backup::unscheduled;
 use crate::cluster::execute::StepResults;
 use crate::cluster::problems::api_server::Refusals;
 use crate::cluster::problems::nodes::NodeProblems;
@@ -67,6 +68,9 @@ impl Reconcile<'_> {
         for problem in &observed.obstacles.faults {
             events.publish(&about, true, problem.reason, &problem.message).await;
         }
+        if let Some(warning) = unscheduled::warning(&self.api, &objects.cluster, &observed.policy).await {
+            events.publish(&about, true, unscheduled::REASON, &warning).await;
+        }
         for (id, object) in &objects.nodes {
             if let Some(kill) = observed.nodes.get(id).and_then(|node| oom_kill::unrecorded(object, node)) {
                 events.publish(&about, true, condition::OOM_KILLED, &kill).await;
@@ -86,6 +90,7 @@ impl Reconcile<'_> {
             objects,
             observed,
             waits,
+            is_wait_expected: keyspaces::stalled::is_wait_expected(decision, observed.policy.paused),
             security: security.for_keyspaces(),
         };
         of_keyspaces.write(&self.api).await;
