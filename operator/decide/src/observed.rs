@@ -220,6 +220,8 @@ pub struct Pod {
     pub unplaced_since: Option<Seconds>,
     /// When its process last ended, if it was killed for memory.
     pub oom_killed_at: Option<Seconds>,
+    /// Why the API server would refuse the pod that replaces this one. It is asked only when a restart is due.
+    pub successor_refusal: Option<String>,
 }
 
 /// The state of a pod's process, as its machine reports it.

@@ -2,6 +2,7 @@
 //! of a configuration), and every change of the store carries the operator's epoch. If the state has changed since, the
 //! step does nothing.
 
+pub mod admission;
 mod cluster_id;
 pub mod failpoint;
 mod node;

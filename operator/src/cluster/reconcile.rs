@@ -8,7 +8,7 @@ mod tests;
 
 use super::apply::{self, volume_requests};
 use super::build::Blueprint;
-use super::execute::{Executor, StepResults};
+use super::execute::{Executor, StepResults, admission};
 use super::objects::Objects;
 use super::observe::observe;
 use super::problems::api_server::{ApiRequest, Refusals};
@@ -196,10 +196,7 @@ impl Reconcile<'_> {
 
     async fn carry_out(&self, assessment: &mut Assessment) -> StepResults {
         let Assessment { objects, wanted, observed, decision, epoch, refusals, .. } = assessment;
-        let pod_users = *self.context.pod_users.lock();
-        let blueprint = Blueprint::new(&wanted.cluster, &self.context.node_image)
-            .with_ipv6(objects.is_ipv6())
-            .with_assigned_users(pod_users.are_assigned(objects.have_fixed_user()));
+        let blueprint = self.blueprint(&wanted.cluster, objects);
         let budget = apply::disruption_budget(&self.api, &blueprint, objects, decision);
         // The steps do not depend on the budget; it only limits evictions.
         let _ = refusals.attempt(ApiRequest::Budget, budget).await;
@@ -210,6 +207,14 @@ impl Reconcile<'_> {
         }
         external::publish(self.context, objects, observed, epoch).await;
         outcome
+    }
+
+    /// The input for new pods, with what this Kubernetes cluster demands of them.
+    fn blueprint<'c>(&self, cluster: &'c DtKvCluster, objects: &Objects) -> Blueprint<'c> {
+        let pod_users = *self.context.pod_users.lock();
+        Blueprint::new(cluster, &self.context.node_image)
+            .with_ipv6(objects.is_ipv6())
+            .with_assigned_users(pod_users.are_assigned(objects.have_fixed_user()))
     }
 
     /// Waits until Kubernetes has deleted the nodes of a deleted cluster with the same name.
@@ -241,7 +246,7 @@ impl Reconcile<'_> {
         loop {
             let seen = observed.nodes.values().filter_map(|node| Some(node.store.answer()?.epoch)).max();
             observed.epoch = epoch.clone().unwrap_or(seen.unwrap_or_default());
-            let mut decision = decide(&observed);
+            let mut decision = self.decide_with_dry_run(objects, &mut observed).await?;
             decision.steps = refusals.pass(decision.steps, Instant::now());
             if is_confirmed || decision.steps.is_empty() {
                 return Ok((observed, decision, epoch));
@@ -251,6 +256,24 @@ impl Reconcile<'_> {
             observed = observe(self.context, objects, policy.clone(), &remembered, true).await;
             epoch = self.epoch(objects, &observed).await?;
         }
+    }
+
+    /// Decides, and decides again if that would restart a node whose new pod the API server refuses.
+    async fn decide_with_dry_run(
+        &self,
+        objects: &Objects,
+        observed: &mut Cluster,
+    ) -> Result<Decision, Failure> {
+        let decision = decide(observed);
+        let Some(node) = admission::restarting(&decision.steps) else { return Ok(decision) };
+        let blueprint = self.blueprint(&objects.cluster, objects);
+        let refusal =
+            admission::refusal(&self.api, &self.context.machines, &blueprint, objects, node).await?;
+        match observed.nodes.get_mut(&node).and_then(|node| node.pod.as_mut()) {
+            Some(pod) if refusal.is_some() => pod.successor_refusal = refusal,
+            _ => return Ok(decision),
+        }
+        Ok(decide(observed))
     }
 
     /// The epoch of this leadership, which is taken if it has none yet, or why it cannot have one.

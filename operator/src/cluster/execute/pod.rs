@@ -4,34 +4,37 @@ use super::Executor;
 use crate::api::Namespaced;
 use crate::cluster::build::Blueprint;
 use crate::failure::Failure;
+use crate::machines::Machines;
 use dtkv_operator_decide::observed::NodeId;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use serde_json::Value;
 
 impl Executor<'_> {
     /// Creates the pod of a node whose object exists.
     pub(super) async fn create_pod(&self, node: NodeId) -> Result<(), Failure> {
         let pod = self.blueprint.pod(&self.node(node)?);
-        let pod = if self.is_tied(node).await {
-            self.blueprint.without_own_requests(pod.clone()).unwrap_or(pod)
-        } else {
-            pod
-        };
+        let pod = for_volume(&self.context.machines, self.blueprint, pod, self.volumes.get(&node)).await;
         match create(self.api, self.blueprint, pod).await? {
             Some(_) => Ok(()),
             None => Err(Failure::Outdated(format!("the pod of node {node} already exists"))),
         }
     }
+}
 
-    /// Whether the volume of a node may bind it to one machine. If that machine had no room for the default requests,
-    /// the node could not return.
-    async fn is_tied(&self, node: NodeId) -> bool {
-        let claim = self.volumes.get(&node).and_then(|claim| claim.spec.as_ref());
-        match claim.and_then(|claim| claim.volume_name.as_deref()).filter(|name| !name.is_empty()) {
-            Some(volume) => self.context.machines.is_portable(volume).await != Some(true),
-            None => false,
-        }
+/// The pod without the default requests, if its volume may bind it to one machine. If that machine had no room for
+/// them, the node could not return.
+pub(super) async fn for_volume(
+    machines: &Machines,
+    blueprint: &Blueprint<'_>,
+    pod: Value,
+    claim: Option<&PersistentVolumeClaim>,
+) -> Value {
+    let volume = claim.and_then(|claim| claim.spec.as_ref()?.volume_name.as_deref());
+    let Some(volume) = volume.filter(|name| !name.is_empty()) else { return pod };
+    if machines.is_portable(volume).await == Some(true) {
+        return pod;
     }
+    blueprint.without_own_requests(pod.clone()).unwrap_or(pod)
 }
 
 /// Creates a pod, without the default requests if a quota or limit of the namespace forbids them.

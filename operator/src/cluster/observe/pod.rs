@@ -42,6 +42,7 @@ pub fn view(pod: &KubePod, machines: &Machines, topology_key: &str) -> Pod {
         pinned_to: pinned_to(pod, topology_key),
         unplaced_since: unplaced_since(pod, created),
         oom_killed_at: oom_killed_at(pod),
+        successor_refusal: None,
     }
 }
 

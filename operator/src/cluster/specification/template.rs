@@ -14,7 +14,7 @@ const STRICT: &str = "strict decoding error: ";
 /// Part of its message for a value of the wrong type.
 const UNREADABLE: &str = "cannot be handled as a ";
 /// Codes of requests that fail before the object is parsed: the user is unknown, or the server is busy or stopping.
-const NOT_READ: [u16; 4] = [401, 429, 503, 504];
+pub(crate) const NOT_READ: [u16; 4] = [401, 429, 503, 504];
 
 /// Checks that pods have all fields of the template.
 ///

@@ -28,8 +28,23 @@ pub fn run(draft: &mut Draft) -> OperationState {
         report_deadlock(draft, &outdated);
         return OperationState::waiting(RollOut, format!("prepare node {node} for its restart"), why);
     }
+    if let Some(why) = refusal(draft, node) {
+        draft.postpone(format!("restart node {node}"), "the API server to admit its new pod");
+        let text = format!(
+            "node {node} is not restarted, because its new pod would be refused; correct the specification, or the \
+             quota or policy: {why}"
+        );
+        return OperationState::NeedsUser(ProblemKind::RolloutStalled, text);
+    }
     let text = format!("move the leaderships off node {node}");
     draft.begin(RollOut, text, Step::SetEvictLeaders { node, evict: true })
+}
+
+/// Why a working pod would have no successor. A broken one costs no replica, and may hold the quota for its successor.
+fn refusal<'a>(draft: &Draft<'a>, node: NodeId) -> Option<&'a str> {
+    let answers = draft.cluster().nodes[&node].store.answer().is_some();
+    let pod = pod(draft, node).filter(|pod| answers || pod.ready_since.is_some())?;
+    pod.successor_refusal.as_deref()
 }
 
 /// The node whose restart has begun.
@@ -174,7 +189,8 @@ fn take_down(draft: &mut Draft, node: NodeId) -> OperationState {
     // Waiting for a node that needs the new revision to recover would never end.
     let gives_way = unfit(draft, node).is_some()
         && next(draft, &outdated(draft)).is_some_and(|first| first != node && is_short(first));
-    if !draft.cluster().policy.upgrade.automatic || draft.facts.nodes[&node].departing || gives_way {
+    let is_due = draft.cluster().policy.upgrade.automatic && outdated(draft).contains(&node);
+    if !is_due || gives_way || refusal(draft, node).is_some() {
         let step = Step::SetEvictLeaders { node, evict: false };
         return draft.begin(RollOut, format!("cancel the restart of node {node}"), step);
     }
@@ -362,6 +378,37 @@ mod tests {
         (1..=6).for_each(|group| world.unload(4, group));
         settle(&mut world, &mut operator);
         assert!(world.groups.values().all(|group| !group.config.names(4)), "{:?}", world.groups);
+    }
+
+    fn refuse_successors(world: &mut World, why: Option<&str>) {
+        world.pods.values_mut().for_each(|pod| pod.successor_refusal = why.map(str::to_owned));
+    }
+
+    #[test]
+    fn a_healthy_pod_stays_while_its_successor_would_be_refused() {
+        // The refusal comes before the restart has begun, or while the leaderships move.
+        for rounds in [0, 1] {
+            let (mut world, mut operator) = settled(policy(3, 6, 3));
+            world.policy.revision = "too large".into();
+            events(&mut world, &mut operator, rounds);
+            refuse_successors(&mut world, Some("maximum memory usage per Container is 1Gi"));
+            assert!(events(&mut world, &mut operator, 30).contains(&"RolloutStalled"));
+            assert!(updated(&world).is_empty());
+            assert!(world.objects.values().all(|object| !object.evict_leaders));
+            refuse_successors(&mut world, None);
+            settle(&mut world, &mut operator);
+            assert_eq!(updated(&world), [1, 2, 3]);
+        }
+    }
+
+    #[test]
+    fn a_broken_pod_is_replaced_although_its_successor_would_be_refused() {
+        let (mut world, mut operator) = settled(policy(3, 6, 3));
+        world.pods.get_mut(&2).unwrap().revision = "bad".into();
+        world.tick(3);
+        refuse_successors(&mut world, Some("exceeded quota"));
+        events(&mut world, &mut operator, 30);
+        assert_eq!(updated(&world), [1, 2, 3]);
     }
 
     #[test]

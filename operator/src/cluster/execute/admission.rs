@@ -1,0 +1,143 @@
+//! A pod that is deleted for a restart costs a replica until its successor runs. So the operator first creates the
+//! successor in a server-side dry run, which passes validation, webhooks, policies and quotas.
+
+mod quota;
+
+use super::pod::for_volume;
+use crate::api::Namespaced;
+use crate::cluster::build::Blueprint;
+use crate::cluster::objects::Objects;
+use crate::cluster::specification::template::NOT_READ;
+use crate::failure::{Failure, already_exists};
+use crate::machines::Machines;
+use dtkv_operator_decide::observed::NodeId;
+use dtkv_operator_decide::step::{PodDeletion, Step};
+use k8s_openapi::api::core::v1::Pod;
+use serde_json::Value;
+
+/// Part of the refusal by a webhook with side effects. It says nothing about a real request.
+const NO_DRY_RUN: &str = "does not support dry run";
+
+/// The node whose restart these steps begin or carry out.
+pub fn restarting(steps: &[Step]) -> Option<NodeId> {
+    steps.iter().find_map(|step| match step {
+        Step::SetEvictLeaders { node, evict: true }
+        | Step::DeletePod { node, why: PodDeletion::Restart, .. } => Some(*node),
+        _ => None,
+    })
+}
+
+/// Why the API server would refuse the next pod of a node, even after the present one is gone.
+///
+/// # Errors
+/// When the API server does not answer.
+pub async fn refusal(
+    api: &Namespaced,
+    machines: &Machines,
+    blueprint: &Blueprint<'_>,
+    objects: &Objects,
+    node: NodeId,
+) -> Result<Option<String>, Failure> {
+    let (Some(object), Some(old)) = (objects.nodes.get(&node), objects.pods.get(&node)) else {
+        return Ok(None);
+    };
+    let new = for_volume(machines, blueprint, blueprint.pod(object), objects.volumes.get(&node)).await;
+    Ok(refusal_of_both(api, blueprint, new, old).await?.map(|refusal| refusal.to_string()))
+}
+
+/// Tries the pod with and without the default requests, as its creation would.
+async fn refusal_of_both(
+    api: &Namespaced,
+    blueprint: &Blueprint<'_>,
+    new: Value,
+    old: &Pod,
+) -> Result<Option<Failure>, Failure> {
+    let Some(refusal) = dry_run(api, &new, old).await? else { return Ok(None) };
+    match blueprint.without_own_requests(new).filter(|_| refusal.is_denial()) {
+        Some(plain) => Ok(dry_run(api, &plain, old).await?.and(Some(refusal))),
+        None => Ok(Some(refusal)),
+    }
+}
+
+async fn dry_run(api: &Namespaced, new: &Value, old: &Pod) -> Result<Option<Failure>, Failure> {
+    let Err(failure) = api.rehearse::<Pod>(new).await else { return Ok(None) };
+    match is_lasting(&failure, old) {
+        Some(is_lasting) => Ok(is_lasting.then_some(failure)),
+        None => Err(failure),
+    }
+}
+
+/// Whether a refusal would remain without the old pod; `None` if the API server has not checked the new one. It checks
+/// quotas after all other rules, and the name last.
+fn is_lasting(failure: &Failure, old: &Pod) -> Option<bool> {
+    let Failure::Api { error, .. } = failure else { return None };
+    let kube::Error::Api(status) = &**error else { return None };
+    if NOT_READ.contains(&status.code) {
+        return None;
+    }
+    if already_exists(error) || status.message.contains(NO_DRY_RUN) {
+        return Some(false);
+    }
+    Some(!quota::suffices_without(&status.message, old))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metrics::Metrics;
+    use dtkv_crds::{DtKvCluster, DtKvClusterSpec};
+    use http::{Request, Response};
+    use kube::Client;
+    use kube::client::Body;
+    use serde_json::json;
+
+    /// Code, reason and message.
+    type Answer = (u16, &'static str, &'static str);
+
+    const EXISTS: Answer = (409, "AlreadyExists", "pods \"orders-1\" already exists");
+    const TOO_LARGE: Answer =
+        (403, "Forbidden", "maximum memory usage per Container is 1Gi, but limit is 2Gi");
+    const FULL: Answer =
+        (403, "Forbidden", "exceeded quota: all, requested: pods=1, used: pods=3, limited: pods=3");
+
+    /// An API server with one answer for pods with requests, and one for those without.
+    fn server(with_requests: Answer, without: Answer) -> Namespaced {
+        let service = tower::service_fn(move |request: Request<Body>| async move {
+            assert!(request.uri().to_string().contains("dryRun=All"), "{}", request.uri());
+            let body = request.into_body().collect_bytes().await.map_err(std::io::Error::other)?;
+            let pod: Value = serde_json::from_slice(&body)?;
+            let is_plain = pod["spec"]["containers"][0]["resources"].is_null();
+            let (code, reason, message) = if is_plain { without } else { with_requests };
+            let answer = json!({"status": "Failure", "message": message, "reason": reason, "code": code});
+            let mut response = Response::new(Body::from(answer.to_string().into_bytes()));
+            *response.status_mut() = code.try_into().map_err(std::io::Error::other)?;
+            Ok::<_, std::io::Error>(response)
+        });
+        Namespaced::new(Client::new(service, "shop"), "shop", Metrics::default())
+    }
+
+    #[tokio::test]
+    async fn only_a_refusal_that_outlasts_the_old_pod_counts() {
+        let cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.1.0"));
+        let blueprint = Blueprint::new(&cluster, "dtkv/node");
+        let webhook = (400, "", "admission webhook \"images\" denied the request");
+        let busy = (503, "ServiceUnavailable", "apiserver is shutting down");
+        for (with_requests, without, expected) in [
+            (EXISTS, EXISTS, Some(false)),
+            (FULL, FULL, Some(false)),
+            (TOO_LARGE, EXISTS, Some(false)),
+            (TOO_LARGE, TOO_LARGE, Some(true)),
+            (webhook, EXISTS, Some(true)),
+            (busy, EXISTS, None),
+        ] {
+            let new = blueprint.pod(&blueprint.node(1, None, None));
+            let api = server(with_requests, without);
+            let answer = refusal_of_both(&api, &blueprint, new, &Pod::default()).await;
+            assert_eq!(
+                answer.ok().map(|refusal| refusal.is_some()),
+                expected,
+                "{with_requests:?} {without:?}"
+            );
+        }
+    }
+}
