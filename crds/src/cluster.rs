@@ -232,8 +232,8 @@ pub struct DtKvClusterSpec {
     pub keyspaces: Vec<Allowance>,
 
     /// The first data of a new cluster; without it, the cluster begins empty. It has no effect on volumes that already
-    /// have data. It cannot change until the cluster has its groups; then it can be removed, or set to an optional
-    /// backup. Requires version 0.20.0.
+    /// have data. It can change until the first group is stored, and its credentials, endpoint and pod at any time. Once
+    /// the cluster has its groups, it can be removed, or set to an optional backup. Requires version 0.20.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
     /// Additions to the pods of the nodes.

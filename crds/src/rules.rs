@@ -30,15 +30,25 @@ pub(crate) fn name_fits(kind: &str, length_max: usize) -> Rule {
     .message(message.as_str())
 }
 
-/// A cluster must not begin with parts of two backups, or empty in the place of one. Once it has groups, a backup has no
-/// effect, so only an optional one can be added or changed.
+/// A cluster must not begin with parts of two backups, or empty in the place of one. So the choice of a backup is final
+/// once groups are being stored, while the way to reach it can always change. Once a cluster has its groups, a backup has
+/// no effect, so only an optional one can be chosen.
 pub(crate) fn bootstrap_stays() -> Rule {
-    Rule::new(
-        "(has(self.spec.bootstrap) ? (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) : \
-         !has(oldSelf.spec.bootstrap)) || (has(oldSelf.status) && has(oldSelf.status.bootstrappedAt) && \
-         (!has(self.spec.bootstrap) || (has(self.spec.bootstrap.backup.optional) && self.spec.bootstrap.backup.optional)))",
-    )
-    .message("spec.bootstrap cannot change until the cluster has its groups, and then only to none or an optional backup; create a new cluster")
+    let (new, old) = ("self.spec.bootstrap.backup", "oldSelf.spec.bootstrap.backup");
+    let is_set = |backup: &str, flag: &str| format!("(has({backup}.{flag}) && {backup}.{flag})");
+    let [same_copy, same_optional] =
+        ["copy", "optional"].map(|flag| format!("{} == {}", is_set(new, flag), is_set(old, flag)));
+    let is_same = format!(
+        "has(self.spec.bootstrap) ? (has(oldSelf.spec.bootstrap) && {new}.from.url == {old}.from.url && \
+         {new}.id == {old}.id && {same_copy} && {same_optional}) : !has(oldSelf.spec.bootstrap)"
+    );
+    let is_optional = is_set(new, "optional");
+    Rule::new(format!(
+        "({is_same}) || !has(oldSelf.status) || (has(oldSelf.status.bootstrappedAt) ? \
+         (!has(self.spec.bootstrap) || {is_optional}) : \
+         (!has(oldSelf.status.restoringFrom) && !has(oldSelf.status.layout)))"
+    ))
+    .message("spec.bootstrap cannot name another backup while the first groups are being stored, and afterwards only none or an optional one; create a new cluster")
 }
 
 /// A status field that never changes once it is set.

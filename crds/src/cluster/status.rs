@@ -60,6 +60,10 @@ pub struct DtKvClusterStatus {
     #[schemars(length(max = 64))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update_revision: Option<String>,
+    /// The backup that is being restored, once the cluster has a part of it. Then spec.bootstrap cannot name another.
+    #[schemars(length(max = 256))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restoring_from: Option<String>,
     /// Number of nodes.
     #[schemars(with = "Option<i32>")]
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -154,16 +154,21 @@ cases:
 - {name: two signers, new: {spec: {tls: {caSecretName: ours, issuerRef: {name: vault}}}}, refused: cannot be combined}
 - {name: a TLS mode that is none, new: {spec: {tls: {mode: Peers}}}, refused: mode}
 - {name: a restore, new: {spec: &restore {bootstrap: {backup: {from: {url: "s3://b"}, id: latest}}}}}
-- {name: a restore into a cluster that exists, old: {}, new: {spec: *restore}, refused: spec.bootstrap cannot}
-- {name: another backup, old: {spec: *restore}, new: {spec: {bootstrap: {backup: {id: c/latest}}}}, refused: spec.bootstrap cannot}
-- {name: no restore after all, old: {spec: *restore}, new: {spec: {bootstrap: null}}, refused: spec.bootstrap cannot}
+- {name: a restore into a cluster without groups, old: {}, new: {spec: *restore}}
+- {name: another backup, old: {spec: *restore}, new: {spec: {bootstrap: {backup: {id: c/latest}}}}}
+- {name: no restore after all, old: {spec: *restore}, new: {spec: {bootstrap: null}}}
+- {name: another backup during the restore, old: &restoring {spec: *restore, status: {restoringFrom: c/b}}, new: {spec: {bootstrap: {backup: {id: c/latest}}}}, refused: spec.bootstrap cannot}
+- {name: another location during the restore, old: *restoring, new: {spec: {bootstrap: {backup: {from: {url: "s3://c"}}}}}, refused: spec.bootstrap cannot}
+- {name: no backup during the restore, old: *restoring, new: {spec: {bootstrap: null}}, refused: spec.bootstrap cannot}
+- {name: other credentials during the restore, old: *restoring, new: {spec: &credentials {bootstrap: {backup: {from: {credentialsSecretName: other}}}}}}
+- {name: other credentials after the restore, old: {spec: *restore, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: *credentials}}
 - {name: the restore is over, old: {spec: *restore, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {bootstrap: null}}}
 - {name: an optional backup, new: {spec: &optional {bootstrap: {backup: {from: {url: "s3://b"}, id: latest, optional: true}}}}}
 - {name: an optional backup by its id, new: {spec: {bootstrap: {backup: {from: {url: "s3://b"}, id: c/latest, optional: true}}}}, refused: optional requires}
 - {name: an optional backup for a running cluster, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: *optional}}
 - {name: a required backup for a running cluster, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: *restore}, refused: spec.bootstrap cannot}
 - {name: an optional backup that moves, old: {spec: *optional, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {bootstrap: {backup: {from: {url: "s3://c"}}}}}}
-- {name: a backup that becomes optional during its restore, old: {spec: *restore}, new: {spec: *optional}, refused: spec.bootstrap cannot}
+- {name: a backup that becomes optional during its restore, old: *restoring, new: {spec: *optional}, refused: spec.bootstrap cannot}
 - {name: a backup without its cluster, new: {spec: {bootstrap: {backup: {from: {url: "s3://b"}, id: b1}}}}, refused: must be latest}
 - {name: a backup in a directory, new: {spec: {bootstrap: {backup: {from: {url: /b}, id: latest}}}}, refused: url must be like}
 - {name: a backup without TLS, new: {spec: {bootstrap: {backup: {from: {url: "s3://b", endpoint: "http://s3"}, id: latest}}}}, refused: allowHttp}

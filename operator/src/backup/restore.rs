@@ -12,6 +12,7 @@ use dtkv_operator_decide::observed::Restore;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Reads the state of the pod; `None` if the cluster names no backup, or has its groups.
 ///
@@ -25,6 +26,10 @@ pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Rest
     }
     let name = pod::name(cluster, "restore");
     let Some(pod) = api.get::<Pod>(&name).await? else { return Ok(Some(Restore::Idle)) };
+    // Neither the work of this pod nor its finding that the location is empty applies to the corrected specification.
+    if pod.annotations().get(SOURCE).is_some_and(|its| *its != source(cluster)) {
+        return Ok(Some(Restore::Idle));
+    }
     let has_ended = pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Failed"));
     Ok(Some(match Outcome::of(Some(&pod), Timestamp::now()) {
         Outcome::Running => Restore::Running(None),
@@ -35,6 +40,22 @@ pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Rest
         Outcome::Failed { why, is_final: false } => Restore::Running(Some(format!("another attempt: {why}"))),
         Outcome::Failed { why, is_final: true } => Restore::Failing(why),
     }))
+}
+
+/// The state of a pod among these that was left when a cluster without groups lost its `spec.bootstrap`.
+pub fn cancelled(cluster: &DtKvCluster, pods: &[Pod]) -> Option<Restore> {
+    let is_new = cluster.status.as_ref().is_none_or(|status| status.bootstrapped_at.is_none());
+    let name = pod::name(cluster, "restore");
+    let is_left = cluster.spec.bootstrap.is_none() && pods.iter().any(|pod| pod.name_any() == name);
+    (is_new && is_left).then_some(Restore::Cancelled)
+}
+
+/// Annotation on the pod with a hash of the `spec.bootstrap` that it was made for.
+const SOURCE: &str = "dtkv.dev/bootstrap";
+
+fn source(cluster: &DtKvCluster) -> String {
+    let text = serde_json::to_vec(&cluster.spec.bootstrap).unwrap_or_default();
+    format!("{:016x}", xxh3_64(&text))
 }
 
 /// Whether `dtkv backup restore --if-exists` has read that the location is empty.
@@ -64,6 +85,7 @@ pub async fn start(api: &Namespaced, context: &Context, cluster: &DtKvCluster) -
         Pods { cluster, node_image: &context.node_image, are_users_assigned }.restore(&bootstrap.backup);
     pod["metadata"]["annotations"][GENERATION] =
         cluster.metadata.generation.unwrap_or_default().to_string().into();
+    pod["metadata"]["annotations"][SOURCE] = source(cluster).into();
     if api.create_from::<Pod>(&pod).await?.is_some() {
         return Ok(());
     }

@@ -68,6 +68,7 @@ impl Objects {
             crate::backup::restore::read(api, &cluster),
         )?;
         let nodes = nodes_of(&name, nodes)?;
+        let restore = restore.or_else(|| crate::backup::restore::cancelled(&cluster, &pods));
         let mut objects = Objects {
             external: External::recorded(&cluster, &nodes),
             nodes,

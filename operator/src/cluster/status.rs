@@ -203,6 +203,7 @@ pub fn cluster_status(
         observed_generation: generation,
         version: common_version(observed).or(live.version),
         update_revision: Some(observed.policy.revision.clone()),
+        restoring_from: restoring_from(observed, live.restoring_from),
         nodes: Some(count(&|_| true)),
         ready_nodes: Some(
             count(&pod_is(|pod, _| pod.ready_since.is_some() && !pod.terminating))
@@ -229,6 +230,14 @@ pub fn cluster_status(
         conditions: conditions(live.conditions, decision, &valid(observed, spec_error), generation, now),
         ..DtKvClusterStatus::default()
     }
+}
+
+/// The backup that a cluster has a part of. It stays as `shown` while the nodes with that part are silent.
+fn restoring_from(observed: &Cluster, shown: Option<String>) -> Option<String> {
+    if observed.identity.bootstrapped {
+        return None;
+    }
+    shown.or_else(|| observed.restored_backups().first().map(|backup| backup.chars().take(256).collect()))
 }
 
 /// Size of the smallest volume in use, in bytes.

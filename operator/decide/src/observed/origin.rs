@@ -1,7 +1,8 @@
 //! Where the data of groups comes from, if they did not begin empty.
 
-use super::{Doubt, Group, Replica};
+use super::{Cluster, Doubt, Group, Replica};
 use crate::planted::{Mistake, has};
+use std::collections::BTreeSet;
 
 /// Each election adds an entry to the log of an unused group. A longer log than this may have writes.
 const ELECTIONS_MAX: u64 = 64;
@@ -40,6 +41,20 @@ pub enum Restore {
     NoBackup,
     /// It has failed for this reason, and tries again after a pause.
     Failing(String),
+    /// The specification names no backup any more, but the pod could still create groups.
+    Cancelled,
+}
+
+impl Cluster {
+    /// The backups that replicas were restored from.
+    pub fn restored_backups(&self) -> BTreeSet<&str> {
+        let replicas = self.groups.values().flat_map(|group| group.replicas.values());
+        let backups = replicas.filter_map(|replica| match &replica.origin {
+            Origin::Backup(backup) => Some(backup.as_str()),
+            Origin::Empty | Origin::Revival(_) => None,
+        });
+        backups.collect()
+    }
 }
 
 impl Group {

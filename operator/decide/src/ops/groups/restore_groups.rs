@@ -28,6 +28,18 @@ pub fn run(draft: &mut Draft) -> OperationState {
         }
         return OperationState::Idle;
     }
+    if cluster.restore == Some(Restore::Cancelled) {
+        return draft.begin(Bootstrap, "cancel the restore", Step::EndRestore);
+    }
+    // The specification can change just before the status shows the first group.
+    let backups = cluster.restored_backups();
+    if backups.len() > 1 {
+        let why = format!(
+            "the volumes have parts of several backups ({}); restore one into new volumes",
+            list(backups)
+        );
+        return fail(draft, why);
+    }
     // Any node that has joined may have the only replica of a group.
     let stores: Vec<&Store> = cluster.nodes.values().filter_map(|node| node.store.answer()).collect();
     let mut known: BTreeSet<NodeId> = stores.iter().flat_map(|store| store.knows.clone()).collect();
@@ -56,7 +68,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
             draft,
             "the volumes have a part of a backup that is gone; restore another into new volumes".into(),
         ),
-        None => fail(
+        None | Some(Restore::Cancelled) => fail(
             draft,
             "the volumes have a part of a backup; create the cluster again with spec.bootstrap".into(),
         ),

@@ -1,9 +1,10 @@
 //! A cluster begins with all of its backup, or not at all.
 
 use super::{Backup, turmoil};
-use crate::observed::Restore;
+use crate::observed::{Origin, Restore};
 use crate::planted::{Mistake, plant};
 use crate::simulation::*;
+use crate::step::Step;
 
 fn restoring(seed: u64, damaged: Option<u32>) -> (World, Operator) {
     let mut world = World::new(policy(3, 7, 3), 0, seed);
@@ -35,6 +36,26 @@ fn a_restore_outlives_pods_operators_and_its_own_object() {
         settle(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
+}
+
+#[test]
+fn no_empty_group_is_created_beside_the_pod_of_a_cancelled_restore() {
+    let (mut world, mut operator) = restoring(1, Some(1));
+    assert_fails(&mut world, &mut operator, 0, "damaged");
+    world.backup.as_mut().unwrap().pod = Restore::Cancelled;
+    assert_eq!(operator.decide(&mut world).steps, [Step::EndRestore]);
+    world.backup = None;
+    settle(&mut world, &mut operator);
+    assert_wanted(&world, &mut operator);
+}
+
+#[test]
+fn no_cluster_begins_with_parts_of_two_backups() {
+    let (mut world, mut operator) = restoring(1, Some(2));
+    assert_fails(&mut world, &mut operator, 1, "damaged");
+    world.seed(2, 1, 0, Origin::Backup("c/other".into()));
+    world.backup.as_mut().unwrap().damaged = None;
+    assert_fails(&mut world, &mut operator, 5, "several backups");
 }
 
 #[test]

@@ -175,6 +175,27 @@ async fn only_a_pod_that_has_read_an_empty_location_means_no_backup() {
 }
 
 #[tokio::test]
+async fn the_pod_of_a_restore_counts_only_for_the_bootstrap_that_it_was_made_for() {
+    use crate::backup::restore::start;
+    let (server, mut cluster) = (Server::default(), cluster());
+    let api = Namespaced::new(server.client(), "shop", Metrics::default());
+    cluster.spec.bootstrap = Some(Default::default());
+    start(&api, &context(server.client()), &cluster).await.expect("a pod");
+    let mut pod: Pod = server.get("orders-c-uid-restore").expect("a pod");
+    let state = json!({"terminated": {"exitCode": 0, "message": r#"{"no_backup": true}"#}});
+    let status = json!({"containerStatuses": [{"name": "backup", "state": state}]});
+    pod.status = Some(serde_json::from_value(status).expect("a status"));
+    server.put(&pod);
+    let read =
+        async |cluster: &DtKvCluster| Objects::read(&api, cluster.clone()).await.expect("read").restore;
+    assert_eq!(read(&cluster).await, Some(Restore::NoBackup));
+    cluster.spec.bootstrap.get_or_insert_default().backup.from.url = "s3://corrected".to_owned();
+    assert_eq!(read(&cluster).await, Some(Restore::Idle));
+    cluster.spec.bootstrap = None;
+    assert_eq!(read(&cluster).await, Some(Restore::Cancelled));
+}
+
+#[tokio::test]
 async fn a_backup_that_is_added_to_a_running_cluster_changes_no_setting() {
     let (server, context) = made().await;
     edit(&server, |spec| (spec.version, spec.bootstrap) = ("0.20.0".to_owned(), Some(Default::default())));
