@@ -168,10 +168,7 @@ pub struct DtKvClusterSpec {
     pub groups: Groups,
 
     /// The volume of each node.
-    #[x_kube(
-        validation = rules::size_enough(),
-        validation = rules::immutable_optional("storageClassName", "spec.storage.storageClassName")
-    )]
+    #[x_kube(validation = rules::size_enough())]
     #[serde(default)]
     pub storage: Storage,
 

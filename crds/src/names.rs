@@ -14,6 +14,8 @@ pub const ANNOTATION_CLUSTER_ID: &str = "dtkv.dev/cluster-id";
 pub const ANNOTATION_HOME: &str = "dtkv.dev/home";
 /// Annotation with the number of groups that exist, on volume claims, because they outlive the cluster's object.
 pub const ANNOTATION_GROUPS: &str = "dtkv.dev/groups";
+/// Annotation on volume claims with the `spec.storage` that they were made or adopted for, so that an edit is noticed.
+pub const ANNOTATION_STORAGE: &str = "dtkv.dev/storage";
 /// Annotation with the hash of the specification that a pod was created from. It does not depend on the operator's
 /// version.
 pub const ANNOTATION_REVISION: &str = "dtkv.dev/revision";

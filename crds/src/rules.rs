@@ -147,12 +147,12 @@ pub(crate) fn size_enough() -> Rule {
         .field_path(".size")
 }
 
-/// Volumes cannot shrink. A size that they did not reach can be set back.
+/// Volumes cannot shrink. A size that they did not reach can be set back, and any size until the cluster has groups.
 pub(crate) fn size_grows() -> Rule {
     Rule::new(
-        "!isQuantity(string(self.spec.storage.size)) || \
+        "!has(oldSelf.status) || !has(oldSelf.status.bootstrappedAt) || !isQuantity(string(self.spec.storage.size)) || \
          quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || \
-         (has(oldSelf.status) && has(oldSelf.status.volumeSize) && isQuantity(oldSelf.status.volumeSize) && \
+         (has(oldSelf.status.volumeSize) && isQuantity(oldSelf.status.volumeSize) && \
          quantity(string(self.spec.storage.size)).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)",
     )
     .message("spec.storage.size can only grow: volumes cannot shrink below their current size (status.volumeSize)")

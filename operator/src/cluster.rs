@@ -17,6 +17,7 @@ pub mod recoveries;
 pub mod security;
 pub mod specification;
 pub mod status;
+pub mod storage;
 
 #[cfg(test)]
 pub(crate) mod tests {

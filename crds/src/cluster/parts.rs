@@ -62,9 +62,10 @@ pub enum Retention {
 #[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Storage {
-    /// Size of the volume. It can grow if the storage class allows it, but never shrink.
+    /// Size of the volume. It can grow if the storage class allows it. Once the cluster has groups, it cannot shrink.
     pub size: Quantity,
-    /// Storage class. Defaults to that of the Kubernetes cluster. Immutable.
+    /// Storage class. Defaults to that of the Kubernetes cluster. After a change, claims that never had a volume are
+    /// replaced.
     #[schemars(length(min = 1, max = 253))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage_class_name: Option<String>,

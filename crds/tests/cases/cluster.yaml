@@ -56,22 +56,23 @@ cases:
 - {name: a negative size, new: {spec: {storage: {size: -1Gi}}}, refused: at least 64Mi}
 - {name: a size that is none, new: {spec: {storage: {size: 10 Gi}}}, refused: at least 64Mi}
 - {name: a size that becomes none, old: {}, new: {spec: {storage: {size: big}}}, refused: at least 64Mi}
-- {name: a larger volume, old: {}, new: {spec: {storage: {size: 11Gi}}}}
-- {name: a larger volume in another unit, old: {}, new: {spec: {storage: {size: 10241Mi}}}}
-- {name: the same volume in another unit, old: {}, new: {spec: {storage: {size: 10240Mi}}}}
-- {name: the same volume as a number, old: {}, new: {spec: {storage: {size: 10737418240}}}}
-- {name: a smaller volume, old: {}, new: {spec: {storage: {size: 9Gi}}}, refused: can only grow}
-- {name: a smaller volume by leaving it to the default, old: {spec: {storage: {size: 20Gi}}}, new: {spec: {storage: null}}, refused: can only grow}
-- {name: a smaller volume as a number, old: {}, new: {spec: {storage: {size: 10737418239}}}, refused: can only grow}
-- {name: a size taken back that was not reached, old: {spec: {storage: {size: 20Gi}}, status: {volumeSize: 10Gi}}, new: {spec: {storage: {size: 10Gi}}}}
-- {name: a size taken back that was not reached to something between, old: {spec: {storage: {size: 20Gi}}, status: {volumeSize: 10Gi}}, new: {spec: {storage: {size: 11Gi}}}}
-- {name: a size taken back below what volumes have, old: {spec: {storage: {size: 20Gi}}, status: {volumeSize: 10Gi}}, new: {spec: {storage: {size: 9Gi}}}, refused: can only grow}
-- {name: another change while volumes are larger than asked for, old: {spec: {storage: {size: 10Gi}}, status: {volumeSize: 12Gi}}, new: {spec: {paused: true}}}
+- {name: a larger volume, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 11Gi}}}}
+- {name: a larger volume in another unit, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 10241Mi}}}}
+- {name: the same volume in another unit, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 10240Mi}}}}
+- {name: the same volume as a number, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 10737418240}}}}
+- {name: a smaller volume, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 9Gi}}}, refused: can only grow}
+- {name: a smaller volume by leaving it to the default, old: {spec: {storage: {size: 20Gi}}, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: null}}, refused: can only grow}
+- {name: a smaller volume as a number, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 10737418239}}}, refused: can only grow}
+- {name: a size taken back that was not reached, old: {spec: {storage: {size: 20Gi}}, status: {bootstrappedAt: "2026-01-01T00:00:00Z", volumeSize: 10Gi}}, new: {spec: {storage: {size: 10Gi}}}}
+- {name: a size taken back that was not reached to something between, old: {spec: {storage: {size: 20Gi}}, status: {bootstrappedAt: "2026-01-01T00:00:00Z", volumeSize: 10Gi}}, new: {spec: {storage: {size: 11Gi}}}}
+- {name: a size taken back below what volumes have, old: {spec: {storage: {size: 20Gi}}, status: {bootstrappedAt: "2026-01-01T00:00:00Z", volumeSize: 10Gi}}, new: {spec: {storage: {size: 9Gi}}}, refused: can only grow}
+- {name: another change while volumes are larger than asked for, old: {spec: {storage: {size: 10Gi}}, status: {bootstrappedAt: "2026-01-01T00:00:00Z", volumeSize: 12Gi}}, new: {spec: {paused: true}}}
+- {name: a smaller volume before the first groups, old: {}, new: {spec: {storage: {size: 9Gi}}}}
 - {name: a storage class, new: {spec: {storage: {storageClassName: fast}}}}
-- {name: another storage class, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: {storageClassName: slow}}}, refused: storageClassName cannot be changed}
-- {name: a storage class that goes, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: {storageClassName: null}}}, refused: storageClassName cannot be changed}
-- {name: a storage class that comes, old: {}, new: {spec: {storage: {storageClassName: fast}}}, refused: storageClassName cannot be changed}
-- {name: a storage class that goes with all of storage, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: null}}, refused: storageClassName cannot be changed}
+- {name: another storage class, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: {storageClassName: slow}}}}
+- {name: a storage class that goes, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: {storageClassName: null}}}}
+- {name: a storage class that comes, old: {}, new: {spec: {storage: {storageClassName: fast}}}}
+- {name: a storage class that goes with all of storage, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: null}}}
 - {name: volumes that are deleted later, old: {}, new: {spec: {storage: {whenDeleted: Delete, whenScaled: Delete}}}}
 - {name: a retention that is none, new: {spec: {storage: {whenDeleted: Keep}}}, refused: whenDeleted}
 

@@ -36,8 +36,7 @@ const REFUSED: &[(&str, &str)] = &[
 /// A change of a cluster that is there, and words of the refusal.
 const UNCHANGEABLE: &[(&str, &str)] = &[
     ("{version: 0.1.0, groups: {count: 3}}", "only grow"),
-    ("{version: 0.1.0, groups: {count: 4}, storage: {size: 1Gi}}", "only grow"),
-    ("{version: 0.1.0, groups: {count: 4}, storage: {storageClassName: other}}", "storageClassName"),
+    ("{version: 0.1.0, groups: {count: 4}, placement: {topologyKey: rack}}", "topologyKey"),
 ];
 
 #[tokio::test]

@@ -34,6 +34,7 @@ const OPERATIONS: &[Operation] = &[
     (drain_on_request::run,              &[Bootstrap, Normal],             InTurn),
     (resume_removals::run,               &[Bootstrap, Normal],             InTurn),
     (remove_stranded_nodes::run,         &[Bootstrap, Normal],             InTurn),
+    (correct_claims::run,                &[Bootstrap, Normal],             InTurn),
     (check_room::run,                    &[Leaderless, Normal],            Always),
     (scale_out::run,                     &[Bootstrap, Normal],             InTurn),
     (scale_in::run,                      &[Bootstrap, Normal],             InTurn),

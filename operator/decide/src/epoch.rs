@@ -34,7 +34,8 @@ fn has_served(node: &Node, is_memory_lost: bool) -> bool {
     let is_gone = node.volume.as_ref().map_or(had_volume, |volume| volume.retired || volume.lost);
     let has_joined = node.object.as_ref().is_some_and(|object| object.recorded.incarnation.is_some())
         || node.store.answer().is_some_and(|store| store.cluster_id.is_some());
-    !is_gone && (has_joined || (is_memory_lost && node.volume.is_some()))
+    let may_have_data = node.volume.as_ref().is_some_and(|volume| !volume.is_mistaken() || volume.groups > 0);
+    !is_gone && (has_joined || (is_memory_lost && may_have_data))
 }
 
 /// How our epoch compares with those on the nodes.

@@ -267,6 +267,17 @@ pub struct Volume {
     pub zones: BTreeSet<String>,
     /// Whether it is bound.
     pub binding: Binding,
+    /// The user has edited `spec.storage` in a way that this claim cannot follow.
+    pub is_outdated: bool,
+    /// The operator has made it, and it never had a volume.
+    pub is_unused: bool,
+}
+
+impl Volume {
+    /// Whether it asks for storage that the user has corrected since, and has no data.
+    pub fn is_mistaken(&self) -> bool {
+        self.is_outdated && self.is_unused
+    }
 }
 
 /// Whether a volume claim has a disk.

@@ -15,6 +15,7 @@ mod mistakes;
 mod operator;
 mod places;
 mod repairs;
+mod storage;
 mod store;
 mod tests;
 mod watch;

@@ -11,6 +11,7 @@ mod store;
 
 use super::build::Blueprint;
 use super::objects::Objects;
+use super::storage::Record;
 use super::{identity, never_served};
 use crate::api::Namespaced;
 use crate::backup::restore;
@@ -240,7 +241,9 @@ impl<'a> Executor<'a> {
         }
         let id = identity::Kept::of(cluster).cluster_id;
         let id = id.ok_or_else(|| Failure::Outdated("the cluster has no id yet".to_owned()))?;
-        match self.api.create(&self.blueprint.volume(node, &id)).await? {
+        let mut claim = self.blueprint.volume(node, &id);
+        claim.annotations_mut().insert(names::ANNOTATION_STORAGE.to_owned(), Record::new(cluster).text());
+        match self.api.create(&claim).await? {
             Some(_) => Ok(()),
             None => Err(Failure::Outdated(format!("the volume of node {node} already exists"))),
         }

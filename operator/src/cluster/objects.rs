@@ -33,6 +33,8 @@ pub struct Objects {
     /// Claims with the names of its volumes, but without its label or a cluster id. They are never changed, because
     /// they may belong to another application, and are read only until the cluster has a node.
     pub unmarked_volumes: BTreeMap<NodeId, PersistentVolumeClaim>,
+    /// The default storage class, if the specification names none and it is known.
+    pub default_class: Option<String>,
     /// Its service for clients.
     pub service: Option<Service>,
     /// The rebalances of the cluster, by name.
@@ -75,6 +77,7 @@ impl Objects {
             pods: by_id(pods, |id| names::node(&name, id)),
             volumes: volumes_of(&name, volumes),
             unmarked_volumes: BTreeMap::new(),
+            default_class: None,
             rebalances: rebalances.into_iter().map(|it| (it.name_any(), it)).collect(),
             keyspaces,
             recoveries,

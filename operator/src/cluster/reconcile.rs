@@ -131,6 +131,9 @@ impl Reconcile<'_> {
     async fn look(&self, live: DtKvCluster) -> Result<Assessment, Failure> {
         let mut wanted = wanted(&self.api, live, self.context).await?;
         let mut objects = Objects::read(&self.api, wanted.cluster.clone()).await?;
+        if objects.cluster.spec.storage.storage_class_name.is_none() {
+            objects.default_class = self.context.machines.class(None).await.and_then(|class| class.name);
+        }
         let retained = apply::retain_volumes(&self.api, &mut objects).await;
         self.check_owners(&objects)?;
         let mut policy = Policy { grace_limit: self.context.grace_limit, ..wanted.policy.clone() };

@@ -13,6 +13,8 @@ const IS_DEFAULT: [&str; 2] =
 /// A storage class.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Class {
+    /// Its name, if it exists.
+    pub name: Option<String>,
     /// Whether its volumes can grow.
     pub is_expandable: bool,
     /// Whether a volume is created with its claim, in a place that the storage driver chooses. Otherwise it is created
@@ -30,7 +32,12 @@ impl Class {
         let terms = class.allowed_topologies.filter(|terms| !terms.is_empty() && !binds_at_once);
         let machines =
             terms.map(|terms| NodeSelector { node_selector_terms: terms.into_iter().map(term).collect() });
-        Class { is_expandable: class.allow_volume_expansion.unwrap_or(false), binds_at_once, machines }
+        Class {
+            name: class.metadata.name,
+            is_expandable: class.allow_volume_expansion.unwrap_or(false),
+            binds_at_once,
+            machines,
+        }
     }
 }
 

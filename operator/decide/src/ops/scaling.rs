@@ -1,6 +1,7 @@
 //! Operations that add, drain and remove nodes.
 
 pub mod check_room;
+pub mod correct_claims;
 pub mod delete_retired_nodes;
 pub mod drain_nodes;
 pub mod drain_on_request;

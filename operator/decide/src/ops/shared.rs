@@ -11,5 +11,6 @@ pub mod moves;
 pub mod nodes;
 pub mod pods;
 pub mod repairs;
+pub mod storage;
 pub mod volumes;
 pub mod zones;

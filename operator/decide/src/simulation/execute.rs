@@ -147,6 +147,7 @@ impl World {
             binding,
             ..Volume::default()
         };
+        self.storage.record(&volume);
         self.volumes.insert(node, volume);
         Ok(())
     }

@@ -101,6 +101,7 @@ pub struct World {
     /// No store node can be reached by the operator until then.
     pub blackout: Seconds,
     pub places: super::places::Places,
+    pub storage: super::storage::Storage,
     /// The specification at the last reconcile.
     pub last_policy: Policy,
     pub serial: u64,
@@ -141,6 +142,7 @@ impl World {
             pins: BTreeMap::new(),
             blackout: 0,
             places: super::places::Places::new(seed),
+            storage: Default::default(),
             serial: 0,
             random: seed,
             history: super::watch::History::default(),
@@ -346,7 +348,7 @@ impl World {
         Node {
             object: self.objects.get(&id).map(|object| self.describe(id, object)),
             pod: self.pods.get(&id).cloned(),
-            volume: self.volumes.get(&id).cloned(),
+            volume: self.volumes.get(&id).map(|volume| self.observe_volume(volume)),
             store,
         }
     }

@@ -1,9 +1,10 @@
-//! Keeps the labels and owners of nodes and volume claims, and on the latter the number of groups and the home of the
-//! store.
+//! Keeps the labels and owners of nodes and volume claims, and on the latter the number of groups, the home of the
+//! store and the record of the specified storage.
 
 use super::super::build::Blueprint;
 use super::super::identity::{self, noted_groups};
 use super::super::objects::Objects;
+use super::super::storage::Claim;
 use super::{controller, in_place};
 use crate::api::Namespaced;
 use crate::failure::Failure;
@@ -13,6 +14,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 
 /// Corrects labels and owners that differ.
 ///
@@ -26,11 +28,19 @@ pub(super) async fn keep(
     let (cluster, uid) = (objects.cluster.name_any(), objects.uid().to_owned());
     let owner = objects.cluster.controller_owner_ref(&()).map(|owner| vec![owner]);
     let has_volumes = objects.has_volumes();
+    let claims: BTreeMap<NodeId, Claim> =
+        objects.volumes.iter().map(|(id, claim)| (*id, Claim::of(claim, objects))).collect();
     let nodes = in_place::change(api, &mut objects.nodes, |id, node| {
         let mut change = labels(node, &cluster, id);
+        // The operator would wait for the answer of an adopted node, which one without a volume never gives.
+        let is_empty = claims.get(&id).is_some_and(|claim| claim.is_outdated && claim.is_unused)
+            && objects.volumes.get(&id).is_some_and(|claim| noted_groups(claim) == 0);
+        if is_empty && node.annotations().contains_key(names::ANNOTATION_ADOPTED) {
+            change.insert("annotations".to_owned(), json!({names::ANNOTATION_ADOPTED: null}));
+        }
         if controller(node).is_none() {
             change.insert("ownerReferences".to_owned(), json!(owner));
-            if has_volumes {
+            if has_volumes && !is_empty {
                 change.insert("annotations".to_owned(), json!({names::ANNOTATION_ADOPTED: "true"}));
             }
         }
@@ -51,6 +61,11 @@ pub(super) async fn keep(
         }
         if noted_id.is_some() && !claim.annotations().contains_key(names::ANNOTATION_HOME) {
             notes.insert(names::ANNOTATION_HOME.to_owned(), json!(home));
+        }
+        let record = claims[&id].record.text();
+        if !identity::is_retired(claim) && claim.annotations().get(names::ANNOTATION_STORAGE) != Some(&record)
+        {
+            notes.insert(names::ANNOTATION_STORAGE.to_owned(), json!(record));
         }
         if is_ours && !notes.is_empty() {
             change.insert("annotations".to_owned(), Value::Object(notes));

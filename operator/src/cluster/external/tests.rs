@@ -35,6 +35,7 @@ fn objects(wanted: &Wanted, machines: &[(NodeId, Option<&str>)]) -> Objects {
         pods: machines.iter().map(|(id, machine)| (*id, pod(machine))).collect(),
         volumes: BTreeMap::new(),
         unmarked_volumes: BTreeMap::new(),
+        default_class: None,
         service: None,
         rebalances: BTreeMap::new(),
         external: External::default(),

@@ -2,6 +2,7 @@
 
 use super::super::identity;
 use super::super::objects::Objects;
+use super::super::storage::Claim;
 use crate::context::Context;
 use crate::machines::Machines;
 use dtkv_crds::names;
@@ -22,13 +23,15 @@ pub async fn volumes(context: &Context, objects: &Objects) -> BTreeMap<NodeId, V
     };
     let home = identity::home(&objects.cluster);
     for (node, claim) in objects.volumes.iter().chain(&objects.unmarked_volumes) {
-        views.insert(*node, view(claim, &home, runs(node), &context.machines, topology_key).await);
+        let compared = Claim::of(claim, objects);
+        views.insert(*node, view(claim, &compared, &home, runs(node), &context.machines, topology_key).await);
     }
     views
 }
 
 async fn view(
     claim: &PersistentVolumeClaim,
+    compared: &Claim,
     home: &str,
     is_in_use: bool,
     machines: &Machines,
@@ -77,6 +80,8 @@ async fn view(
         zone,
         zones,
         binding,
+        is_outdated: compared.is_outdated,
+        is_unused: compared.is_unused,
     }
 }
 

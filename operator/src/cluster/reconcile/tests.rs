@@ -7,6 +7,7 @@ mod metadata;
 mod reasons;
 mod retention;
 mod security;
+mod storage;
 
 use super::server::Server;
 use super::*;
@@ -77,6 +78,15 @@ async fn made() -> (Server, Arc<Context>) {
     often(&context).await;
     assert_eq!(server.names::<Pod>(), ["orders-1", "orders-2", "orders-3"]);
     (server, context)
+}
+
+/// Gives every claim a volume.
+fn bind_claims(server: &Server) {
+    for name in server.names::<PersistentVolumeClaim>() {
+        let mut claim: PersistentVolumeClaim = server.get(&name).expect("a claim");
+        claim.status.get_or_insert_default().phase = Some("Bound".to_owned());
+        server.put(&claim);
+    }
 }
 
 fn edit(server: &Server, change: impl FnOnce(&mut DtKvClusterSpec)) {
@@ -182,6 +192,7 @@ async fn a_refused_step_is_reported_and_delays_nothing_else() {
 #[tokio::test]
 async fn volumes_grow_although_storage_classes_cannot_be_read() {
     let (server, context) = made().await;
+    bind_claims(&server);
     edit(&server, |spec| spec.storage.size = Quantity("20Gi".to_owned()));
     often(&context).await;
     let claim: PersistentVolumeClaim = server.get("data-orders-1").expect("a claim");

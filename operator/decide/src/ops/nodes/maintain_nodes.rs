@@ -60,7 +60,7 @@ fn objects(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, fact
 
 fn expand(draft: &mut Draft, id: NodeId, volume: &Volume, facts: NodeFacts) {
     let bytes = draft.cluster().policy.volume_bytes;
-    if facts.lost || facts.departing {
+    if facts.lost || facts.departing || volume.is_outdated {
         return;
     }
     if volume.requested >= bytes {

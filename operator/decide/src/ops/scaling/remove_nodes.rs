@@ -10,6 +10,7 @@ use crate::ops::OperationState;
 use crate::ops::shared::catalog::unheard;
 use crate::ops::shared::groups;
 use crate::ops::shared::nodes::away;
+use crate::ops::shared::storage::is_mistaken;
 use crate::planted::{Mistake, has};
 use crate::step::{PodDeletion, Step};
 
@@ -132,6 +133,8 @@ fn disposable_volume<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a Volume> {
     let store = cluster.nodes[&id].store.answer().filter(|_| node.joined && !may_hide);
     let has_nothing = store.is_some_and(|store| store.replicas == 0 && store.states_set_aside == 0);
     let is_disposable = cluster.policy.delete_scaled_volumes && (node.blank || has_nothing && !has_successor);
+    // A claim without a volume has nothing to retain, and could still get one or use up a quota.
+    let is_disposable = is_disposable || is_mistaken(draft, id);
     cluster.nodes[&id].volume.as_ref().filter(|volume| is_disposable && !volume.terminating)
 }
 

@@ -1,6 +1,6 @@
 //! Which nodes are lost, and which removals could be cancelled.
 
-use super::volumes;
+use super::{storage, volumes};
 use crate::draft::Draft;
 use crate::observed::{NodeId, NodeObject, Seconds};
 use crate::policy::ReplaceRule;
@@ -35,6 +35,6 @@ pub fn can_stay(draft: &Draft, id: NodeId) -> bool {
     let node = &draft.facts.nodes[&id];
     let mut objects = draft.facts.nodes.keys().filter_map(|id| object(draft, *id));
     let has_successor = objects.any(|object| object.replaces == Some(id));
-    let is_of_use = !node.lost && !volumes::is_stranded(draft, id);
+    let is_of_use = !node.lost && !volumes::is_stranded(draft, id) && !storage::is_mistaken(draft, id);
     node.departing && is_of_use && !is_gone(draft, id) && !draft.facts.has_tombstone(id) && !has_successor
 }

@@ -88,6 +88,7 @@ async fn a_status_is_written_although_the_definitions_are_older() {
 #[tokio::test]
 async fn a_size_that_was_not_reached_can_be_taken_back() {
     let (server, context) = made().await;
+    bind_claims(&server);
     edit(&server, |spec| spec.storage.size = Quantity("20Gi".to_owned()));
     often(&context).await;
     let resize = |claim: &mut PersistentVolumeClaim| {
