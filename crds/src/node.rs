@@ -104,7 +104,7 @@ pub struct DtKvNodeSpec {
     /// Keeps leaderships on other nodes while it is set.
     #[serde(default)]
     pub evict_leaders: bool,
-    /// Id of the lost node that this one replaces.
+    /// Id of the node that this one replaces, because it is lost or has an earlier storage class.
     #[schemars(with = "Option<i64>", range(min = 1))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<u64>,

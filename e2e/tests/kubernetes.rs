@@ -18,6 +18,7 @@ mod kubernetes {
     mod cluster;
     mod long {
         mod languages;
+        mod storage_class;
     }
     mod operator_day_two;
     mod operator_disasters;

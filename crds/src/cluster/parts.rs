@@ -64,8 +64,8 @@ pub enum Retention {
 pub struct Storage {
     /// Size of the volume. It can grow if the storage class allows it. Once the cluster has groups, it cannot shrink.
     pub size: Quantity,
-    /// Storage class. Defaults to that of the Kubernetes cluster. After a change, claims that never had a volume are
-    /// replaced.
+    /// Storage class. Defaults to that of the Kubernetes cluster. After a change, the operator replaces the nodes one
+    /// at a time, which takes a volume and a machine for one more node.
     #[schemars(length(min = 1, max = 253))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage_class_name: Option<String>,

@@ -135,6 +135,7 @@ fn degraded(draft: &Draft, counts: &GroupCounts) -> Condition {
         ("NodeDown", (!down.is_empty()).then(|| format!("{} down", nodes(down)))),
         ("RolloutStalled", problem(ProblemKind::RolloutStalled)),
         ("VolumeResizeFailed", problem(ProblemKind::VolumeCannotGrow)),
+        ("StorageChangeBlocked", problem(ProblemKind::StorageChangeBlocked)),
         ("Stalled", problem(ProblemKind::Stalled)),
         ("ForeignVolumes", problem(ProblemKind::ForeignVolumes)),
     ];

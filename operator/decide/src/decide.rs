@@ -38,6 +38,7 @@ const OPERATIONS: &[Operation] = &[
     (check_room::run,                    &[Leaderless, Normal],            Always),
     (scale_out::run,                     &[Bootstrap, Normal],             InTurn),
     (scale_in::run,                      &[Bootstrap, Normal],             InTurn),
+    (change_storage_class::run,          &[Normal],                        InTurn),
 
     (restart_broken_pods::run,           ALL,                              Beside),
     (restore_groups::run,                &[Recovery, Bootstrap],           Beside),

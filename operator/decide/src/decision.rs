@@ -61,7 +61,7 @@ pub enum OperationKind {
     Bootstrap,
     /// A group or a node is being repaired.
     Repair,
-    /// A lost node is being replaced.
+    /// A node is being replaced, because it is lost or has an earlier storage class.
     Replace,
     /// The members of a group change, for a reason that the operator does not know.
     Move,
@@ -134,6 +134,8 @@ pub enum ProblemKind {
     ScaleInBlocked,
     /// Work has made no progress for ten minutes.
     Stalled,
+    /// A node cannot be replaced by one of the new storage class.
+    StorageChangeBlocked,
     /// The storage class does not let a volume grow.
     VolumeCannotGrow,
     /// All volume claims are being deleted, but pods still use them.
@@ -156,6 +158,7 @@ impl ProblemKind {
             ProblemKind::RolloutStalled => "RolloutStalled",
             ProblemKind::ScaleInBlocked => "ScaleInBlocked",
             ProblemKind::Stalled => "Stalled",
+            ProblemKind::StorageChangeBlocked => "StorageChangeBlocked",
             ProblemKind::VolumeCannotGrow => "VolumeCannotGrow",
             ProblemKind::VolumesDeleted => "VolumesDeleted",
         }

@@ -3,6 +3,7 @@
 
 mod group;
 mod placement;
+mod storage;
 
 pub use group::{GroupFacts, Health, majority};
 
@@ -108,12 +109,9 @@ impl<'a> Facts<'a> {
             !node.departing || !node.serving && self.is_named(**id) && !replaced.contains(id)
         };
         let policy = &self.cluster.policy;
-        self.nodes
-            .iter()
-            .filter(counts)
-            .count()
-            .min(policy.max_nodes.unwrap_or(0) as usize)
-            .max(policy.nodes as usize)
+        let extra = usize::from(self.class_swap().is_some());
+        let kept = self.nodes.iter().filter(counts).count() - extra;
+        kept.min(policy.max_nodes.unwrap_or(0) as usize).max(policy.nodes as usize) + extra
     }
 
     /// Nodes that should serve and do not, except lost ones that are already being removed.

@@ -164,7 +164,7 @@ pub struct NodeObject {
     pub offline: bool,
     /// The node is to lead no group.
     pub evict_leaders: bool,
-    /// The lost node that this one replaces.
+    /// The node that this one replaces, because it is lost or has an earlier storage class.
     pub replaces: Option<NodeId>,
     /// It was found, or made for a volume that was found, so the node may have replicas that no status records.
     pub adopted: bool,
@@ -271,6 +271,8 @@ pub struct Volume {
     pub is_outdated: bool,
     /// The operator has made it, and it never had a volume.
     pub is_unused: bool,
+    /// A copy of [`NodeObject::replaces`] that outlives the object.
+    pub replaces: Option<NodeId>,
 }
 
 impl Volume {

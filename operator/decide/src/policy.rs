@@ -2,7 +2,7 @@
 
 use crate::observed::{NodeId, Seconds};
 use dtkv_planner::growth::SplitRule;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use dtkv_planner::ZoneRule;
 
@@ -27,6 +27,8 @@ pub struct Policy {
     pub delete_scaled_volumes: bool,
     /// The placement rule for zones.
     pub zones: ZoneRule,
+    /// The only zones that the placement allows; empty if it names none.
+    pub allowed_zones: BTreeSet<String>,
     /// When replicas and leaderships move for balance, and how many at a time.
     pub rebalance: RebalancePolicy,
     /// Where leaders belong.

@@ -51,7 +51,7 @@ pub enum Step {
         node: NodeId,
         /// The zone that it is pinned to.
         zone: Option<String>,
-        /// The lost node that it replaces.
+        /// The node that it replaces.
         replaces: Option<NodeId>,
     },
     /// Creates the object of a node whose volume was found, and marks it as adopted.

@@ -11,13 +11,13 @@ mod store;
 
 use super::build::Blueprint;
 use super::objects::Objects;
-use super::storage::Record;
+use super::storage::{Record, earlier_placements};
 use super::{identity, never_served};
 use crate::api::Namespaced;
 use crate::backup::restore;
 use crate::context::Context;
 use crate::failure::Failure;
-use dtkv_crds::{DtKvCluster, DtKvNode, names};
+use dtkv_crds::{DtKvCluster, DtKvNode, Placement, names};
 use dtkv_operator_decide::observed::NodeId;
 use dtkv_operator_decide::quantity;
 use dtkv_operator_decide::step::{Step, Subject};
@@ -43,6 +43,7 @@ pub struct Executor<'a> {
     epoch: Result<u64, String>,
     nodes: Mutex<BTreeMap<NodeId, DtKvNode>>,
     volumes: BTreeMap<NodeId, PersistentVolumeClaim>,
+    earlier_placements: BTreeMap<NodeId, Placement>,
 }
 
 /// The result of the steps.
@@ -72,6 +73,7 @@ impl<'a> Executor<'a> {
             epoch,
             nodes: Mutex::new(objects.nodes.clone()),
             volumes: objects.volumes.clone(),
+            earlier_placements: earlier_placements(objects),
         }
     }
 
@@ -241,8 +243,10 @@ impl<'a> Executor<'a> {
         }
         let id = identity::Kept::of(cluster).cluster_id;
         let id = id.ok_or_else(|| Failure::Outdated("the cluster has no id yet".to_owned()))?;
+        let mut record = Record::new(cluster);
+        record.replaces = object.spec.replaces;
         let mut claim = self.blueprint.volume(node, &id);
-        claim.annotations_mut().insert(names::ANNOTATION_STORAGE.to_owned(), Record::new(cluster).text());
+        claim.annotations_mut().insert(names::ANNOTATION_STORAGE.to_owned(), record.text());
         match self.api.create(&claim).await? {
             Some(_) => Ok(()),
             None => Err(Failure::Outdated(format!("the volume of node {node} already exists"))),

@@ -6,11 +6,13 @@
 
 use super::identity::noted_groups;
 use super::objects::Objects;
-use dtkv_crds::{DtKvCluster, names};
+use dtkv_crds::{DtKvCluster, Placement, names};
+use dtkv_operator_decide::observed::NodeId;
 use dtkv_operator_decide::quantity;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// Kubernetes sets this annotation on a claim that has a volume.
 const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
@@ -29,6 +31,12 @@ pub struct Record {
     /// The size that was specified, if the operator has made the claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes: Option<u64>,
+    /// The node that the node of this claim was created to replace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<NodeId>,
+    /// The last placement that was specified together with `class`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    placement: Option<Placement>,
 }
 
 impl Record {
@@ -40,6 +48,8 @@ impl Record {
             class: storage.storage_class_name.clone().unwrap_or_default(),
             next: None,
             bytes: quantity::bytes(&storage.size.0),
+            replaces: None,
+            placement: Some(cluster.spec.placement.clone()),
         }
     }
 
@@ -66,7 +76,7 @@ impl Record {
             || stored.is_unused(claim) && noted_groups(claim) == 0;
         match is_edit && !fits {
             true => Record { owner: fresh.owner, next: Some(fresh.class), ..stored },
-            false => Record { bytes: stored.bytes, ..fresh },
+            false => Record { bytes: stored.bytes, replaces: stored.replaces, ..fresh },
         }
     }
 
@@ -94,6 +104,17 @@ impl Claim {
         let is_outdated = record.next.is_some() || is_resized && is_unused && noted_groups(claim) == 0;
         Claim { record, is_outdated, is_unused }
     }
+}
+
+/// The placements from before an edit of the class, for the nodes that await their replacement. A pod that is evicted
+/// meanwhile has to return to its volume, which the machines of the new placement may be unable to use.
+pub fn earlier_placements(objects: &Objects) -> BTreeMap<NodeId, Placement> {
+    let earlier = |claim: &PersistentVolumeClaim| {
+        let record = Claim::of(claim, objects).record;
+        let awaits_replacement = record.next.is_some() && noted_groups(claim) > 0;
+        record.placement.filter(|_| awaits_replacement)
+    };
+    objects.volumes.iter().filter_map(|(id, claim)| Some((*id, earlier(claim)?))).collect()
 }
 
 /// Whether a claim has or had a volume, or names the data that it is to get.

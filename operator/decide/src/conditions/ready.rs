@@ -21,6 +21,7 @@ pub(super) fn ready(draft: &Draft, available: &Condition) -> Condition {
     let missing =
         (!away.is_empty()).then(|| ("NodesNotReady", format!("waiting for {} to be ready", nodes(away))));
     let unfinished = problem(draft, ProblemKind::VolumesDeleted)
+        .or_else(|| storage_class(draft))
         .or(missing)
         .or_else(|| size(draft))
         .or_else(|| groups(draft))
@@ -52,6 +53,15 @@ fn not_serving(draft: &Draft) -> Vec<NodeId> {
     draft.facts.staying().filter(|id| !serves(id)).collect()
 }
 
+fn storage_class(draft: &Draft) -> Option<Unfinished> {
+    let old: Vec<NodeId> = draft.facts.of_earlier_class().collect();
+    let in_progress = || {
+        let text = format!("waiting for {} to be replaced for spec.storage", nodes(old.iter().copied()));
+        ("ChangingStorageClass", text)
+    };
+    (!old.is_empty()).then(|| problem(draft, ProblemKind::StorageChangeBlocked).unwrap_or_else(in_progress))
+}
+
 fn size(draft: &Draft) -> Option<Unfinished> {
     let (there, wanted) = (draft.facts.nodes.len(), draft.facts.wanted_nodes());
     let blocked =
@@ -79,8 +89,10 @@ fn groups(draft: &Draft) -> Option<Unfinished> {
 fn pods(draft: &Draft) -> Option<Unfinished> {
     let policy = &draft.cluster().policy;
     let revision = |id: &NodeId| draft.cluster().nodes[id].pod.as_ref().map(|pod| &pod.revision);
-    let (updated, outdated): (Vec<NodeId>, Vec<NodeId>) =
-        draft.facts.staying().partition(|id| revision(id) == Some(&policy.revision));
+    let (updated, outdated): (Vec<NodeId>, Vec<NodeId>) = draft
+        .facts
+        .staying()
+        .partition(|id| revision(id) == Some(&policy.revision) || draft.facts.keeps_its_pod(*id));
     let most = policy.upgrade.max_nodes.map_or(usize::MAX, |most| most as usize);
     let is_due = policy.upgrade.automatic && !outdated.is_empty() && updated.len() < most;
     let stalled = problem(draft, ProblemKind::RolloutStalled);

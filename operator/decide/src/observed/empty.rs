@@ -17,6 +17,7 @@ impl Cluster {
                 memory_limit: None,
                 delete_scaled_volumes: false,
                 zones: ZoneRule::Preferred,
+                allowed_zones: BTreeSet::new(),
                 rebalance: RebalancePolicy::default(),
                 priorities: Default::default(),
                 upgrade: UpgradePolicy::default(),

@@ -1,5 +1,6 @@
 //! Operations that add, drain and remove nodes.
 
+pub mod change_storage_class;
 pub mod check_room;
 pub mod correct_claims;
 pub mod delete_retired_nodes;

@@ -134,7 +134,7 @@ impl World {
         if self.volumes.contains_key(&node) {
             return Ok(());
         }
-        self.object(node)?;
+        let replaces = self.object(node)?.replaces;
         self.history.made_disk(node);
         let bytes = self.policy.volume_bytes;
         let binding = if self.places.disks.are_bound_at_once() { Binding::Awaited } else { Binding::Open };
@@ -145,6 +145,7 @@ impl World {
             requested: bytes,
             expandable: true,
             binding,
+            replaces,
             ..Volume::default()
         };
         self.storage.record(&volume);

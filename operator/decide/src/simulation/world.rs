@@ -427,6 +427,7 @@ pub fn policy(nodes: u32, groups: u32, replicas: u32) -> Policy {
         memory_limit: None,
         delete_scaled_volumes: false,
         zones: ZoneRule::Preferred,
+        allowed_zones: BTreeSet::new(),
         rebalance: RebalancePolicy { calm: 10, catch_up: 120, back_off: 60, ..RebalancePolicy::default() },
         priorities: Default::default(),
         upgrade: UpgradePolicy { min_ready: 5, eviction_timeout: 60, ..UpgradePolicy::default() },

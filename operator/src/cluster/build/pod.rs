@@ -1,7 +1,7 @@
 //! Builds the pod of a node.
 
 use super::{Blueprint, tolerations};
-use dtkv_crds::{DtKvNode, names};
+use dtkv_crds::{DtKvNode, Placement, names};
 use dtkv_operator_decide::observed::NodeId;
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, HTTPGetAction,
@@ -50,6 +50,14 @@ impl Blueprint<'_> {
             pod["spec"] = laid.spec;
         }
         pod
+    }
+
+    /// The pod of a node with another placement than the specified one, and with the revision of that.
+    pub fn pod_with_placement(&self, object: &DtKvNode, placement: &Placement) -> Value {
+        let mut cluster = self.cluster.clone();
+        cluster.spec.placement = placement.clone();
+        let blueprint = Blueprint { cluster: &cluster, ..self.clone() };
+        blueprint.pod(object)
     }
 
     /// The first field of the user's template that the linked types lack.

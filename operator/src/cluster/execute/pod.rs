@@ -12,7 +12,11 @@ use serde_json::Value;
 impl Executor<'_> {
     /// Creates the pod of a node whose object exists.
     pub(super) async fn create_pod(&self, node: NodeId) -> Result<(), Failure> {
-        let pod = self.blueprint.pod(&self.node(node)?);
+        let object = self.node(node)?;
+        let pod = match self.earlier_placements.get(&node) {
+            Some(placement) => self.blueprint.pod_with_placement(&object, placement),
+            None => self.blueprint.pod(&object),
+        };
         let pod = for_volume(&self.context.machines, self.blueprint, pod, self.volumes.get(&node)).await;
         match create(self.api, self.blueprint, pod).await? {
             Some(_) => Ok(()),

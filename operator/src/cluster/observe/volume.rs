@@ -82,6 +82,7 @@ async fn view(
         binding,
         is_outdated: compared.is_outdated,
         is_unused: compared.is_unused,
+        replaces: compared.record.replaces,
     }
 }
 

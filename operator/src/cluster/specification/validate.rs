@@ -10,7 +10,7 @@ use dtkv_operator_decide::policy::{
 };
 use dtkv_operator_decide::quantity;
 use k8s_openapi::api::core::v1::PodSpec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The files of a node need this much room.
 const VOLUME_BYTES_MIN: u64 = 64 << 20;
@@ -60,6 +60,7 @@ pub fn unchecked(spec: &DtKvClusterSpec, revision: &str) -> Policy {
         memory_limit: super::memory_limit::limit_of(spec),
         delete_scaled_volumes: spec.storage.when_scaled == Retention::Delete,
         zones: crate::cluster::convert::zone_rule(spec.placement.enforcement),
+        allowed_zones: allowed_zones(spec),
         rebalance: rebalance(spec),
         priorities: priorities(spec),
         upgrade: upgrade(spec),
@@ -68,6 +69,16 @@ pub fn unchecked(spec: &DtKvClusterSpec, revision: &str) -> Policy {
         grace_limit: None,
         revision: revision.to_owned(),
     }
+}
+
+fn allowed_zones(spec: &DtKvClusterSpec) -> BTreeSet<String> {
+    let placement = &spec.placement;
+    if let Some(zone) = placement.node_selector.get(&placement.topology_key) {
+        return BTreeSet::from([zone.clone()]);
+    }
+    let affinity = placement.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
+    let required = affinity.and_then(|it| it.required_during_scheduling_ignored_during_execution.as_ref());
+    required.map(|required| crate::machines::allowed(required, &placement.topology_key)).unwrap_or_default()
 }
 
 fn split_rule(spec: &DtKvClusterSpec) -> SplitRule {

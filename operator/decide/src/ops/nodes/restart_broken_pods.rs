@@ -20,7 +20,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let node = &draft.cluster().nodes[id];
         let pod = node.pod.as_ref().filter(|pod| !pod.terminating && pod.process == Process::Absent);
         let old = pod.is_some_and(|pod| is_outdated(draft, pod) && now >= pod.created + grace);
-        old && node.store.answer().is_none()
+        old && node.store.answer().is_none() && !draft.facts.keeps_its_pod(*id)
     };
     let Some(node) = draft.facts.nodes.keys().copied().find(broken) else { return OperationState::Idle };
     restart(draft, node, format!("replace the pod of node {node}, which does not start"))

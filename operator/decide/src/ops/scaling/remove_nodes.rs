@@ -122,17 +122,17 @@ fn unaware(draft: &Draft, dead: NodeId) -> Vec<NodeId> {
     counting.map(|(id, _)| *id).filter(is_unaware).collect()
 }
 
-/// Its volume, if that may be deleted: the node has never joined, or reports now that it has nothing, and was not replaced.
+/// Its volume, if that may be deleted: the node has never joined, or reports now that it has nothing, and was not lost.
 /// A node that meets its tombstone hides its replicas, so its report counts only while no node can have one.
 fn disposable_volume<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a Volume> {
     let (cluster, node) = (draft.cluster(), &draft.facts.nodes[&id]);
     let mut objects = cluster.nodes.values().filter_map(|node| node.object.as_ref());
-    let has_successor = objects.any(|object| object.replaces == Some(id));
+    let was_lost = objects.any(|object| object.replaces == Some(id)) && !draft.facts.has_outdated_volume(id);
     let stays_away = |other: &NodeId| away(draft, *other) >= cluster.policy.recovery.node_down;
     let may_hide = draft.facts.has_tombstone(id) || unheard(draft.facts).iter().any(stays_away);
     let store = cluster.nodes[&id].store.answer().filter(|_| node.joined && !may_hide);
     let has_nothing = store.is_some_and(|store| store.replicas == 0 && store.states_set_aside == 0);
-    let is_disposable = cluster.policy.delete_scaled_volumes && (node.blank || has_nothing && !has_successor);
+    let is_disposable = cluster.policy.delete_scaled_volumes && (node.blank || has_nothing && !was_lost);
     // A claim without a volume has nothing to retain, and could still get one or use up a quota.
     let is_disposable = is_disposable || is_mistaken(draft, id);
     cluster.nodes[&id].volume.as_ref().filter(|volume| is_disposable && !volume.terminating)

@@ -16,10 +16,10 @@ pub fn is_outdated(draft: &Draft, pod: &Pod) -> bool {
     pod.revision != draft.cluster().policy.revision
 }
 
-/// Nodes that stay and whose pod is of another revision.
+/// Nodes that stay with their volumes, and whose pod is of another revision.
 pub fn outdated(draft: &Draft) -> Vec<NodeId> {
     let old = |id: &NodeId| pod(draft, *id).is_some_and(|pod| is_outdated(draft, pod));
-    draft.facts.staying().filter(old).collect()
+    draft.facts.staying().filter(old).filter(|id| !draft.facts.keeps_its_pod(*id)).collect()
 }
 
 /// The outdated nodes, if the specification lets the operator restart another one.

@@ -67,8 +67,7 @@ pub fn give_up(draft: &mut Draft, node: NodeId, why: &str) -> OperationState {
     if !draft.facts.most_answer(node) {
         return OperationState::Idle;
     }
-    let remedy = "a storage class with volumeBindingMode: WaitForFirstConsumer avoids this, but only a new cluster \
-                  can use it";
+    let remedy = "a storage class with volumeBindingMode: WaitForFirstConsumer avoids this";
     draft.warn("VolumeMisplaced", format!("node {node} is empty and is removed: {why}; {remedy}"));
     let step = Step::SetOffline { node, offline: true };
     draft.begin(OperationKind::ScaleOut, format!("give up node {node}"), step)

@@ -71,6 +71,8 @@ fn relocate(draft: &mut Draft, id: NodeId) -> bool {
     if !facts.blank
         || facts.departing
         || !is_free
+        // It has to take over the replicas of its zone.
+        || draft.facts.class_swap().is_some_and(|(_, new)| new == id)
         || pod.pinned_to.as_ref().is_some_and(|zone| zone != current)
     {
         return false;

@@ -76,3 +76,19 @@ async fn a_claim_that_a_person_has_made_is_not_replaced() {
     edit(&server, correct_class);
     assert_eq!(claims_at_rest(&server, &context).await, FIRST);
 }
+
+#[tokio::test]
+async fn an_evicted_pod_of_the_old_class_returns_to_the_old_machines() {
+    let (server, context) = made().await;
+    bind_claims(&server);
+    let mut claim: PersistentVolumeClaim = server.get(FIRST[0]).expect("a claim");
+    claim.annotations_mut().insert(names::ANNOTATION_GROUPS.to_owned(), "16".to_owned());
+    server.put(&claim);
+    let before: Pod = server.get("orders-1").expect("a pod");
+    edit(&server, correct_class);
+    edit(&server, |spec| drop(spec.placement.node_selector.insert("pool".to_owned(), "new".to_owned())));
+    server.remove::<Pod>("orders-1");
+    once(&context).await.expect("a reconcile");
+    let after: Pod = server.get("orders-1").expect("a pod");
+    assert_eq!(after.spec, before.spec);
+}
