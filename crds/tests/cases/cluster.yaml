@@ -56,22 +56,23 @@ cases:
 - {name: a negative size, new: {spec: {storage: {size: -1Gi}}}, refused: at least 64Mi}
 - {name: a size that is none, new: {spec: {storage: {size: 10 Gi}}}, refused: at least 64Mi}
 - {name: a size that becomes none, old: {}, new: {spec: {storage: {size: big}}}, refused: at least 64Mi}
-- {name: a larger volume, old: {}, new: {spec: {storage: {size: 11Gi}}}}
-- {name: a larger volume in another unit, old: {}, new: {spec: {storage: {size: 10241Mi}}}}
-- {name: the same volume in another unit, old: {}, new: {spec: {storage: {size: 10240Mi}}}}
-- {name: the same volume as a number, old: {}, new: {spec: {storage: {size: 10737418240}}}}
-- {name: a smaller volume, old: {}, new: {spec: {storage: {size: 9Gi}}}, refused: can only grow}
-- {name: a smaller volume by leaving it to the default, old: {spec: {storage: {size: 20Gi}}}, new: {spec: {storage: null}}, refused: can only grow}
-- {name: a smaller volume as a number, old: {}, new: {spec: {storage: {size: 10737418239}}}, refused: can only grow}
-- {name: a size taken back that was not reached, old: {spec: {storage: {size: 20Gi}}, status: {volumeSize: 10Gi}}, new: {spec: {storage: {size: 10Gi}}}}
-- {name: a size taken back that was not reached to something between, old: {spec: {storage: {size: 20Gi}}, status: {volumeSize: 10Gi}}, new: {spec: {storage: {size: 11Gi}}}}
-- {name: a size taken back below what volumes have, old: {spec: {storage: {size: 20Gi}}, status: {volumeSize: 10Gi}}, new: {spec: {storage: {size: 9Gi}}}, refused: can only grow}
-- {name: another change while volumes are larger than asked for, old: {spec: {storage: {size: 10Gi}}, status: {volumeSize: 12Gi}}, new: {spec: {paused: true}}}
+- {name: a larger volume, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 11Gi}}}}
+- {name: a larger volume in another unit, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 10241Mi}}}}
+- {name: the same volume in another unit, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 10240Mi}}}}
+- {name: the same volume as a number, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 10737418240}}}}
+- {name: a smaller volume, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 9Gi}}}, refused: can only grow}
+- {name: a smaller volume by leaving it to the default, old: {spec: {storage: {size: 20Gi}}, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: null}}, refused: can only grow}
+- {name: a smaller volume as a number, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {storage: {size: 10737418239}}}, refused: can only grow}
+- {name: a size taken back that was not reached, old: {spec: {storage: {size: 20Gi}}, status: {bootstrappedAt: "2026-01-01T00:00:00Z", volumeSize: 10Gi}}, new: {spec: {storage: {size: 10Gi}}}}
+- {name: a size taken back that was not reached to something between, old: {spec: {storage: {size: 20Gi}}, status: {bootstrappedAt: "2026-01-01T00:00:00Z", volumeSize: 10Gi}}, new: {spec: {storage: {size: 11Gi}}}}
+- {name: a size taken back below what volumes have, old: {spec: {storage: {size: 20Gi}}, status: {bootstrappedAt: "2026-01-01T00:00:00Z", volumeSize: 10Gi}}, new: {spec: {storage: {size: 9Gi}}}, refused: can only grow}
+- {name: another change while volumes are larger than asked for, old: {spec: {storage: {size: 10Gi}}, status: {bootstrappedAt: "2026-01-01T00:00:00Z", volumeSize: 12Gi}}, new: {spec: {paused: true}}}
+- {name: a smaller volume before the first groups, old: {}, new: {spec: {storage: {size: 9Gi}}}}
 - {name: a storage class, new: {spec: {storage: {storageClassName: fast}}}}
-- {name: another storage class, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: {storageClassName: slow}}}, refused: storageClassName cannot be changed}
-- {name: a storage class that goes, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: {storageClassName: null}}}, refused: storageClassName cannot be changed}
-- {name: a storage class that comes, old: {}, new: {spec: {storage: {storageClassName: fast}}}, refused: storageClassName cannot be changed}
-- {name: a storage class that goes with all of storage, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: null}}, refused: storageClassName cannot be changed}
+- {name: another storage class, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: {storageClassName: slow}}}}
+- {name: a storage class that goes, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: {storageClassName: null}}}}
+- {name: a storage class that comes, old: {}, new: {spec: {storage: {storageClassName: fast}}}}
+- {name: a storage class that goes with all of storage, old: {spec: {storage: {storageClassName: fast}}}, new: {spec: {storage: null}}}
 - {name: volumes that are deleted later, old: {}, new: {spec: {storage: {whenDeleted: Delete, whenScaled: Delete}}}}
 - {name: a retention that is none, new: {spec: {storage: {whenDeleted: Keep}}}, refused: whenDeleted}
 
@@ -154,16 +155,21 @@ cases:
 - {name: two signers, new: {spec: {tls: {caSecretName: ours, issuerRef: {name: vault}}}}, refused: cannot be combined}
 - {name: a TLS mode that is none, new: {spec: {tls: {mode: Peers}}}, refused: mode}
 - {name: a restore, new: {spec: &restore {bootstrap: {backup: {from: {url: "s3://b"}, id: latest}}}}}
-- {name: a restore into a cluster that exists, old: {}, new: {spec: *restore}, refused: spec.bootstrap cannot}
-- {name: another backup, old: {spec: *restore}, new: {spec: {bootstrap: {backup: {id: c/latest}}}}, refused: spec.bootstrap cannot}
-- {name: no restore after all, old: {spec: *restore}, new: {spec: {bootstrap: null}}, refused: spec.bootstrap cannot}
+- {name: a restore into a cluster without groups, old: {}, new: {spec: *restore}}
+- {name: another backup, old: {spec: *restore}, new: {spec: {bootstrap: {backup: {id: c/latest}}}}}
+- {name: no restore after all, old: {spec: *restore}, new: {spec: {bootstrap: null}}}
+- {name: another backup during the restore, old: &restoring {spec: *restore, status: {restoringFrom: c/b}}, new: {spec: {bootstrap: {backup: {id: c/latest}}}}, refused: spec.bootstrap cannot}
+- {name: another location during the restore, old: *restoring, new: {spec: {bootstrap: {backup: {from: {url: "s3://c"}}}}}, refused: spec.bootstrap cannot}
+- {name: no backup during the restore, old: *restoring, new: {spec: {bootstrap: null}}, refused: spec.bootstrap cannot}
+- {name: other credentials during the restore, old: *restoring, new: {spec: &credentials {bootstrap: {backup: {from: {credentialsSecretName: other}}}}}}
+- {name: other credentials after the restore, old: {spec: *restore, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: *credentials}}
 - {name: the restore is over, old: {spec: *restore, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {bootstrap: null}}}
 - {name: an optional backup, new: {spec: &optional {bootstrap: {backup: {from: {url: "s3://b"}, id: latest, optional: true}}}}}
 - {name: an optional backup by its id, new: {spec: {bootstrap: {backup: {from: {url: "s3://b"}, id: c/latest, optional: true}}}}, refused: optional requires}
 - {name: an optional backup for a running cluster, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: *optional}}
 - {name: a required backup for a running cluster, old: {status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: *restore}, refused: spec.bootstrap cannot}
 - {name: an optional backup that moves, old: {spec: *optional, status: {bootstrappedAt: "2026-01-01T00:00:00Z"}}, new: {spec: {bootstrap: {backup: {from: {url: "s3://c"}}}}}}
-- {name: a backup that becomes optional during its restore, old: {spec: *restore}, new: {spec: *optional}, refused: spec.bootstrap cannot}
+- {name: a backup that becomes optional during its restore, old: *restoring, new: {spec: *optional}, refused: spec.bootstrap cannot}
 - {name: a backup without its cluster, new: {spec: {bootstrap: {backup: {from: {url: "s3://b"}, id: b1}}}}, refused: must be latest}
 - {name: a backup in a directory, new: {spec: {bootstrap: {backup: {from: {url: /b}, id: latest}}}}, refused: url must be like}
 - {name: a backup without TLS, new: {spec: {bootstrap: {backup: {from: {url: "s3://b", endpoint: "http://s3"}, id: latest}}}}, refused: allowHttp}

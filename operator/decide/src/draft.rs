@@ -89,6 +89,11 @@ impl<'a> Draft<'a> {
     pub fn take(&mut self, step: Step) -> bool {
         match invariant::check(self.cluster(), &self.steps, &step) {
             Ok(()) => {
+                // If a quota refuses the claim or the pod of a node, no later step for that node is taken.
+                if let Step::SetOffline { node, offline: true } = step {
+                    self.steps
+                        .retain(|it| *it != Step::CreateVolume { node } && *it != Step::CreatePod { node });
+                }
                 self.steps.push(step);
                 true
             }

@@ -4,6 +4,7 @@
 mod group;
 mod placement;
 mod size;
+mod storage;
 
 pub use group::{GroupFacts, Health, majority};
 

@@ -172,7 +172,7 @@ pub struct NodeObject {
     pub offline: bool,
     /// The node is to lead no group.
     pub evict_leaders: bool,
-    /// The lost node that this one replaces.
+    /// The node that this one replaces, because it is lost or has an earlier storage class.
     pub replaces: Option<NodeId>,
     /// `None` if it was found, or an operator up to 0.25.0 has created it.
     pub addition: Option<Addition>,
@@ -230,6 +230,8 @@ pub struct Pod {
     pub unplaced_since: Option<Seconds>,
     /// When its process last ended, if it was killed for memory.
     pub oom_killed_at: Option<Seconds>,
+    /// Why the API server would refuse the pod that replaces this one. It is asked only when a restart is due.
+    pub successor_refusal: Option<String>,
 }
 
 /// The state of a pod's process, as its machine reports it.
@@ -275,6 +277,19 @@ pub struct Volume {
     pub zones: BTreeSet<String>,
     /// Whether it is bound.
     pub binding: Binding,
+    /// The user has edited `spec.storage` in a way that this claim cannot follow.
+    pub is_outdated: bool,
+    /// The operator has made it, and it never had a volume.
+    pub is_unused: bool,
+    /// A copy of [`NodeObject::replaces`] that outlives the object.
+    pub replaces: Option<NodeId>,
+}
+
+impl Volume {
+    /// Whether it asks for storage that the user has corrected since, and has no data.
+    pub fn is_mistaken(&self) -> bool {
+        self.is_outdated && self.is_unused
+    }
 }
 
 /// Whether a volume claim has a disk.

@@ -17,6 +17,7 @@ mod operator;
 mod places;
 mod repairs;
 mod scarcity;
+mod storage;
 mod store;
 mod tests;
 mod watch;

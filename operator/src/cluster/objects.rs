@@ -33,6 +33,8 @@ pub struct Objects {
     /// Claims with the names of its volumes, but without its label or a cluster id. They are never changed, because
     /// they may belong to another application, and are read only until the cluster has a node.
     pub unmarked_volumes: BTreeMap<NodeId, PersistentVolumeClaim>,
+    /// The default storage class, if the specification names none and it is known.
+    pub default_class: Option<String>,
     /// Its service for clients.
     pub service: Option<Service>,
     /// The rebalances of the cluster, by name.
@@ -68,12 +70,14 @@ impl Objects {
             crate::backup::restore::read(api, &cluster),
         )?;
         let nodes = nodes_of(&name, nodes)?;
+        let restore = restore.or_else(|| crate::backup::restore::cancelled(&cluster, &pods));
         let mut objects = Objects {
             external: External::recorded(&cluster, &nodes),
             nodes,
             pods: by_id(pods, |id| names::node(&name, id)),
             volumes: volumes_of(&name, volumes),
             unmarked_volumes: BTreeMap::new(),
+            default_class: None,
             rebalances: rebalances.into_iter().map(|it| (it.name_any(), it)).collect(),
             keyspaces,
             recoveries,

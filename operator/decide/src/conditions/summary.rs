@@ -129,6 +129,7 @@ fn fault(draft: &Draft, counts: &GroupCounts) -> Option<Cause> {
         .or_else(|| {
             problem(ProblemKind::VolumeCannotGrow).map(|it| Cause { reason: "VolumeResizeFailed", ..it })
         })
+        .or_else(|| problem(ProblemKind::StorageChangeBlocked))
         .or_else(|| problem(ProblemKind::ForeignVolumes))
 }
 

@@ -5,9 +5,10 @@ use crate::observed::{AddedFor, Addition, NodeId};
 use std::collections::BTreeSet;
 
 impl Facts<'_> {
-    /// The number of nodes that the cluster should have.
+    /// The number of nodes that the cluster should have. A change of the storage class needs one more for a time.
     pub fn wanted_nodes(&self) -> usize {
         self.autoscaled_nodes().max(self.cluster.policy.nodes as usize)
+            + usize::from(self.class_swap().is_some())
     }
 
     /// The number of nodes that `spec.autoscale` keeps, and replaces if they are lost. Nodes that only `spec.nodes` has
@@ -21,7 +22,13 @@ impl Facts<'_> {
         let counted: Vec<NodeId> = self.nodes.iter().filter(counts).map(|(id, _)| *id).collect();
         let newest = counted.last().and_then(|id| self.addition(*id));
         let recorded = newest.map_or(usize::MAX, |addition| addition.autoscaled_nodes as usize);
-        counted.len().min(recorded).min(self.cluster.policy.max_nodes.unwrap_or(0) as usize)
+        let present = counted.len() - usize::from(self.class_swap().is_some());
+        present.min(recorded).min(self.cluster.policy.max_nodes.unwrap_or(0) as usize)
+    }
+
+    /// The record of a node that is created now, and that does not raise the number of nodes for good.
+    pub fn addition_for(&self, reason: AddedFor) -> Addition {
+        Addition { reason, autoscaled_nodes: self.autoscaled_nodes() as u32, has_joined: false }
     }
 
     /// The nodes that stay and have never joined.

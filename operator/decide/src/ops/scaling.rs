@@ -1,6 +1,8 @@
 //! Operations that add, drain and remove nodes.
 
+pub mod change_storage_class;
 pub mod check_room;
+pub mod correct_claims;
 pub mod delete_retired_nodes;
 pub mod drain_nodes;
 pub mod drain_on_request;

@@ -13,5 +13,6 @@ pub mod nodes;
 pub mod pods;
 pub mod repairs;
 pub mod room;
+pub mod storage;
 pub mod volumes;
 pub mod zones;

@@ -101,6 +101,7 @@ pub struct World {
     /// No store node can be reached by the operator until then.
     pub blackout: Seconds,
     pub places: super::places::Places,
+    pub storage: super::storage::Storage,
     /// The specification at the last reconcile.
     pub last_policy: Policy,
     pub serial: u64,
@@ -141,6 +142,7 @@ impl World {
             pins: BTreeMap::new(),
             blackout: 0,
             places: super::places::Places::new(seed),
+            storage: Default::default(),
             serial: 0,
             random: seed,
             history: super::watch::History::default(),
@@ -348,7 +350,7 @@ impl World {
         Node {
             object: self.objects.get(&id).map(|object| self.describe(id, object)),
             pod: self.pods.get(&id).cloned(),
-            volume: self.volumes.get(&id).cloned(),
+            volume: self.volumes.get(&id).map(|volume| self.observe_volume(volume)),
             store,
         }
     }
@@ -427,6 +429,7 @@ pub fn policy(nodes: u32, groups: u32, replicas: u32) -> Policy {
         memory_limit: None,
         delete_scaled_volumes: false,
         zones: ZoneRule::Preferred,
+        allowed_zones: BTreeSet::new(),
         rebalance: RebalancePolicy { calm: 10, catch_up: 120, back_off: 60, ..RebalancePolicy::default() },
         priorities: Default::default(),
         upgrade: UpgradePolicy { min_ready: 5, eviction_timeout: 60, ..UpgradePolicy::default() },

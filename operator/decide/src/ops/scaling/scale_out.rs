@@ -5,7 +5,7 @@ use crate::decision::OperationKind::{Replace, ScaleOut};
 use crate::decision::ProblemKind;
 use crate::draft::{Draft, Room};
 use crate::facts::NodeFacts;
-use crate::observed::{AddedFor, Addition, NodeId};
+use crate::observed::{AddedFor, NodeId};
 use crate::ops::OperationState;
 use crate::ops::shared::nodes::{can_stay, is_gone, object};
 use crate::ops::shared::{failures, new_nodes, room, volumes, zones};
@@ -42,6 +42,7 @@ fn add_for_room(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
     };
     let may_add = draft.cluster().policy.max_nodes.is_some_and(|most| staying.len() < most as usize)
         && staying.len() == draft.facts.wanted_nodes()
+        && draft.facts.class_swap().is_none()
         && matches!(draft.room, Room::Short(_))
         && draft.facts.nodes.iter().all(is_at_rest);
     let Some(lack) = may_add.then(|| room::lack(draft, &[])).flatten() else { return OperationState::Idle };
@@ -92,8 +93,6 @@ fn make(
     let chooses = !draft.cluster().scheduling.do_volumes_choose || has(Mistake::VolumesIgnored);
     let replaced = unreplaced(draft);
     let first = if has(Mistake::IdsReused) { 1 } else { draft.cluster().identity.next_node_id };
-    let autoscaled =
-        if reason == AddedFor::Headroom { staying.len() + 1 } else { draft.facts.autoscaled_nodes() };
     let mut state = OperationState::Idle;
     for turn in 0..count {
         let node = first + turn as NodeId;
@@ -106,7 +105,10 @@ fn make(
         }
         let (kind, reason) =
             if replaces.is_some() { (Replace, AddedFor::Replacement) } else { (ScaleOut, reason) };
-        let addition = Addition { reason, autoscaled_nodes: autoscaled as u32, has_joined: false };
+        let mut addition = draft.facts.addition_for(reason);
+        if reason == AddedFor::Headroom {
+            addition.autoscaled_nodes = staying.len() as u32 + 1;
+        }
         let step = Step::CreateNode { node, zone, replaces, addition };
         state = state.or(draft.begin(kind, format!("create node {node}"), step));
     }
