@@ -5,8 +5,6 @@ mod phase;
 pub mod progress;
 mod report;
 
-pub use progress::STALLED_AFTER;
-
 use crate::decision::Decision;
 use crate::draft::Draft;
 use crate::facts::Facts;

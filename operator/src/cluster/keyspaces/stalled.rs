@@ -8,12 +8,15 @@ use super::Finding;
 use super::status::{DESTROYED, INVALID, SERVING, UNKNOWN};
 use dtkv_crds::DtKvKeyspaceStatus;
 use dtkv_crds::condition::{self, STALLED};
-use dtkv_operator_decide::decide::STALLED_AFTER;
+use dtkv_operator_decide::decide::progress::STALLED_AFTER;
 use dtkv_operator_decide::decision::{Decision, Truth};
 use jiff::Timestamp;
 
 /// The reason while the timeout does not run.
 const WAITING_FOR_CLUSTER: &str = "WaitingForCluster";
+/// The owner of the cluster has set a limit that the object exceeds. Only a higher one in the same sync ends that unasked.
+const EXCEEDED: &str = "AllowanceExceeded";
+const EXCEEDED_SECONDS_MAX: i64 = 10;
 /// The reasons of `Ready` that the work of the cluster may end. A restore, an upgrade or a split can take hours.
 const ENDED_BY_CLUSTER: [&str; 11] = [
     UNKNOWN,
@@ -46,11 +49,13 @@ pub(super) fn set(status: &mut DtKvKeyspaceStatus, ready: &Finding, is_wait_expe
         .conditions
         .retain(|it| it.type_ != STALLED || (it.reason == reason && it.observed_generation == generation));
     let since = condition::get(&status.conditions, STALLED).map_or(now, |it| it.last_transition_time.0);
-    let has_timed_out = now.as_second() - since.as_second() >= STALLED_AFTER as i64;
+    let timeout = if reason == EXCEEDED { EXCEEDED_SECONDS_MAX } else { STALLED_AFTER as i64 };
+    let has_timed_out = now.as_second() - since.as_second() >= timeout;
     let is_overdue = has_timed_out || condition::is_true(&status.conditions, STALLED);
     let cause = match reason {
         SERVING | DESTROYED | WAITING_FOR_CLUSTER => None,
         INVALID => Some(message.clone()),
+        EXCEEDED => is_overdue.then(|| message.clone()),
         _ => is_overdue.then(|| format!("no progress for {} minutes: {message}", STALLED_AFTER / 60)),
     };
     let holds = cause.is_some().into();
@@ -80,7 +85,7 @@ mod tests {
     #[test]
     fn only_an_invalid_specification_stalls_at_once() {
         assert!(stalls(&mut DtKvKeyspaceStatus::default(), INVALID, true, 0));
-        for reason in ["NoCluster", "NoAllowance", "AllowanceExceeded", "QuotaRequired", "KeyspaceLost"] {
+        for reason in ["NoCluster", "NoAllowance", "QuotaRequired", "KeyspaceLost"] {
             let mut status = DtKvKeyspaceStatus::default();
             let seconds = [0, TIMEOUT - 1, TIMEOUT, TIMEOUT + 1];
             assert_eq!(seconds.map(|it| stalls(&mut status, reason, true, it)), [false, false, true, true]);
@@ -89,15 +94,18 @@ mod tests {
     }
 
     #[test]
+    fn an_exceeded_allowance_stalls_after_ten_seconds() {
+        let mut status = DtKvKeyspaceStatus::default();
+        assert_eq!([0, 9, 10].map(|it| stalls(&mut status, EXCEEDED, true, it)), [false, false, true]);
+    }
+
+    #[test]
     fn a_new_specification_gets_the_whole_timeout() {
         let mut status = DtKvKeyspaceStatus::default();
-        assert_eq!([0, TIMEOUT].map(|it| stalls(&mut status, "AllowanceExceeded", false, it)), [false, true]);
+        assert_eq!([0, TIMEOUT].map(|it| stalls(&mut status, "NoAllowance", false, it)), [false, true]);
         status.observed_generation = Some(2);
         let seconds = [2 * TIMEOUT, 3 * TIMEOUT - 1, 3 * TIMEOUT];
-        assert_eq!(
-            seconds.map(|it| stalls(&mut status, "AllowanceExceeded", false, it)),
-            [false, false, true]
-        );
+        assert_eq!(seconds.map(|it| stalls(&mut status, "NoAllowance", false, it)), [false, false, true]);
     }
 
     #[test]
