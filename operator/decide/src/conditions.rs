@@ -99,17 +99,19 @@ fn degraded(draft: &Draft, summary: &Summary) -> Condition {
 /// Tools may roll back or uninstall on this condition, so it waits for a stall unless the specification is invalid. It is
 /// left out rather than false, because the plugin of 0.25.0 takes every false condition that it does not know for a fault.
 fn stalled(draft: &Draft, summary: &Summary) -> Option<Condition> {
-    let Cause { reason, message } = match &draft.cluster().obstacles.spec_error {
-        Some(spec_error) => Cause::new(summary::INVALID, spec_error),
-        None if summary.is_stalled => {
-            let minutes = STALLED_AFTER / 60;
-            Cause::new(
-                summary.ready.reason,
-                format!("no progress for {minutes} minutes: {}", summary.ready.message),
-            )
-        }
-        None => return None,
-    };
+    let obstacles = &draft.cluster().obstacles;
+    let Cause { reason, message } =
+        match obstacles.spec_error.as_ref().filter(|_| !obstacles.is_spec_unchecked) {
+            Some(spec_error) => Cause::new(summary::INVALID, spec_error),
+            None if summary.is_stalled => {
+                let minutes = STALLED_AFTER / 60;
+                Cause::new(
+                    summary.ready.reason,
+                    format!("no progress for {minutes} minutes: {}", summary.ready.message),
+                )
+            }
+            None => return None,
+        };
     Some(condition("Stalled", Truth::True, reason, message))
 }
 

@@ -212,7 +212,8 @@ fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_named: bool) -> Nod
     let seems_empty =
         !is_named && recorded.incarnation.is_none() && store.is_none_or(|store| store.replicas == 0);
     let blank = seems_empty && !object.adopted;
-    let has_joined = object.addition.is_none_or(|addition| addition.has_joined)
+    let never_had_volume = node.volume.as_ref().is_some_and(|volume| volume.is_unused);
+    let has_joined = object.addition.map_or(!never_had_volume, |addition| addition.has_joined)
         || store.is_some_and(|store| store.cluster_id.is_some());
     NodeFacts {
         joined,

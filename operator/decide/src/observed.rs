@@ -82,6 +82,13 @@ pub struct Cluster {
     pub now: Seconds,
 }
 
+impl Cluster {
+    /// Whether the pause is what stops the operator. The policy of a cluster that never had a valid one is paused too.
+    pub fn is_paused_by_user(&self) -> bool {
+        self.policy.paused && self.obstacles.hold.is_none()
+    }
+}
+
 /// Facts about machines and storage, apart from the zones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scheduling {

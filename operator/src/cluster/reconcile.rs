@@ -24,6 +24,7 @@ use dtkv_crds::DtKvCluster;
 use dtkv_operator_decide::decide::decide;
 use dtkv_operator_decide::decision::Decision;
 use dtkv_operator_decide::epoch::{self, Standing};
+use dtkv_operator_decide::facts::Facts;
 use dtkv_operator_decide::footprint::footprints;
 use dtkv_operator_decide::observed::{Cluster, Obstacles};
 use dtkv_operator_decide::policy::Policy;
@@ -177,7 +178,12 @@ impl Reconcile<'_> {
         let certificates =
             Report::new(&security, self.context, &objects).obstacle().filter(|_| !security.has_stage);
         let hold = certificates.map(|why| format!("certificates: {why}")).or(hold);
-        let obstacles = Obstacles { hold, spec_error: wanted.spec_error.clone(), ..Obstacles::default() };
+        let obstacles = Obstacles {
+            hold,
+            spec_error: wanted.spec_error.clone(),
+            is_spec_unchecked: wanted.is_unchecked(),
+            ..Obstacles::default()
+        };
         let (observed, mut decision, epoch) =
             self.decide(&mut objects, policy, obstacles, &mut refusals).await?;
         if !security.has_stage {
@@ -279,8 +285,10 @@ impl Reconcile<'_> {
         let decision = decide(observed);
         let Some(node) = admission::restarting(&decision.steps) else { return Ok(decision) };
         let blueprint = self.blueprint(&objects.cluster, objects);
+        let new_nodes = Facts::of(observed).new_nodes();
         let refusal =
-            admission::refusal(&self.api, &self.context.machines, &blueprint, objects, node).await?;
+            admission::refusal(&self.api, &self.context.machines, &blueprint, objects, node, &new_nodes)
+                .await?;
         match observed.nodes.get_mut(&node).and_then(|node| node.pod.as_mut()) {
             Some(pod) if refusal.is_some() => pod.successor_refusal = refusal,
             _ => return Ok(decision),

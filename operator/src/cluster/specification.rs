@@ -27,6 +27,13 @@ pub struct Wanted {
     pub is_unknown: bool,
 }
 
+impl Wanted {
+    /// Whether the user's specification only waits for a check, and may well be valid.
+    pub fn is_unchecked(&self) -> bool {
+        self.spec_error.as_ref().is_some_and(|spec_error| spec_error.ends_with(memory_limit::UNCHECKED))
+    }
+}
+
 /// Chooses the specification that applies.
 ///
 /// # Errors

@@ -5,6 +5,7 @@ use crate::decision::{Condition, GroupCounts, Operation, OperationKind, ProblemK
 use crate::draft::{Draft, Room, list};
 use crate::observed::NodeId;
 use crate::ops::shared::new_nodes;
+use crate::ops::shared::pods::pod;
 use crate::policy::RebalanceMode;
 use std::collections::BTreeSet;
 
@@ -75,7 +76,7 @@ pub(super) fn node_needed(draft: &Draft) -> Condition {
     let why = match &draft.room {
         Room::Short(why) => why,
         Room::Enough => return says(Truth::False, "NotNeeded", String::new()),
-        Room::Unknown if draft.cluster().policy.paused => {
+        Room::Unknown if draft.cluster().is_paused_by_user() => {
             return says(Truth::Unknown, "Paused", "spec.paused stops the operator".into());
         }
         Room::Unknown => {
@@ -105,7 +106,9 @@ fn arrival(draft: &Draft, id: NodeId) -> String {
         None if new_nodes::lacks_machine(draft, id) => {
             format!("node {id} waits for a machine{zone}, so add one")
         }
-        None => format!("node {id}{zone} is starting"),
+        None if pod(draft, id).is_some() => format!("node {id}{zone} is starting"),
+        None if draft.cluster().obstacles.refusals.is_empty() => format!("node {id}{zone} has no pod yet"),
+        None => format!("node {id}{zone} has no pod; see the refusals in the condition Degraded"),
     }
 }
 

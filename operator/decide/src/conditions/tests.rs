@@ -167,6 +167,11 @@ fn an_invalid_specification_stalls_a_cluster_at_once() {
     is_not_ready("InvalidSpecification", "too much", invalid);
     assert_eq!(after("Stalled", invalid), Some((Truth::True, "InvalidSpecification", "too much".to_owned())));
     assert_eq!(after("Stalled", silence), None);
+    let unchecked = |cluster: &mut Cluster| {
+        invalid(cluster);
+        cluster.obstacles.is_spec_unchecked = true;
+    };
+    assert_eq!(after("Stalled", unchecked), None);
     let (status, reason, message) = ready(|cluster| {
         invalid(cluster);
         silence(cluster);

@@ -23,6 +23,8 @@ pub struct Obstacles {
     pub hold: Option<String>,
     /// What is wrong with the specification. The policy is then that of the last valid one.
     pub spec_error: Option<String>,
+    /// Whether that is only a check that has not been possible yet.
+    pub is_spec_unchecked: bool,
     /// Whether the API server keeps refusing the services or the configuration.
     pub are_objects_refused: bool,
     /// All requests that it keeps refusing.

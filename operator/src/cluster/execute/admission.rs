@@ -27,7 +27,8 @@ pub fn restarting(steps: &[Step]) -> Option<NodeId> {
     })
 }
 
-/// Why the API server would refuse the next pod of a node, even after the present one is gone.
+/// Why the API server would refuse the next pod of a node, even after the present one is gone. So are those of
+/// the `new_nodes`, which give way to it.
 ///
 /// # Errors
 /// When the API server does not answer.
@@ -37,12 +38,19 @@ pub async fn refusal(
     blueprint: &Blueprint<'_>,
     objects: &Objects,
     node: NodeId,
+    new_nodes: &[NodeId],
 ) -> Result<Option<String>, Failure> {
     let (Some(object), Some(old)) = (objects.nodes.get(&node), objects.pods.get(&node)) else {
         return Ok(None);
     };
+    let gone: Vec<&Pod> = new_nodes
+        .iter()
+        .filter(|id| **id != node)
+        .filter_map(|id| objects.pods.get(id))
+        .chain([old])
+        .collect();
     let new = for_volume(machines, blueprint, blueprint.pod(object), objects.volumes.get(&node)).await;
-    Ok(refusal_of_both(api, blueprint, new, old).await?.map(|refusal| refusal.to_string()))
+    Ok(refusal_of_both(api, blueprint, new, &gone).await?.map(|refusal| refusal.to_string()))
 }
 
 /// Tries the pod with and without the default requests, as its creation would.
@@ -50,26 +58,26 @@ async fn refusal_of_both(
     api: &Namespaced,
     blueprint: &Blueprint<'_>,
     new: Value,
-    old: &Pod,
+    gone: &[&Pod],
 ) -> Result<Option<Failure>, Failure> {
-    let Some(refusal) = dry_run(api, &new, old).await? else { return Ok(None) };
+    let Some(refusal) = dry_run(api, &new, gone).await? else { return Ok(None) };
     match blueprint.without_own_requests(new).filter(|_| refusal.is_denial()) {
-        Some(plain) => Ok(dry_run(api, &plain, old).await?.and(Some(refusal))),
+        Some(plain) => Ok(dry_run(api, &plain, gone).await?.and(Some(refusal))),
         None => Ok(Some(refusal)),
     }
 }
 
-async fn dry_run(api: &Namespaced, new: &Value, old: &Pod) -> Result<Option<Failure>, Failure> {
+async fn dry_run(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<Failure>, Failure> {
     let Err(failure) = api.rehearse::<Pod>(new).await else { return Ok(None) };
-    match is_lasting(&failure, old) {
+    match is_lasting(&failure, gone) {
         Some(is_lasting) => Ok(is_lasting.then_some(failure)),
         None => Err(failure),
     }
 }
 
-/// Whether a refusal would remain without the old pod; `None` if the API server has not checked the new one. It checks
+/// Whether a refusal would remain without the pods that are `gone` by then; `None` if the API server has not checked the new one. It checks
 /// quotas after all other rules, and the name last.
-fn is_lasting(failure: &Failure, old: &Pod) -> Option<bool> {
+fn is_lasting(failure: &Failure, gone: &[&Pod]) -> Option<bool> {
     let Failure::Api { error, .. } = failure else { return None };
     let kube::Error::Api(status) = &**error else { return None };
     if NOT_READ.contains(&status.code) {
@@ -78,7 +86,7 @@ fn is_lasting(failure: &Failure, old: &Pod) -> Option<bool> {
     if already_exists(error) || status.message.contains(NO_DRY_RUN) {
         return Some(false);
     }
-    Some(!quota::suffices_without(&status.message, old))
+    Some(!quota::suffices_without(&status.message, gone))
 }
 
 #[cfg(test)]
@@ -132,7 +140,7 @@ mod tests {
         ] {
             let new = blueprint.pod(&blueprint.node(1, None, None));
             let api = server(with_requests, without);
-            let answer = refusal_of_both(&api, &blueprint, new, &Pod::default()).await;
+            let answer = refusal_of_both(&api, &blueprint, new, &[&Pod::default()]).await;
             assert_eq!(
                 answer.ok().map(|refusal| refusal.is_some()),
                 expected,

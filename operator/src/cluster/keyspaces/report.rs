@@ -145,7 +145,7 @@ impl Report<'_> {
     fn check_store(&self, object: &DtKvKeyspace) -> Result<(), Finding> {
         let keyspace = object.keyspace();
         let (entry, wait) = (self.observed.catalog.entry(&keyspace), self.waits.get(&keyspace));
-        let pause = self.observed.policy.paused.then_some("the cluster is paused");
+        let pause = self.observed.is_paused_by_user().then_some("the cluster is paused");
         let obstacle = pause.or(wait.map(String::as_str));
         let waiting = |reason| (reason, obstacle.unwrap_or(WAITING).to_owned());
         if !are_supported(&self.objects.cluster) {

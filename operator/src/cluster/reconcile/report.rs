@@ -90,7 +90,7 @@ impl Reconcile<'_> {
             objects,
             observed,
             waits,
-            is_wait_expected: keyspaces::stalled::is_wait_expected(decision, observed.policy.paused),
+            is_wait_expected: keyspaces::stalled::is_wait_expected(decision, observed.is_paused_by_user()),
             security: security.for_keyspaces(),
         };
         of_keyspaces.write(&self.api).await;

@@ -10,6 +10,10 @@ use dtkv_operator_decide::{footprint, quantity};
 use kube::ResourceExt;
 use serde_json::Value;
 
+/// The first reconcile of an operator knows no sizes yet.
+pub const UNCHECKED: &str =
+    "the lower memory limit waits until the operator has asked the nodes for their size";
+
 /// Why the specification must not lower the limit, if it does so.
 ///
 /// # Errors
@@ -22,9 +26,7 @@ pub async fn spec_error(
     let Some(limit) = limit_of(&live.spec) else { return Ok(None) };
     let why = match context.remembered(&live.uid().unwrap_or_default()).footprints {
         Some(footprints) => footprint::too_low(limit, &footprints),
-        None => Some(
-            "the lower memory limit waits until the operator has asked the nodes for their size".to_owned(),
-        ),
+        None => Some(UNCHECKED.to_owned()),
     };
     let Some(why) = why else { return Ok(None) };
     let last = last_valid(api, live).await?;

@@ -16,11 +16,11 @@ pub fn run(draft: &mut Draft) -> OperationState {
         );
         return OperationState::blocked(Frozen, "another operator is in charge", waiting_for);
     }
+    if let Some(waiting_for) = &cluster.obstacles.hold {
+        return OperationState::blocked(Frozen, "leave everything as it is", waiting_for);
+    }
     if cluster.policy.paused {
         return OperationState::blocked(Frozen, "paused", "spec.paused to be false");
     }
-    match &cluster.obstacles.hold {
-        Some(waiting_for) => OperationState::blocked(Frozen, "leave everything as it is", waiting_for),
-        None => OperationState::Idle,
-    }
+    OperationState::Idle
 }

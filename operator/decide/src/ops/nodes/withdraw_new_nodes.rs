@@ -30,7 +30,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
 /// Whether the pod of a new node could take the place of a voter's. One that is being replaced needs the new node more.
 fn competes(draft: &Draft, new: NodeId, voter: NodeId) -> bool {
     let facts = draft.facts;
-    if !facts.is_named(voter) || facts.nodes[&voter].lost || facts.nodes[&voter].offline {
+    let node = &facts.nodes[&voter];
+    // After a loss of the status, the members of the groups are unknown until their nodes run.
+    let may_vote = facts.is_named(voter) || !node.new && !facts.cluster.identity.bootstrapped;
+    if !may_vote || node.lost || node.offline {
         return false;
     }
     let zones = facts.zone_of(new).zip(facts.zone_of(voter));
@@ -41,7 +44,7 @@ fn competes(draft: &Draft, new: NodeId, voter: NodeId) -> bool {
         None => true,
         // A pod on a machine without contact frees nothing.
         Some(pod) if pod.terminating => pod.process != Process::Unknown,
-        Some(pod) => pod.unplaced_since.is_some() && !are_apart,
+        Some(pod) => pod.unplaced_since.is_some() && !are_apart && facts.class_swap() != Some((voter, new)),
     }
 }
 

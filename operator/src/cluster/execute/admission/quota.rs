@@ -11,14 +11,14 @@ type Amount = u128;
 
 const ONE: Amount = 1_000;
 
-/// Whether a refusal is that of a quota which admits the new pod once the old one is gone.
-pub fn suffices_without(refusal: &str, old: &Pod) -> bool {
+/// Whether a refusal is that of a quota which admits the new pod once these are gone.
+pub fn suffices_without(refusal: &str, gone: &[&Pod]) -> bool {
     let Some((_, figures)) = refusal.split_once("exceeded quota: ") else { return false };
     // Without figures, a quota that fits exactly must not stop every rollout.
     let Some([requested, used, limited]) = parse(figures) else { return true };
-    let spec = json!(old.spec);
     requested.iter().all(|(resource, more)| {
-        let others = used.get(resource).map_or(0, |used| used.saturating_sub(usage(&spec, resource)));
+        let freed = gone.iter().map(|pod| usage(&json!(pod.spec), resource)).sum();
+        let others = used.get(resource).map_or(0, |used| used.saturating_sub(freed));
         limited.get(resource).is_none_or(|limit| others + more <= *limit)
     })
 }
@@ -92,8 +92,8 @@ mod tests {
                 "pods \"orders-1\" is forbidden: exceeded quota: all, requested: {requested}, used: {used}, \
                  limited: {limited}"
             );
-            assert_eq!(suffices_without(&refusal, &old), expected, "{refusal}");
+            assert_eq!(suffices_without(&refusal, &[&old]), expected, "{refusal}");
         }
-        assert!(!suffices_without("failed quota: all: must specify limits.cpu for: node", &old));
+        assert!(!suffices_without("failed quota: all: must specify limits.cpu for: node", &[&old]));
     }
 }
