@@ -5,10 +5,12 @@ mod keyspaces;
 mod new_id;
 mod record;
 mod rename;
+mod size;
 mod voters;
 
 pub(crate) use record::check_finished;
 pub use record::{Finish, Parts, Standing, finish};
+pub use size::{Growth, NodesNeeded, nodes_needed};
 pub use voters::Voters;
 
 use crate::catalog::Catalog;

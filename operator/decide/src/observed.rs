@@ -10,7 +10,7 @@ mod origin;
 pub use addition::{AddedFor, Addition};
 pub use loaded::{Clients, Loaded};
 pub use obstacles::{Cause, Obstacles};
-pub use origin::{LogEnd, Origin, Restore};
+pub use origin::{LogEnd, NodesNeeded, Origin, Restore};
 
 use crate::footprint::Footprint;
 use crate::keyspace::{Catalog, Rates, Wanted};

@@ -49,6 +49,11 @@ pub struct Policy {
 }
 
 impl Policy {
+    /// The largest size that the specification allows.
+    pub fn most_nodes(&self) -> u32 {
+        self.nodes.max(self.max_nodes.unwrap_or(0))
+    }
+
     /// A grace period: how long the operator waits for a situation to pass by itself before it reacts. No invariant
     /// depends on these periods, so tests may shorten them.
     pub fn grace(&self, usual: Seconds) -> Seconds {

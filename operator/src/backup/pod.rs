@@ -4,7 +4,7 @@ use super::access::{Purpose, has_tls};
 use super::outcome::ATTEMPTS;
 use crate::cluster::build::Blueprint;
 use crate::cluster::build::pod::{container_security, pod_security};
-use dtkv_crds::{BackupLocation, BackupSource, DtKvBackup, DtKvCluster, names};
+use dtkv_crds::{BackupLocation, BackupSource, DtKvBackup, DtKvCluster, DtKvClusterSpec, names};
 use dtkv_credentials::{CA, CERTIFICATE, KEY as PRIVATE_KEY};
 use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
@@ -73,6 +73,8 @@ impl Pods<'_> {
         // A test ends with its first reported failure, and nobody waits for it.
         if self.cluster.is_restore_test() {
             wait_for_bucket(&mut pod, "5m");
+        } else {
+            ask_for_size(&mut pod, &self.cluster.spec);
         }
         pod
     }
@@ -141,10 +143,22 @@ impl Pods<'_> {
     }
 }
 
-/// For a bucket that has not answered yet. It is a variable, because earlier releases would refuse an option.
+/// For a bucket that has not answered yet.
 fn wait_for_bucket(pod: &mut Value, time: &str) {
+    set_variable(pod, "DTKV_BACKUP_WAIT", time);
+}
+
+/// Lets a restore report the nodes that it needs, before it changes anything. A restore test cannot get more nodes.
+fn ask_for_size(pod: &mut Value, spec: &DtKvClusterSpec) {
+    let most = spec.nodes.max(spec.autoscale.as_ref().map_or(0, |autoscale| autoscale.max_nodes));
+    set_variable(pod, "DTKV_RESTORE_REPLICAS", &spec.groups.replicas.to_string());
+    set_variable(pod, "DTKV_RESTORE_NODES_MAX", &most.to_string());
+}
+
+/// Earlier releases ignore a variable, but would refuse an option.
+fn set_variable(pod: &mut Value, name: &str, value: &str) {
     if let Some(variables) = pod["spec"]["containers"][0]["env"].as_array_mut() {
-        variables.push(json!({"name": "DTKV_BACKUP_WAIT", "value": time}));
+        variables.push(json!({"name": name, "value": value}));
     }
 }
 
@@ -199,8 +213,28 @@ fn secret(volume: &str, path: &str, name: &str) -> (Value, Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dtkv_crds::DtKvClusterSpec;
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+
+    fn variable(pod: &Value, name: &str) -> Value {
+        let mut all = pod["spec"]["containers"][0]["env"].as_array().into_iter().flatten();
+        all.find(|it| it["name"] == name).map_or(Value::Null, |it| it["value"].clone())
+    }
+
+    #[test]
+    fn a_restore_gets_the_limits_of_its_cluster_unless_it_is_a_test() {
+        let limits = |cluster: &DtKvCluster| {
+            let pods = Pods { cluster, node_image: "node", are_users_assigned: false };
+            let pod = pods.restore(&BackupSource::default());
+            json!([variable(&pod, "DTKV_RESTORE_REPLICAS"), variable(&pod, "DTKV_RESTORE_NODES_MAX")])
+        };
+        let mut cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.25.0"));
+        assert_eq!(limits(&cluster), json!(["3", "3"]));
+        cluster.spec.autoscale = serde_json::from_value(json!({"maxNodes": 12})).expect("a limit");
+        assert_eq!(limits(&cluster), json!(["3", "12"]));
+        let schedule = OwnerReference { kind: "DtKvBackupSchedule".into(), ..Default::default() };
+        cluster.metadata.owner_references = Some(vec![schedule]);
+        assert_eq!(limits(&cluster), json!([null, null]));
+    }
 
     #[test]
     fn a_backup_expects_all_groups_and_gets_no_more_than_its_object_names() {
@@ -245,7 +279,7 @@ mod tests {
 
     #[test]
     fn only_a_pod_whose_failure_would_be_final_waits_minutes_for_its_bucket() {
-        let wait = |pod: Value| pod["spec"]["containers"][0]["env"][1]["value"].clone();
+        let wait = |pod: Value| variable(&pod, "DTKV_BACKUP_WAIT");
         let mut cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.20.0"));
         let pods = Pods { cluster: &cluster, node_image: "node", are_users_assigned: false };
         let mut backup = DtKvBackup::new("now", Default::default());

@@ -8,7 +8,7 @@ use crate::api::Namespaced;
 use crate::context::Context;
 use crate::failure::Failure;
 use dtkv_crds::{DtKvAccess, DtKvCluster};
-use dtkv_operator_decide::observed::Restore;
+use dtkv_operator_decide::observed::{NodesNeeded, Restore};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -34,6 +34,10 @@ pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Rest
     Ok(Some(match Outcome::of(Some(&pod), Timestamp::now()) {
         Outcome::Running => Restore::Running(None),
         Outcome::Succeeded(result) if has_found_none(&result) => Restore::NoBackup,
+        // Other resources or replicas need another number of nodes.
+        Outcome::Succeeded(result) if !is_outdated(&pod, cluster) => {
+            nodes_needed(&result).map_or(Restore::Idle, Restore::NeedsNodes)
+        }
         Outcome::Succeeded(_) | Outcome::Gone(_) => Restore::Idle,
         _ if has_ended || is_outdated(&pod, cluster) => Restore::Idle,
         Outcome::Starting(why) => Restore::Running(why.map(|why| format!("pod {name}: {why}"))),
@@ -61,6 +65,13 @@ fn source(cluster: &DtKvCluster) -> String {
 /// Whether `dtkv backup restore --if-exists` has read that the location is empty.
 fn has_found_none(result: &str) -> bool {
     serde_json::from_str::<serde_json::Value>(result).is_ok_and(|result| result["no_backup"] == true)
+}
+
+/// The size that `dtkv backup restore` has asked for instead of restoring.
+fn nodes_needed(result: &str) -> Option<NodesNeeded> {
+    let result: serde_json::Value = serde_json::from_str(result).ok()?;
+    let number = |name: &str| u32::try_from(result["nodes_needed"][name].as_u64()?).ok();
+    Some(NodesNeeded { least: number("least")?, wanted: number("wanted")? })
 }
 
 /// Annotation on the pod with the generation of the cluster that it was made for.

@@ -5,8 +5,8 @@ use dtkv_crds::{DtKvNode, names};
 use dtkv_operator_decide::observed::{AddedFor, Addition};
 use kube::ResourceExt;
 
-const REASONS: [AddedFor; 4] =
-    [AddedFor::Specification, AddedFor::Replacement, AddedFor::Zone, AddedFor::Headroom];
+const REASONS: [AddedFor; 5] =
+    [AddedFor::Specification, AddedFor::Replacement, AddedFor::Zone, AddedFor::Headroom, AddedFor::Restore];
 
 fn name(reason: AddedFor) -> &'static str {
     match reason {
@@ -14,6 +14,7 @@ fn name(reason: AddedFor) -> &'static str {
         AddedFor::Replacement => "Replacement",
         AddedFor::Zone => "Zone",
         AddedFor::Headroom => "Headroom",
+        AddedFor::Restore => "Restore",
     }
 }
 

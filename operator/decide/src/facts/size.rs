@@ -1,7 +1,7 @@
 //! How many nodes a cluster should have, and which of them it can do without.
 
 use super::{Facts, NodeFacts};
-use crate::observed::{AddedFor, Addition, NodeId};
+use crate::observed::{AddedFor, Addition, NodeId, Restore};
 use std::collections::BTreeSet;
 
 impl Facts<'_> {
@@ -23,7 +23,15 @@ impl Facts<'_> {
         let newest = counted.last().and_then(|id| self.addition(*id));
         let recorded = newest.map_or(usize::MAX, |addition| addition.autoscaled_nodes as usize);
         let present = counted.len() - usize::from(self.class_swap().is_some());
-        present.min(recorded).min(self.cluster.policy.max_nodes.unwrap_or(0) as usize)
+        let kept = present.min(recorded).min(self.cluster.policy.max_nodes.unwrap_or(0) as usize);
+        kept.max(self.nodes_for_restore())
+    }
+
+    /// The size that `spec.autoscale` grants to a restore which has asked for nodes; otherwise 0. The records of those
+    /// nodes keep it when the pod is gone.
+    pub fn nodes_for_restore(&self) -> usize {
+        let Some(Restore::NeedsNodes(needed)) = self.cluster.restore else { return 0 };
+        self.cluster.policy.max_nodes.and_then(|most| needed.within(most)).unwrap_or(0) as usize
     }
 
     /// The record of a node that is created now, and that does not raise the number of nodes for good.

@@ -22,4 +22,6 @@ pub enum AddedFor {
     Zone,
     /// The other nodes were getting full.
     Headroom,
+    /// The backup that the cluster begins with needed it.
+    Restore,
 }

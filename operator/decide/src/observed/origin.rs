@@ -39,10 +39,28 @@ pub enum Restore {
     Running(Option<String>),
     /// The backup is optional, and the pod has read that its location is empty.
     NoBackup,
+    /// It has restored nothing, because the cluster should first get more nodes.
+    NeedsNodes(NodesNeeded),
     /// It has failed for this reason, and tries again after a pause.
     Failing(String),
     /// The specification names no backup any more, but the pod could still create groups.
     Cancelled,
+}
+
+/// The number of nodes for all replicas of a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NodesNeeded {
+    /// They do not fit on fewer.
+    pub least: u32,
+    /// So many leave room for writes.
+    pub wanted: u32,
+}
+
+impl NodesNeeded {
+    /// The size to restore on, if the cluster may have `most` nodes; `None` if those are too few.
+    pub fn within(self, most: u32) -> Option<u32> {
+        (self.least <= most).then_some(self.wanted.min(most))
+    }
 }
 
 impl Cluster {

@@ -5,7 +5,7 @@ mod revivals;
 
 use super::store::StepResult;
 use super::world::{DiskReplica, Truth, World};
-use crate::observed::{Config, GroupId, LogEnd, NodeId, Origin, Restore};
+use crate::observed::{Config, GroupId, LogEnd, NodeId, NodesNeeded, Origin, Restore};
 use crate::recovery::{Proposal, Recovery, Source};
 use dtkv_client::v1::{GroupOrigin, GroupStatus};
 use std::collections::BTreeMap;
@@ -18,6 +18,8 @@ pub struct Backup {
     pub shards: u32,
     /// The restore fails at this group.
     pub damaged: Option<GroupId>,
+    /// `None` if it fits on any number of nodes.
+    pub needs: Option<NodesNeeded>,
     pub pod: Restore,
 }
 
@@ -30,17 +32,24 @@ impl DiskReplica {
 impl World {
     /// The pod restores one group in each tick, and finally marks the nodes.
     pub fn run_restore(&mut self) {
-        let Some(mut backup) =
-            self.backup.clone().filter(|it| !matches!(it.pod, Restore::Idle | Restore::NoBackup))
+        let Some(mut backup) = self
+            .backup
+            .clone()
+            .filter(|it| !matches!(it.pod, Restore::Idle | Restore::NoBackup | Restore::NeedsNodes(_)))
         else {
             return;
         };
         let nodes: Vec<NodeId> = self.objects.keys().copied().collect();
         let next = self.groups.len() as u32 + 1;
+        let most = self.policy.most_nodes();
+        let lacks_nodes = |it: &NodesNeeded| it.within(most).is_none_or(|size| nodes.len() < size as usize);
+        let needs = backup.needs.filter(|it| self.groups.is_empty() && lacks_nodes(it));
         backup.pod = if nodes.is_empty() || !nodes.iter().all(|node| self.lives(*node)) {
             Restore::Failing("a node does not answer".into())
         } else if backup.groups == 0 && backup.shards == 0 && backup.damaged.is_none() {
             Restore::NoBackup
+        } else if let Some(needed) = needs {
+            Restore::NeedsNodes(needed)
         } else if backup.damaged == Some(next) {
             Restore::Failing("the backup is damaged".into())
         } else if next <= backup.groups {

@@ -216,7 +216,7 @@ impl World {
             pinned || bound || self.pods.contains_key(node) && self.has_machine(*node)
         };
         let is_guess = staying.len() >= self.policy.nodes as usize && !staying.iter().all(is_placed);
-        let is_guess = is_guess && reason != AddedFor::Headroom;
+        let is_guess = is_guess && !matches!(reason, AddedFor::Headroom | AddedFor::Restore);
         self.history.claim(!is_guess, || format!("node {node} is made in vain: {staying:?} are enough"));
     }
 

@@ -6,11 +6,16 @@ use crate::args::{FinishRestoreArgs, RestoreArgs};
 use crate::commands::admin::patient;
 use crate::output::{count, nodes};
 use dtkv_backup::Backup;
-use dtkv_backup::restore::{self, Finish, Options, Outcome, Parts, Standing, Voters};
+use dtkv_backup::restore::{self, Finish, Growth, NodesNeeded, Options, Outcome, Parts, Standing, Voters};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::report::Confirmation;
 use dtkv_client::keyspace::check_name;
 use serde_json::json;
+
+/// With both variables, a whole restore first checks the size of the cluster. The operator sets them, and earlier releases
+/// would refuse options.
+const REPLICAS_VARIABLE: &str = "DTKV_RESTORE_REPLICAS";
+const NODES_MAX_VARIABLE: &str = "DTKV_RESTORE_NODES_MAX";
 
 impl Run<'_> {
     pub(super) async fn restore(&self, args: &RestoreArgs) -> Result<Confirmation, CommandError> {
@@ -19,10 +24,25 @@ impl Run<'_> {
         let admin = patient(&context);
         let backup = self.open(&args.url, Some((&admin, &options))).await?;
         args.group_count.map_or(Ok(()), |count| check_group_count(&backup, count))?;
+        if let Some(growth) = self.growth()?.filter(|_| options.is_whole())
+            && let Some(needed) = restore::nodes_needed(&admin, &backup.manifest, growth).await?
+        {
+            return Ok(too_few_nodes(needed));
+        }
         let restored = restore::restore(&context.client, &admin, &backup, &options, self.progress).await;
         let outcome = restored
             .map_err(|error| interrupted(error, "Some groups may have been restored", self.progress))?;
         Ok(restored_report(&backup, &outcome))
+    }
+
+    fn growth(&self) -> Result<Option<Growth>, CommandError> {
+        let number = |name: &str| {
+            let wrong = || CommandError::usage(format!("{name} must be a number from 1"));
+            let parse = |text: &String| text.parse::<usize>().ok().filter(|it| *it > 0).ok_or_else(wrong);
+            self.access.variables.get(name).map(parse).transpose()
+        };
+        let both = number(REPLICAS_VARIABLE)?.zip(number(NODES_MAX_VARIABLE)?);
+        Ok(both.map(|(replicas, nodes_max)| Growth { replicas, nodes_max }))
     }
 
     pub(super) async fn finish_restore(
@@ -93,6 +113,15 @@ fn check_group_count(backup: &Backup, most: u32) -> Result<(), CommandError> {
         count(groups.len(), "group"),
         groups.last().map_or(0, |group| group.id)
     )))
+}
+
+/// It is no error, because the kubelet would repeat the command while the nodes are being added.
+fn too_few_nodes(needed: NodesNeeded) -> Confirmation {
+    let NodesNeeded { least, wanted } = needed;
+    Confirmation::new(
+        format!("the backup needs at least {least} nodes, and {wanted} to leave room; nothing was restored"),
+        json!({ "nodes_needed": needed }),
+    )
 }
 
 fn restored_report(backup: &Backup, outcome: &Outcome) -> Confirmation {

@@ -1,14 +1,17 @@
 //! Gives a new cluster the groups of a backup. A pod restores each of them on one node, and finally marks the nodes.
-//! Then the groups are recorded, and `resize_groups` adds their other voters.
+//! Then the groups are recorded, and `resize_groups` adds their other voters. If those need more nodes, the pod only
+//! reports that, and runs again when `scale_out` has added them.
 
 use crate::decision::OperationKind::Bootstrap;
 use crate::decision::ProblemKind;
 use crate::draft::{Draft, list, nodes};
-use crate::observed::{Group, NodeId, Origin, Restore, Store};
+use crate::observed::{Group, NodeId, NodesNeeded, Origin, Restore, Store};
 use crate::ops::OperationState;
 use crate::ops::shared::found;
 use crate::ops::shared::groups::{await_restore, know_each_other, last_reported, silent_nodes};
+use crate::ops::shared::new_nodes::lacks_machine;
 use crate::planted::{Mistake, has};
+use crate::policy::Policy;
 use crate::step::Step;
 use dtkv_client::v1::Keyspace;
 use std::collections::BTreeSet;
@@ -63,6 +66,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
         }
         _ if is_marked || has(Mistake::HalfRestored) && last_reported(cluster) > 0 => record(draft),
         Some(Restore::Idle) => start(draft),
+        Some(Restore::NeedsNodes(needed)) => match needed.within(cluster.policy.most_nodes()) {
+            Some(_) => start(draft),
+            None => fail(draft, too_few_nodes(&cluster.policy, *needed)),
+        },
         Some(Restore::Failing(why)) => fail(draft, why.clone()),
         Some(Restore::NoBackup) => fail(
             draft,
@@ -80,12 +87,36 @@ fn start(draft: &mut Draft) -> OperationState {
     let ready: Vec<NodeId> = serving.map(|(id, _)| *id).collect();
     // No node is added once a group exists.
     let is_empty = draft.cluster().groups.values().all(|group| group.replicas.is_empty());
-    let wanted = if is_empty { draft.cluster().policy.nodes } else { 1 };
-    if ready.len() < wanted as usize || !know_each_other(draft.cluster(), &ready) {
-        let waiting_for = format!("{wanted} nodes that serve and know each other; there are {}", ready.len());
+    let wanted = if is_empty { draft.facts.wanted_nodes() } else { 1 };
+    if ready.len() < wanted || !know_each_other(draft.cluster(), &ready) {
+        let waiting_for = format!(
+            "{wanted} nodes that serve and know each other; there are {}{}",
+            ready.len(),
+            about_missing_nodes(draft, wanted)
+        );
         return OperationState::blocked(Bootstrap, STEP, waiting_for);
     }
     draft.begin(Bootstrap, progress(draft), Step::StartRestore)
+}
+
+/// Continues the sentence about the nodes that the restore waits for.
+fn about_missing_nodes(draft: &Draft, wanted: usize) -> String {
+    let mut unplaced = draft.facts.new_nodes();
+    unplaced.retain(|id| lacks_machine(draft, *id));
+    let mut text = String::new();
+    if !unplaced.is_empty() {
+        text += &format!(", and no machine takes {}", nodes(unplaced));
+    }
+    if wanted > draft.cluster().policy.nodes as usize {
+        text += "; to try with fewer nodes, lower spec.autoscale.maxNodes";
+    }
+    text
+}
+
+fn too_few_nodes(policy: &Policy, NodesNeeded { least, wanted }: NodesNeeded) -> String {
+    let field = if policy.max_nodes.is_some() { "spec.autoscale.maxNodes" } else { "spec.nodes" };
+    let fewer = if policy.replicas > 1 { ", or lower spec.groups.replicas" } else { "" };
+    format!("the replicas of the backup need at least {least} nodes; raise {field} to {wanted}{fewer}")
 }
 
 fn progress(draft: &Draft) -> String {

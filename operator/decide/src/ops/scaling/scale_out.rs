@@ -21,7 +21,12 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let missing = specified - staying.len();
         let leaving = reusable(draft, missing);
         let kept = keep(draft, &leaving);
-        let made = make(draft, &staying, missing - leaving.len(), AddedFor::Specification, None);
+        let is_for_restore = draft.facts.nodes_for_restore() > draft.cluster().policy.nodes as usize;
+        let reason = if is_for_restore { AddedFor::Restore } else { AddedFor::Specification };
+        let made = make(draft, &staying, missing - leaving.len(), reason, None);
+        if is_for_restore && matches!(made, OperationState::Working(_)) {
+            draft.announce("NodeAdded", format!("the cluster grows to {specified} nodes for its backup"));
+        }
         return kept.or(made);
     }
     // There are enough nodes, but not in enough zones: the only node of one was lost. Another one is created there,

@@ -1,14 +1,14 @@
 //! A cluster begins with all of its backup, or not at all.
 
 use super::{Backup, turmoil};
-use crate::observed::{Origin, Restore};
+use crate::observed::{AddedFor, NodesNeeded, Origin, Restore};
 use crate::planted::{Mistake, plant};
 use crate::simulation::*;
 use crate::step::Step;
 
 fn restoring(seed: u64, damaged: Option<u32>) -> (World, Operator) {
     let mut world = World::new(policy(3, 7, 3), 0, seed);
-    world.backup = Some(Backup { groups: 5, shards: 0, damaged, pod: Restore::Idle });
+    world.backup = Some(Backup { groups: 5, shards: 0, damaged, needs: None, pod: Restore::Idle });
     (world, Operator::new())
 }
 
@@ -36,6 +36,64 @@ fn a_restore_outlives_pods_operators_and_its_own_object() {
         settle(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
+}
+
+/// Three nodes in three zones are to restore a backup that fits on five, and leaves room on eight.
+fn restoring_grown(max_nodes: Option<u32>) -> (World, Operator) {
+    let mut world = World::new(policy(3, 7, 3), 3, 1);
+    let needs = Some(NodesNeeded { least: 5, wanted: 8 });
+    world.backup = Some(Backup { groups: 5, shards: 0, damaged: None, needs, pod: Restore::Idle });
+    world.policy.max_nodes = max_nodes;
+    (world, Operator::new())
+}
+
+fn assert_restored_on(world: &mut World, operator: &mut Operator, nodes: usize) {
+    settle(world, operator);
+    assert_eq!((world.objects.len(), world.identity.bootstrapped), (nodes, true));
+    assert!(world.disks.values().any(|disk| disk.is_restored));
+}
+
+#[test]
+fn a_grown_cluster_gets_its_nodes_before_its_first_group_and_keeps_them() {
+    for (max_nodes, nodes) in [(12, 8), (6, 6)] {
+        let (mut world, mut operator) = restoring_grown(Some(max_nodes));
+        for round in 0..200 {
+            live_through(&mut world, &mut operator, &[Event::OperatorDies(round), Event::Wait(1)]);
+            assert!(world.groups.is_empty() || world.objects.len() == nodes, "{:?}", world.objects.keys());
+        }
+        assert_restored_on(&mut world, &mut operator, nodes);
+        assert_eq!(world.identity.next_node_id, nodes as u64 + 1);
+        let mut added = world.objects.values().skip(3);
+        assert!(added.all(|object| object.addition.unwrap().reason == AddedFor::Restore));
+    }
+}
+
+#[test]
+fn the_advice_for_a_backup_that_needs_more_nodes_can_be_followed() {
+    let (mut world, mut operator) = restoring_grown(None);
+    assert_fails(&mut world, &mut operator, 0, "raise spec.nodes to 8");
+    world.policy.nodes = 8;
+    assert_restored_on(&mut world, &mut operator, 8);
+
+    let (mut world, mut operator) = restoring_grown(Some(4));
+    assert_fails(&mut world, &mut operator, 0, "raise spec.autoscale.maxNodes to 8");
+    assert_eq!(world.objects.len(), 3, "a node was added in vain");
+    world.policy.max_nodes = Some(8);
+    assert_restored_on(&mut world, &mut operator, 8);
+}
+
+#[test]
+fn a_restore_that_lacks_machines_stalls_until_max_nodes_is_lowered() {
+    let (mut world, mut operator) = restoring_grown(Some(12));
+    world.places.machines.extend((0..3).map(|zone| (format!("zone-{zone}"), 2)));
+    live_through(&mut world, &mut operator, &[Event::Wait(150), Event::Wait(150)]);
+    let decision = operator.decide(&mut world);
+    let said = message(&decision, "Bootstrapped");
+    assert!(said.contains("no machine takes") && said.contains("lower spec.autoscale.maxNodes"), "{said}");
+    assert!(decision.conditions.iter().any(|condition| condition.kind == "Stalled"));
+    assert!(world.groups.is_empty());
+    world.policy.max_nodes = Some(6);
+    assert_restored_on(&mut world, &mut operator, 6);
 }
 
 #[test]

@@ -176,7 +176,8 @@ fn catalog_and_shards_are_revived_and_a_forgotten_keyspace_is_kept() {
 fn a_keyspace_of_the_backup_is_restored_and_grows() {
     for seed in 0..dtkv_checker::seeds::at_least(9) {
         let (mut world, mut operator) = (World::new(policy(3, 2, 3), 0, seed.into()), Operator::new());
-        world.backup = Some(Backup { groups: seed % 3, shards: 4, damaged: None, pod: Restore::Idle });
+        world.backup =
+            Some(Backup { groups: seed % 3, shards: 4, damaged: None, needs: None, pod: Restore::Idle });
         world.want("restored", 4, 5);
         world.want("new", 1, 0);
         let faults = turmoil(&mut world);

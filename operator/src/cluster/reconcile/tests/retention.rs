@@ -3,7 +3,7 @@
 use super::*;
 use crate::cluster::identity::Kept;
 use dtkv_crds::{Retention, names};
-use dtkv_operator_decide::observed::Restore;
+use dtkv_operator_decide::observed::{NodesNeeded, Restore};
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
@@ -193,6 +193,25 @@ async fn the_pod_of_a_restore_counts_only_for_the_bootstrap_that_it_was_made_for
     assert_eq!(read(&cluster).await, Some(Restore::Idle));
     cluster.spec.bootstrap = None;
     assert_eq!(read(&cluster).await, Some(Restore::Cancelled));
+}
+
+#[tokio::test]
+async fn the_size_that_a_restore_asks_for_counts_until_the_specification_changes() {
+    use crate::backup::restore::{read, start};
+    let (server, mut cluster) = (Server::default(), cluster());
+    let api = Namespaced::new(server.client(), "shop", Metrics::default());
+    (cluster.spec.bootstrap, cluster.metadata.generation) = (Some(Default::default()), Some(1));
+    start(&api, &context(server.client()), &cluster).await.expect("a pod");
+    let mut pod: Pod = server.get("orders-c-uid-restore").expect("a pod");
+    let result = r#"{"nodes_needed": {"least": 9, "wanted": 12}}"#;
+    let state = json!({"terminated": {"exitCode": 0, "message": result}});
+    let status = json!({"containerStatuses": [{"name": "backup", "state": state}]});
+    pod.status = Some(serde_json::from_value(status).expect("a status"));
+    server.put(&pod);
+    let needed = Restore::NeedsNodes(NodesNeeded { least: 9, wanted: 12 });
+    assert_eq!(read(&api, &cluster).await.expect("an answer"), Some(needed));
+    cluster.metadata.generation = Some(2);
+    assert_eq!(read(&api, &cluster).await.expect("an answer"), Some(Restore::Idle));
 }
 
 #[tokio::test]

@@ -1,0 +1,175 @@
+//! How many nodes a whole backup needs once its groups have all their voters. The planner decides what fits.
+
+use super::{Options, survey};
+use crate::Result;
+use crate::manifest::{Group, Manifest};
+use dtkv_client::admin::Admin;
+use dtkv_client::admin::placing::{Seeded, place_seeded};
+use dtkv_client::keyspace::{CATALOG_GROUP, numbers_of};
+use dtkv_client::v1::IdentityResponse;
+use dtkv_contract::capacity;
+use dtkv_planner::room::needs_relief;
+use dtkv_planner::{Picture, Placed, Site};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// The largest cluster that an operator runs.
+const NODES_MAX: usize = 256;
+
+/// What an operator makes of a restored cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Growth {
+    /// The number of voters that each group gets.
+    pub replicas: usize,
+    /// The cluster may have up to this many nodes.
+    pub nodes_max: usize,
+}
+
+/// The number of nodes for a backup. Neither is below the present number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct NodesNeeded {
+    /// On fewer nodes, some replica lacks the headroom.
+    pub least: usize,
+    /// With so many, no node is tight that another would relieve.
+    pub wanted: usize,
+}
+
+/// The size that the cluster should get before the restore begins. `None` if it has that size, if the restore has begun,
+/// or if no number of such nodes is enough: the restore itself then says what does not fit.
+///
+/// # Errors
+/// When a node does not answer.
+pub async fn nodes_needed(admin: &Admin, manifest: &Manifest, growth: Growth) -> Result<Option<NodesNeeded>> {
+    let (nodes, existing) = survey(&admin.clone().with_shards(), &BTreeSet::new()).await?;
+    if existing.iter().any(|group| group.group_id != CATALOG_GROUP) {
+        return Ok(None);
+    }
+    let takers = Vec::from_iter(Options::default().takers(&nodes).into_iter().cloned());
+    let groups = Vec::from_iter(manifest.groups_and_shards().map(|group| seeded(group, growth.replicas)));
+    let needed = size(&takers, &groups);
+    Ok(needed.filter(|needed| needed.wanted.min(growth.nodes_max).max(needed.least) > takers.len()))
+}
+
+fn seeded(group: &Group, replicas: usize) -> Seeded {
+    Seeded {
+        group_id: group.id,
+        is_shard: group.shard.is_some(),
+        replicas,
+        memory_bytes: group.memory_bytes,
+        disk_bytes: group.bytes,
+    }
+}
+
+/// The size for these groups, from these empty nodes and more of their like.
+fn size(nodes: &[IdentityResponse], groups: &[Seeded]) -> Option<NodesNeeded> {
+    let placed_on = |count| placed(&grown(nodes, count)?, groups);
+    let least = first_count(nodes.len(), |count| placed_on(count).is_some())?;
+    let has_room = |count| placed_on(count).is_some_and(|picture| needs_relief(&picture).is_none());
+    Some(NodesNeeded { least, wanted: first_count(least, has_room).unwrap_or(least) })
+}
+
+/// Bisects, because a plan for many shards takes long.
+fn first_count(from: usize, is_enough: impl Fn(usize) -> bool) -> Option<usize> {
+    if is_enough(from) {
+        return Some(from);
+    }
+    let counts = Vec::from_iter(from + 1..=NODES_MAX);
+    let too_few = counts.partition_point(|count| !is_enough(*count));
+    counts.into_iter().skip(too_few).find(|count| is_enough(*count))
+}
+
+/// Each further node is like the newest one of the emptiest zone, where an operator would add it.
+fn grown(nodes: &[IdentityResponse], count: usize) -> Option<Vec<IdentityResponse>> {
+    let mut all = nodes.to_vec();
+    while all.len() < count {
+        let in_zone = |zone: &str| all.iter().filter(|node| node.zone == zone).count();
+        let like = nodes.iter().min_by_key(|node| (in_zone(&node.zone), Reverse(node.node_id)))?;
+        let node_id = all.iter().map(|node| node.node_id).max()? + 1;
+        all.push(IdentityResponse { node_id, ..like.clone() });
+    }
+    Some(all)
+}
+
+/// The cluster with all voters; `None` unless each is within the headroom of its node. A restore would go beyond that, and
+/// leave nodes that refuse writes.
+fn placed(nodes: &[IdentityResponse], groups: &[Seeded]) -> Option<Picture> {
+    let ids = Vec::from_iter(nodes.iter().map(|node| node.node_id));
+    let voters = place_seeded(nodes, &ids, &[], groups).ok()?;
+    let sites = nodes.iter().map(|node| (node.node_id, empty_site(node))).collect();
+    let mut picture = Picture { sites, by_bytes: true, ..Picture::default() };
+    for group in groups {
+        picture.groups.insert(group.group_id, without_voters(group));
+        for node in voters.get(&group.group_id)? {
+            let headroom = picture.sites.get(node)?.headroom;
+            let fits = headroom.memory_bytes.is_none_or(|free| free >= group.memory_bytes)
+                && headroom.disk_bytes.is_none_or(|free| free >= group.disk_bytes);
+            if !fits {
+                return None;
+            }
+            picture.apply(group.group_id, None, Some(*node));
+        }
+    }
+    Some(picture)
+}
+
+fn empty_site(node: &IdentityResponse) -> Site {
+    Site {
+        zone: node.zone.clone(),
+        capacity: node.disk_free_bytes.saturating_sub(node.disk_reserve_bytes),
+        headroom: capacity::of_node(node, 0),
+        keeps: true,
+        open: true,
+        ..Site::default()
+    }
+}
+
+fn without_voters(group: &Seeded) -> Placed {
+    Placed {
+        replicas: group.replicas,
+        keyspace: numbers_of(group.group_id).filter(|_| group.is_shard).map(|(keyspace, _)| keyspace),
+        memory: group.memory_bytes,
+        bytes: group.disk_bytes,
+        movable: true,
+        ..Placed::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dtkv_client::v1::Headroom;
+
+    const MIB: u64 = 1 << 20;
+
+    /// For twelve groups of this size, from three nodes with 100 MiB of headroom.
+    fn size_for(mebibytes: u64, replicas: usize, zones: u64) -> Option<(usize, usize)> {
+        let node = |node_id: u64| IdentityResponse {
+            node_id,
+            zone: format!("zone-{}", node_id % zones),
+            disk_free_bytes: 10_000 * MIB,
+            headroom: Some(Headroom { memory_bytes: Some(100 * MIB), disk_bytes: Some(9_000 * MIB) }),
+            ..IdentityResponse::default()
+        };
+        let bytes = mebibytes * MIB;
+        let group = |id| seeded(&Group { id, memory_bytes: bytes, bytes, ..Group::default() }, replicas);
+        let needed = size(&[1, 2, 3].map(node), &Vec::from_iter((1..=12).map(group)))?;
+        Some((needed.least, needed.wanted))
+    }
+
+    #[test]
+    fn all_voters_count_and_no_node_is_left_tight() {
+        for zones in [1, 3] {
+            assert_eq!(size_for(5, 3, zones), Some((3, 3)));
+            // A node holds three of these, and is tight with more than two.
+            let (least, wanted) = size_for(30, 3, zones).expect("a size");
+            assert!((12..=13).contains(&least) && (18..=19).contains(&wanted), "{least} {wanted}");
+        }
+        assert_eq!(size_for(30, 1, 1), Some((4, 6)));
+    }
+
+    #[test]
+    fn no_node_is_added_that_would_not_help() {
+        assert_eq!(size_for(80, 1, 1), Some((12, 12)), "each group makes any node tight");
+        assert_eq!(size_for(101, 3, 1), None, "a group is larger than a node");
+    }
+}
