@@ -50,7 +50,7 @@ pub enum Restore {
 /// The number of nodes for all replicas of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodesNeeded {
-    /// They do not fit on fewer.
+    /// Not even one replica of each fits on fewer.
     pub least: u32,
     /// So many leave room for writes.
     pub wanted: u32,
