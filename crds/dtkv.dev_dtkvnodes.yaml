@@ -87,7 +87,9 @@ spec:
                 description: Moves all groups to other nodes. Unsetting it cancels this.
                 type: boolean
               replaces:
-                description: Id of the lost node that this one replaces.
+                description: >-
+                  Id of the node that this one replaces, because it is lost or has an earlier
+                  storage class.
                 format: int64
                 minimum: 1
                 type: integer

@@ -87,6 +87,14 @@ spec:
                   the least number, and is never written. The operator removes no node by itself;
                   without this field, the cluster returns to spec.nodes.
                 properties:
+                  machineWaitSeconds:
+                    description: >-
+                      How long the pod of an added node waits for a machine; 900 by default. It is
+                      then withdrawn for as long, and tried again if the node is still needed.
+                    format: int32
+                    maximum: 86400
+                    minimum: 10
+                    type: integer
                   maxNodes:
                     description: >-
                       The operator adds no node beyond this number. Lower it to remove nodes. A
@@ -101,9 +109,10 @@ spec:
               bootstrap:
                 description: >-
                   The first data of a new cluster; without it, the cluster begins empty. It has
-                  no effect on volumes that already have data. It cannot change until the cluster
-                  has its groups; then it can be removed, or set to an optional backup. Requires
-                  version 0.20.0.
+                  no effect on volumes that already have data. It can change until the first group
+                  is stored, and its credentials, endpoint and pod at any time. Once the cluster has
+                  its groups, it can be removed, or set to an optional backup. Requires version
+                  0.20.0.
                 properties:
                   backup:
                     description: >-
@@ -1662,11 +1671,14 @@ spec:
                   size:
                     default: 10Gi
                     description: >-
-                      Size of the volume. It can grow if the storage class allows it, but never
-                      shrink.
+                      Size of the volume. It can grow if the storage class allows it. Once the
+                      cluster has groups, it cannot shrink.
                     x-kubernetes-int-or-string: true
                   storageClassName:
-                    description: Storage class. Defaults to that of the Kubernetes cluster. Immutable.
+                    description: >-
+                      Storage class. Defaults to that of the Kubernetes cluster. After a change, the
+                      operator replaces the nodes one at a time, which takes a volume and a machine for
+                      one more node.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -1691,11 +1703,6 @@ spec:
                   rule: >-
                     isQuantity(string(self.size)) &&
                     quantity(string(self.size)).compareTo(quantity('64Mi')) >= 0
-                - fieldPath: .storageClassName
-                  message: spec.storage.storageClassName cannot be changed
-                  rule: >-
-                    has(self.storageClassName) == has(oldSelf.storageClassName) &&
-                    (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
               tls:
                 description: "Encryption and certificates. Requires version 0.8.0. Without it, the mode is status.tlsDefault: Optional for new clusters, Disabled for those that were created with an earlier version."
                 properties:
@@ -2175,6 +2182,12 @@ spec:
                 description: Nodes that serve.
                 format: int32
                 type: integer
+              restoringFrom:
+                description: >-
+                  The backup that is being restored, once the cluster has a part of it. Then
+                  spec.bootstrap cannot name another.
+                maxLength: 256
+                type: string
               selector:
                 description: Label selector for the pods of the nodes.
                 maxLength: 512
@@ -2243,9 +2256,9 @@ spec:
         - message: status.layout cannot be changed until its groups exist
           rule: "!has(oldSelf.status) || !has(oldSelf.status.layout) || (has(self.status) && (has(self.status.layout) ? self.status.layout == oldSelf.status.layout : has(self.status.groupsMade) && self.status.groupsMade >= oldSelf.status.layout.last))"
         - message: >-
-            spec.bootstrap cannot change until the cluster has its groups, and then only to
-            none or an optional backup; create a new cluster
-          rule: "(has(self.spec.bootstrap) ? (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) : !has(oldSelf.spec.bootstrap)) || (has(oldSelf.status) && has(oldSelf.status.bootstrappedAt) && (!has(self.spec.bootstrap) || (has(self.spec.bootstrap.backup.optional) && self.spec.bootstrap.backup.optional)))"
+            spec.bootstrap cannot name another backup while the first groups are being
+            stored, and afterwards only none or an optional one; create a new cluster
+          rule: "(has(self.spec.bootstrap) ? (has(oldSelf.spec.bootstrap) && self.spec.bootstrap.backup.from.url == oldSelf.spec.bootstrap.backup.from.url && self.spec.bootstrap.backup.id == oldSelf.spec.bootstrap.backup.id && (has(self.spec.bootstrap.backup.copy) && self.spec.bootstrap.backup.copy) == (has(oldSelf.spec.bootstrap.backup.copy) && oldSelf.spec.bootstrap.backup.copy) && (has(self.spec.bootstrap.backup.optional) && self.spec.bootstrap.backup.optional) == (has(oldSelf.spec.bootstrap.backup.optional) && oldSelf.spec.bootstrap.backup.optional)) : !has(oldSelf.spec.bootstrap)) || !has(oldSelf.status) || (has(oldSelf.status.bootstrappedAt) ? (!has(self.spec.bootstrap) || (has(self.spec.bootstrap.backup.optional) && self.spec.bootstrap.backup.optional)) : (!has(oldSelf.status.restoringFrom) && !has(oldSelf.status.layout)))"
         - fieldPath: .spec.groups.count
           message: "spec.groups.count can only grow: existing groups (status.groupsMade) cannot be removed"
           rule: >-
@@ -2255,7 +2268,7 @@ spec:
             oldSelf.status.layout.last))
         - fieldPath: .spec.storage.size
           message: "spec.storage.size can only grow: volumes cannot shrink below their current size (status.volumeSize)"
-          rule: "!isQuantity(string(self.spec.storage.size)) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && isQuantity(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)"
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.bootstrappedAt) || !isQuantity(string(self.spec.storage.size)) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(oldSelf.status.volumeSize) && isQuantity(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)"
     served: true
     storage: true
     subresources:

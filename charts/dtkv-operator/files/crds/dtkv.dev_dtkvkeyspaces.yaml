@@ -229,7 +229,7 @@ spec:
             description: The observed state of a keyspace.
             properties:
               conditions:
-                description: "Conditions: Ready, and WithinQuota if there is a quota."
+                description: "Conditions: Ready, Stalled, WithinQuota if there is a quota, and Restored (false) if the keyspace began empty in a cluster that was just restored."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
