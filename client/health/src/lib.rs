@@ -163,8 +163,10 @@ pub fn assess(reports: &Reports) -> Health {
     for group in &reports.groups {
         let (judged, found) = groups::judge(group, reports, &broken, &known, &sites);
         health.groups.insert(group.group_id, judged);
-        // The advice for such a shard would bring its destroyed keyspace back.
-        if !reports.keyspaces.as_ref().is_some_and(|listed| is_outdated_shard(listed, group)) {
+        // The advice for such a shard would bring its destroyed keyspace back, or revive one that never had a key.
+        let is_misleading =
+            |listed| is_outdated_shard(listed, group) || shards::is_unfinished_shard(listed, group);
+        if !reports.keyspaces.as_ref().is_some_and(is_misleading) {
             faults.extend(found);
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::GroupInfo;
 use dtkv_contract::keyspace::{CATALOG_GROUP, numbers_of};
+use dtkv_contract::v1::keyspace::State;
 use dtkv_contract::v1::{GroupStatus, Keyspace, ListKeyspacesResponse};
 use dtkv_text::text::size;
 use std::collections::BTreeSet;
@@ -39,6 +40,13 @@ pub fn is_outdated_shard(listed: &ListKeyspacesResponse, group: &GroupInfo) -> b
         && !group.is_numbered()
         && group.replicas.iter().all(|replica| replica.gone_back)
         && numbers_of(group.group_id).is_some_and(was_removed)
+}
+
+/// Whether a group is to become a shard of a keyspace that is being created, and has no keys yet.
+pub(super) fn is_unfinished_shard(listed: &ListKeyspacesResponse, group: &GroupInfo) -> bool {
+    let mut creating =
+        listed.keyspaces.iter().filter(|entry| entry.state() == State::Creating && entry.backup.is_empty());
+    group.shard().is_none() && creating.any(|entry| entry.group_ids().any(|id| id == group.group_id))
 }
 
 /// The shards that belong to no entry, except outdated ones; none if entries are hidden.

@@ -462,6 +462,24 @@ fn a_full_node_names_the_keyspace_that_takes_the_most_of_it() {
 }
 
 #[test]
+fn the_half_made_shard_of_a_new_keyspace_gets_only_the_advice_to_finish_it() {
+    use dtkv_contract::v1::keyspace::State;
+    let state = State::Creating.into();
+    let carts = Keyspace { name: "carts".into(), number: 1, shards: 1, state, ..Default::default() };
+    let mut cluster = Cluster::new();
+    let like = cluster.replica(1, 2).clone();
+    cluster.replicas.push(GroupStatus { group_id: carts.group_id(0), of_keyspaces: true, ..like });
+    let listed = ListKeyspacesResponse { keyspaces: vec![carts], ..Default::default() };
+    let findings = assess(&cluster.reports().with_keyspaces(listed)).findings;
+    let is_found = |kind| findings.iter().any(|finding| finding.kind == kind);
+    assert_eq!(
+        [KeyspaceUnfinished, NoQuorum, ReplicaMissing].map(is_found),
+        [true, false, false],
+        "{findings:?}"
+    );
+}
+
+#[test]
 fn a_history_that_its_size_ends_early_is_a_finding_and_counts_for_a_full_node() {
     use dtkv_contract::v1::{HistoryLimits, HistoryStatus, keyspace::State};
     let config = Keyspace {

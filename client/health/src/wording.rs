@@ -209,8 +209,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         ),
         DuplicateNode => of_node(
             format!("runs twice{cause}"),
-            "stop the refused process. If that is the original, the copy has become the node, and may have the newest \
-             writes. A copy of a cluster must not be able to reach the original",
+            "stop the refused process; this finding ends 30 s later. If that is the original, the copy has become the node, \
+             and may have the newest writes. A copy of a cluster must not be able to reach the original",
         ),
         ConnectionsNearLimit => of_node(
             format!("has {detail} client connections open"),
@@ -227,7 +227,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             "send less at a time, or add nodes and run `dtkv cluster rebalance`",
         ),
         Stopping => of_node("is stopping".to_owned(), "other nodes take over its groups until it is started again"),
-        UnusableFile => of_node(detail.clone(), "correct the file, which the node then loads by itself"),
+        UnusableFile => of_node(detail.clone(), "correct the file, which the node then uses without a restart"),
         CertificateExpires => of_node(
             format!("has a certificate {detail}"),
             "renew it with `dtkv cert node` and the same CA. If that expires too, take the steps of `dtkv cert ca --help`: \
