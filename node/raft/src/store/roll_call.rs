@@ -225,7 +225,9 @@ impl Store {
                 None if planted::has(Mistake::EveryLeaderConfirmed) => None,
                 None => {
                     reply.not_led.push(*id);
-                    None
+                    // This node may lead again, in a term that the asker cannot store or refuses. Its heartbeats would then
+                    // keep that replica ready.
+                    reviews.no_entries.get(&(from, GroupId(*id))).copied()
                 }
             };
             match no_entries {
