@@ -6,8 +6,9 @@ use crate::journal::block::{Before, Change};
 use crate::journal::page::{POINT_BYTES, Page, Paged, Query, Selection, Sorted, key_at};
 use bytes::Bytes;
 use dtkv_contract::key::{covers, is_below};
+use dtkv_contract::keyspace::partition;
 use dtkv_contract::v1::key_state::Kind;
-use dtkv_contract::v1::{KeyChange, KeyState, OwnerLabel};
+use dtkv_contract::v1::{KeyChange, KeyState, OwnerLabel, Shard};
 use dtkv_node_base::peer_v1::{Author, Point};
 use prost::Message;
 
@@ -20,6 +21,15 @@ impl Past {
         (!(u128::from(at.time_ms) << u64::BITS | u128::from(at.index))).to_be_bytes()
     }
 
+    /// Whether only this journal has changes of a key, so that their indexes compare with its own.
+    fn has_alone(&self, key: &[u8]) -> bool {
+        let is_in = |shard: &Shard| {
+            shard.level == 0
+                || partition::of(key, shard.partition_depth).is_some_and(|partition| shard.has(partition))
+        };
+        !key.is_empty() && self.shard.as_ref().is_none_or(is_in)
+    }
+
     /// One page of changes, still without `after`. What one entry did to a key counts as one change.
     ///
     /// # Errors
@@ -27,7 +37,16 @@ impl Past {
     pub fn pick_changes(&self, query: &Query, removals_only: bool) -> Result<Page<KeyChange>, Unreadable> {
         let horizon = self.horizon()?;
         let after = query.after.split_first_chunk().map(|(point, key)| (*point, key_at(key)));
-        let after: Option<Position<'_>> = after.as_ref().map(|(point, key)| (*point, Sorted(key)));
+        // Estimated times can change between two pages, so they count only after a change of another shard.
+        let ignores_time = after.as_ref().is_some_and(|(_, key)| self.has_alone(key));
+        let comparable = |mut point: [u8; POINT_BYTES]| {
+            if ignores_time {
+                point[..size_of::<u64>()].fill(0);
+            }
+            point
+        };
+        let after: Option<Position<'_>> =
+            after.as_ref().map(|(point, key)| (comparable(*point), Sorted(key)));
         let is_wanted = |change: &Change<'_>| {
             concerns(change, query)
                 && (change.is_removal || !removals_only)
@@ -38,14 +57,15 @@ impl Past {
             if selection.end().is_some_and(|(end, _)| end < self.newest_first(block.last())) {
                 break;
             }
-            let is_passed = after.is_some_and(|(point, _)| self.newest_first(block.first()) < point);
+            let is_passed =
+                after.is_some_and(|(point, _)| comparable(self.newest_first(block.first())) < point);
             if is_passed || !query.recursive && !may_concern(block, &query.key) {
                 continue;
             }
             // Backwards, so that the first change of a key in an entry stays.
             for change in Vec::from_iter(block.changes().filter(is_wanted)).into_iter().rev() {
                 let position = (self.newest_first(change.at), Sorted(change.key));
-                if Some(position) > after && self.is_own(change.key) {
+                if Some((comparable(position.0), position.1)) > after && self.is_own(change.key) {
                     selection.replace(
                         position,
                         change,

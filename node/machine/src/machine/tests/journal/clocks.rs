@@ -500,3 +500,23 @@ proptest! {
         times_are_right_or_refused(events)?;
     }
 }
+
+#[test]
+fn a_correction_between_two_pages_repeats_and_skips_no_change() {
+    for error_ms in [HOUR.cast_signed(), -HOUR.cast_signed()] {
+        let mut lone = Lone::new(YEAR);
+        lone.set_clock(error_ms);
+        for _ in 0..6 {
+            lone.write();
+        }
+        let query = Query { key: Bytes::from_static(b"a"), limit: 3, ..Query::default() };
+        let first = changes_page(&lone.machine, &query).unwrap();
+        lone.set_clock(0);
+        let rest =
+            changes_page(&lone.machine, &Query { after: first.next, limit: 0, ..query.clone() }).unwrap();
+        let all = changes_page(&lone.machine, &Query { limit: 0, ..query }).unwrap();
+        assert_ne!(all.items[2].time_ms, first.items[2].time_ms, "the correction has changed no estimate");
+        let paged = first.items.iter().chain(&rest.items).map(|change| change.index);
+        assert!(paged.eq(all.items.iter().map(|change| change.index)), "{error_ms}");
+    }
+}
