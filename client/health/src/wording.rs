@@ -259,7 +259,10 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         .group(format!("{node} is a member but has no replica")),
         ReplicaStopped => error(
             format!("{node} has no running replica of {groups}{cause}"),
-            replace_node!("read the node's log and restart it. If that does not help,"),
+            replace_node!(
+                "read the node's log and restart it. If that does not help and no replica of the group runs, see `dtkv \
+                 group destroy --help` to restore a backup. Otherwise"
+            ),
         )
         .group(format!("{node} stopped{cause}")),
         ReplicaUnloaded => error(
@@ -285,8 +288,8 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         ReplicaStarved => warning(
             format!("{node} gets no entries of {groups} from {detail}"),
             specific(
-                "if you have named the node in `dtkv cluster accept-loss --without`, replace it. Otherwise check its \
-                 disk, and the connections that the leader opens to it",
+                "if you have named the node in `dtkv cluster accept-loss --without`, stop and replace it. Otherwise check \
+                 its disk, and the connections that the leader opens to it",
             ),
         )
         .group(format!("{node} gets no entries from {detail}")),
@@ -294,7 +297,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             format!("{node} is not ready in {groups}"),
             specific(
                 "a node becomes ready by itself after a start. If this lasts, check its disk and network, or \
-                 replace it if you have named it in `dtkv cluster accept-loss --without`",
+                 stop and replace it if you have named it in `dtkv cluster accept-loss --without`",
             ),
         )
         .group(format!("{node} is not ready and {detail}")),
@@ -302,7 +305,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             format!("{node} is behind in {groups}"),
             specific(
                 "a node catches up by itself after a start or a move. If this lasts, check its disk and network, or \
-                 replace it if you have named it in `dtkv cluster accept-loss --without`",
+                 stop and replace it if you have named it in `dtkv cluster accept-loss --without`",
             ),
         )
         .group(format!("{node} {detail}")),

@@ -172,15 +172,18 @@ impl Planning {
             for &learner in group.learners.keys() {
                 let cause = if self.leaves(learner) { Cause::Drain } else { Cause::Replicas };
                 let is_missing = self.members[&id].missing.contains(&learner);
-                if self.leaves(learner) || is_missing || group.unloaded.contains(&learner) {
+                let is_unloaded = group.unloaded.contains(&learner);
+                if self.leaves(learner) || is_missing || is_unloaded {
                     self.add(Change { group: id, remove: Some(learner), add: None, cause });
+                }
+                if is_unloaded {
                     self.exclude(id, learner);
                 }
             }
         }
     }
 
-    /// A node that has lost a replica or could not load it does not get it again in the same plan.
+    /// A node that could not load a replica does not get it again in the same plan.
     fn exclude(&mut self, id: GroupId, node: NodeId) {
         if let Some(group) = self.picture.groups.get_mut(&id) {
             group.excluded.insert(node);

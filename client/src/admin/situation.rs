@@ -145,9 +145,12 @@ pub(super) fn lasting_obstacle(group: &GroupInfo) -> Option<String> {
         return Some(sentence.trim_start_matches(group.name().as_str()).trim_start().to_owned());
     }
     if is_being_created(group) {
-        return Some(
-            "is still being created, as by a split; try again when dtkv keyspace show lists it".to_owned(),
-        );
+        // A replica that cannot be opened, or has not applied its log, does not know its shard either.
+        let why = match group.leader {
+            Some(_) => "is still being created, as by a split; try again when dtkv keyspace show lists it",
+            None => "has no leader, or is still being created; see dtkv status",
+        };
+        return Some(why.to_owned());
     }
     let is_disputed = group.replicas.iter().any(|replica| replica.integrity() == Integrity::Disputed);
     is_disputed.then(|| "has replicas that differ; see dtkv status".to_owned())

@@ -125,6 +125,10 @@ fn a_learner_without_a_replica_is_removed_and_a_sound_one_stays() {
     let after = plan_members(&picture, &members, false).after;
     assert_eq!(after.groups[&id(0)].voters, [1, 2, 3].into());
     assert_eq!(after.groups[&id(0)].learners, [(5, MIB)].into());
+
+    shard(&mut picture, 0).replicas = 5;
+    let planned = plan_members(&picture, &members, false);
+    assert_eq!(planned.after.groups[&id(0)].voters, [1, 2, 3, 4, 5].into(), "its node takes a new replica");
 }
 
 #[test]

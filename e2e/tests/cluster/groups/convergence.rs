@@ -99,8 +99,11 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     // One driver adds a learner while another destroys the earlier replica on that node.
     add(&mut cluster, &shell, &[6]).await?;
     shell.run(&format!("dtkv group add-learner {SHARD} 6")).await?;
-    let added_at = cluster.client().admin().group_status(SHARD, true).await?.config_index;
-    cluster.admin(6).destroy_replica(SHARD, added_at + 1).await?;
+    wait_until("the learner to lose its replica", PATIENCE, async || {
+        let last_index = cluster.client().admin().group_status(SHARD, true).await?.last_index;
+        Ok(Some(cluster.admin(6).destroy_replica(SHARD, last_index + 1).await?))
+    })
+    .await?;
     shell.run("dtkv cluster rebalance -y").await?;
     let left = groups(&cluster).await?;
     ensure!(left.iter().all(|group| group.missing.is_empty()), "a member has no replica: {left:?}");
