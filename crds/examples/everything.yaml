@@ -12,6 +12,7 @@ spec:
   nodes: 5
   autoscale:
     maxNodes: 12
+    machineWaitSeconds: 900
   splits:
     size: 1Gi
     memoryPercent: 25

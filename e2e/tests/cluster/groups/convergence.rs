@@ -99,11 +99,20 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     // One driver adds a learner while another destroys the earlier replica on that node.
     add(&mut cluster, &shell, &[6]).await?;
     shell.run(&format!("dtkv group add-learner {SHARD} 6")).await?;
-    let added_at = cluster.client().admin().group_status(SHARD, true).await?.config_index;
-    cluster.admin(6).destroy_replica(SHARD, added_at + 1).await?;
+    wait_until("the learner to lose its replica", PATIENCE, async || {
+        let last_index = cluster.client().admin().group_status(SHARD, true).await?.last_index;
+        Ok(Some(cluster.admin(6).destroy_replica(SHARD, last_index + 1).await?))
+    })
+    .await?;
     shell.run("dtkv cluster rebalance -y").await?;
     let left = groups(&cluster).await?;
     ensure!(left.iter().all(|group| group.missing.is_empty()), "a member has no replica: {left:?}");
+
+    // A node that joins while another is down cannot ask that one for its data format, and still takes shards.
+    cluster.node_mut(6).kill()?;
+    add(&mut cluster, &shell, &[7]).await?;
+    shell.run("dtkv keyspace create late --partition-depth 1 --shards 4; dtkv -K late put key v").await?;
+    ensure!(groups(&cluster).await?.iter().any(|group| group.voters.contains(&7)), "n7 has no shard");
     promise!(shell.run("dtkv -K carts get key").await? == "v\n", "the key is lost");
     cluster.finish()
 }
