@@ -466,11 +466,10 @@ impl Engine {
     }
 
     /// Room for a checkpoint that writes so much earlier data again, and for its compaction. None if it has to wait.
-    /// Remembered answers count only once, because they expire, and their checkpoint may be the one that frees space.
-    pub fn room_for_checkpoint(&self, rewritten_bytes: u64, answer_bytes: u64) -> Option<CheckpointRoom> {
+    pub fn room_for_checkpoint(&self, rewritten_bytes: u64) -> Option<CheckpointRoom> {
         // The entries of a damaged log survive only in a checkpoint.
         let is_urgent = self.damage(Family::Log).is_some();
-        self.0.space.room_for_checkpoint(rewritten_bytes, answer_bytes, is_urgent)
+        self.0.space.room_for_checkpoint(rewritten_bytes, is_urgent)
     }
 
     /// Notes what the logs contain, for which the reserve must have room. To be called regularly.

@@ -225,9 +225,9 @@ impl Machine {
         self.tree.journal.take_added_bytes() + self.sessions.take_added_bytes()
     }
 
-    /// About how much of the next frozen set is large answers, for which no entry has claimed disk space.
-    pub fn unsaved_answer_bytes(&self) -> u64 {
-        self.sessions.large_changed_bytes()
+    /// About how much of the next frozen set is a copy of earlier data, for which no entry has claimed disk space.
+    pub fn rewritten_bytes(&self) -> u64 {
+        self.tree.rewritten_bytes() + self.sessions.large_changed_bytes()
     }
 
     fn apply_scope(

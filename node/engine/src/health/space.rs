@@ -210,12 +210,11 @@ impl SpaceWatch {
     pub(crate) fn room_for_checkpoint(
         self: &Arc<Self>,
         rewritten_bytes: u64,
-        answer_bytes: u64,
         is_urgent: bool,
     ) -> Option<CheckpointRoom> {
         let copies = if is_urgent { 1 } else { STATE_COPIES };
-        let (bytes, room) = (copies * rewritten_bytes + answer_bytes, self.room(Limit::Checkpoints));
-        let is_small = rewritten_bytes + answer_bytes <= SMALL_REWRITE_BYTES_MAX;
+        let (bytes, room) = (copies * rewritten_bytes, self.room(Limit::Checkpoints));
+        let is_small = rewritten_bytes <= SMALL_REWRITE_BYTES_MAX;
         let promise = |promised: u64| (is_small || promised + bytes <= room).then_some(promised + bytes);
         self.promised.fetch_update(Ordering::Relaxed, Ordering::Relaxed, promise).ok()?;
         Some(CheckpointRoom { watch: self.clone(), bytes })
@@ -482,15 +481,13 @@ mod tests {
     fn checkpoints_do_not_share_their_room_and_small_ones_need_none() {
         let (free, watch) = watch(None);
         let watch = Arc::new(watch);
-        let fits = |bytes| watch.room_for_checkpoint(bytes, 0, false).is_some();
+        let fits = |bytes| watch.room_for_checkpoint(bytes, false).is_some();
         assert!(fits(SMALL_REWRITE_BYTES_MAX) && !fits(SMALL_REWRITE_BYTES_MAX + 1));
         free.store(3_000_000, Ordering::Relaxed);
         watch.set_logs(Logs { bytes: 4_000_000, ..Logs::default() });
         watch.look();
-        assert!(!fits(1_000_001) && watch.room_for_checkpoint(2_000_000, 0, true).is_some());
-        let answers_fit = |bytes| watch.room_for_checkpoint(0, bytes, false).is_some();
-        assert_eq!([2_000_000, 2_000_002].map(answers_fit), [true, false]);
-        let room = watch.room_for_checkpoint(1_000_000, 0, false).expect("only flushes come first");
+        assert!(!fits(1_000_001) && watch.room_for_checkpoint(2_000_000, true).is_some());
+        let room = watch.room_for_checkpoint(1_000_000, false).expect("only flushes come first");
         assert!(!fits(200_000));
         room.release();
         assert!(fits(1_000_000));

@@ -77,18 +77,17 @@ impl Replica {
         if !is_usable || state.applied == state.checkpointed.position.log_id {
             return;
         }
-        let rewritten_bytes = state.machine.tree.rewritten_bytes();
-        let answer_bytes = state.machine.unsaved_answer_bytes();
-        let Some(room) = self.engine.room_for_checkpoint(rewritten_bytes, answer_bytes) else {
+        let rewritten_bytes = state.machine.rewritten_bytes();
+        let Some(room) = self.engine.room_for_checkpoint(rewritten_bytes) else {
             if !lacked_room {
-                tracing::warn!(group = %self.id, rewritten_bytes, answer_bytes, "{NoRoom}");
+                tracing::warn!(group = %self.id, rewritten_bytes, "{NoRoom}");
             }
             state.lacks_room = true;
             return;
         };
         let mut rooms = state.frozen.take().map_or_else(Vec::new, |frozen| frozen.rooms);
         rooms.push(room);
-        let bytes = self.unsaved_bytes.swap(0, Ordering::Relaxed).max(rewritten_bytes + answer_bytes);
+        let bytes = self.unsaved_bytes.swap(0, Ordering::Relaxed).max(rewritten_bytes);
         state.machine.freeze_dirty();
         state.frozen = Some(Frozen { bytes, rooms, position: state.position(), is_compared });
     }
