@@ -149,6 +149,24 @@ fn a_waiting_node_takes_neither_the_machine_nor_the_quota_of_a_voter() {
     assert_fails(Mistake::NewNodesCompete, "has cost replicas", || restart_beside_a_waiting_node(None));
 }
 
+#[test]
+fn the_successor_of_a_lost_node_gets_its_place_before_a_node_of_another_zone() {
+    let (mut world, mut operator) = crowded(3, None);
+    world.places.machines.clear();
+    (world.places.quota, world.policy.nodes) = (Some(3), 4);
+    work(&mut world, &mut operator, 60);
+    let before = redundancy(&world);
+    let lost = (1..=3).find(|node| world.objects[node].zone != world.objects[&4].zone).unwrap();
+    world.volumes.get_mut(&lost).unwrap().terminating = true;
+    world.end_pod(lost);
+    for nodes in [4, 3] {
+        world.policy.nodes = nodes;
+        work(&mut world, &mut operator, 400);
+        assert_eq!(redundancy(&world), before);
+    }
+    assert_wanted(&world, &mut operator);
+}
+
 fn shrink_while_each_pod_restarts() {
     for node in 0..4 {
         let (mut world, mut operator) = crowded(4, None);

@@ -2,12 +2,14 @@
 //! waited too long for a machine. Otherwise a waiting pod stays, because it makes an autoscaler add that machine.
 
 use crate::draft::Draft;
+use crate::facts::NodeFacts;
 use crate::memory::Withdrawal;
 use crate::observed::{NodeId, Process};
 use crate::ops::OperationState;
-use crate::ops::shared::new_nodes::withdraw;
+use crate::ops::shared::new_nodes::{HAND_OFF, withdraw};
 use crate::ops::shared::pods::pod;
 use crate::ops::shared::room;
+use crate::policy::ReplaceRule;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let (now, wait) = (draft.cluster().now, draft.cluster().policy.machine_wait);
@@ -18,6 +20,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let unplaced_since = pod(draft, id).filter(|pod| !pod.terminating).and_then(|pod| pod.unplaced_since);
         if let Some(voter) = draft.facts.nodes.keys().copied().find(|voter| competes(draft, id, *voter)) {
             withdraw(draft, id, Withdrawal::ForVoter { voter, until: now });
+        } else if let Some(voter) = awaits_successor(draft).filter(|_| !is_successor(draft, id)) {
+            withdraw(draft, id, Withdrawal::ForVoter { voter, until: now + HAND_OFF });
         } else if is_optional && unplaced_since.is_some_and(|since| now >= since + wait) {
             withdraw(draft, id, Withdrawal::NoMachine { until: now + wait });
         } else if may_return(draft, id, is_optional) {
@@ -27,13 +31,34 @@ pub fn run(draft: &mut Draft) -> OperationState {
     OperationState::Idle
 }
 
+/// A lost voter that has no pod any more. Its place is kept for its successor, which restores the zones of its groups.
+fn awaits_successor(draft: &Draft) -> Option<NodeId> {
+    let is_replaced = draft.cluster().policy.recovery.replace != ReplaceRule::Never;
+    let awaits = |(id, node): &(&NodeId, &NodeFacts)| {
+        node.lost
+            && !node.offline
+            && draft.facts.is_named(**id)
+            && pod(draft, **id).is_none_or(|pod| pod.terminating)
+    };
+    draft.facts.nodes.iter().find(awaits).map(|(id, _)| *id).filter(|_| is_replaced)
+}
+
+/// Whether a node was created for one that is lost, and is still needed for the repair.
+fn is_successor(draft: &Draft, id: NodeId) -> bool {
+    draft
+        .facts
+        .predecessor(id)
+        .is_some_and(|old| draft.facts.nodes[&old].offline && draft.facts.is_named(old))
+}
+
 /// Whether the pod of a new node could take the place of a voter's. One that is being replaced needs the new node more.
 fn competes(draft: &Draft, new: NodeId, voter: NodeId) -> bool {
     let facts = draft.facts;
     let node = &facts.nodes[&voter];
     // After a loss of the status, the members of the groups are unknown until their nodes run.
     let may_vote = facts.is_named(voter) || !node.new && !facts.cluster.identity.bootstrapped;
-    if !may_vote || node.lost || node.offline {
+    let comes_first = node.new && is_successor(draft, voter) && !is_successor(draft, new);
+    if !(may_vote || comes_first) || node.lost || node.offline {
         return false;
     }
     let zones = facts.zone_of(new).zip(facts.zone_of(voter));

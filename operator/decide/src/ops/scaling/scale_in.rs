@@ -60,7 +60,7 @@ fn shrink(draft: &mut Draft, staying: &[NodeId], surplus: usize) -> OperationSta
 /// Chooses the nodes to remove. The only node of a zone that `Required` needs comes last. Otherwise in this order:
 /// 1. named by a person
 /// 2. drained on request
-/// 3. without data, because it is new or lost
+/// 3. lost, or new and no successor of another node
 /// 4. not the only node of a zone that the groups use to survive the loss of another
 /// 5. not serving
 /// 6. on a cordoned machine
@@ -90,7 +90,10 @@ fn choose(draft: &Draft, staying: &[NodeId], surplus: usize) -> Vec<NodeId> {
                 is_needed && policy.zones == ZoneRule::Required,
                 Reverse(object(draft, *id).is_some_and(|object| object.remove_first)),
                 Reverse(node.offline),
-                Reverse(node.new || node.lost),
+                Reverse(
+                    node.new && object(draft, *id).is_none_or(|object| object.replaces.is_none())
+                        || node.lost,
+                ),
                 is_needed && !has(Mistake::RestartCostsZone),
                 Reverse(!node.serving),
                 Reverse(node.cordoned),

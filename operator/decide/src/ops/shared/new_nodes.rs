@@ -7,8 +7,8 @@ use crate::observed::{NodeId, Seconds};
 use crate::planted::{Mistake, has};
 use crate::step::{PodDeletion, Step};
 
-/// Pods stay away this long for a restart, which is enough for it to begin.
-const FOR_RESTART: Seconds = 10;
+/// Pods stay away this long for a restart or a successor, which is enough for the next reconcile to see either.
+pub const HAND_OFF: Seconds = 10;
 
 /// Whether a new node waits for a machine, or has given up waiting.
 pub fn lacks_machine(draft: &Draft, id: NodeId) -> bool {
@@ -41,7 +41,7 @@ pub fn withdraw(draft: &mut Draft, id: NodeId, withdrawal: Withdrawal) -> bool {
 
 /// Withdraws all new nodes before a voter gives up its pod. Returns whether none of them has a pod any more.
 pub fn make_way_for(draft: &mut Draft, voter: NodeId) -> bool {
-    let withdrawal = Withdrawal::ForVoter { voter, until: draft.cluster().now + FOR_RESTART };
+    let withdrawal = Withdrawal::ForVoter { voter, until: draft.cluster().now + HAND_OFF };
     let mut is_clear = true;
     for id in draft.facts.new_nodes() {
         is_clear &= !withdraw(draft, id, withdrawal);
