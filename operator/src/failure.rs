@@ -43,6 +43,9 @@ pub enum Failure {
     /// An object with a name that the operator needs belongs to someone else. Nothing was changed.
     #[error("{0}")]
     Foreign(String),
+    /// A quota would refuse an object. Nothing was changed.
+    #[error("{0}")]
+    OverQuota(String),
     /// A certificate or key is missing or cannot be used.
     #[error("{0}")]
     Unusable(String),
@@ -96,6 +99,7 @@ impl Failure {
                 kube::Error::Api(_) => "api_refused",
                 _ => "api_unreachable",
             },
+            Failure::OverQuota(_) => "api_refused",
             Failure::TimedOut { .. } => "api_timeout",
             Failure::Store { .. } => "store",
             Failure::Unreadable { .. } | Failure::Unusable(_) => "unreadable",
@@ -117,7 +121,7 @@ impl Failure {
     pub fn is_denial(&self) -> bool {
         match self {
             Failure::Api { error, .. } => matches!(code(error), Some(403 | 422)),
-            Failure::Foreign(_) => true,
+            Failure::Foreign(_) | Failure::OverQuota(_) => true,
             _ => false,
         }
     }

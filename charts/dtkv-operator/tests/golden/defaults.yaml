@@ -280,6 +280,10 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [get, create, patch, delete]
+  # A rollout checks that every quota admits the new pod.
+  - apiGroups: [""]
+    resources: [resourcequotas]
+    verbs: [list]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, create, patch, delete]

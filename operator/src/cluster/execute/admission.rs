@@ -12,7 +12,7 @@ use crate::failure::{Failure, already_exists};
 use crate::machines::Machines;
 use dtkv_operator_decide::observed::NodeId;
 use dtkv_operator_decide::step::{PodDeletion, Step};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use serde_json::Value;
 
 /// Part of the refusal by a webhook with side effects. It says nothing about a real request.
@@ -70,9 +70,22 @@ async fn refusal_of_both(
 async fn dry_run(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<Failure>, Failure> {
     let Err(failure) = api.rehearse::<Pod>(new).await else { return Ok(None) };
     match is_lasting(&failure, gone) {
-        Some(is_lasting) => Ok(is_lasting.then_some(failure)),
+        Some(true) => Ok(Some(failure)),
+        Some(false) if failure.to_string().contains(quota::EXCEEDED) => other_quotas(api, new, gone).await,
+        Some(false) => Ok(None),
         None => Err(failure),
     }
+}
+
+/// The refusal by a quota that the API server has not named, because it stops at the first full one.
+async fn other_quotas(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<Failure>, Failure> {
+    let quotas: Vec<ResourceQuota> = match api.list("").await {
+        // A role that was written for an earlier release must not stop rollouts.
+        Err(failure) if failure.is_denial() => return Ok(None),
+        other => other?,
+    };
+    let shortage = quotas.iter().find_map(|one| quota::shortage(one, &new["spec"], gone));
+    Ok(shortage.map(Failure::OverQuota))
 }
 
 /// Whether a refusal would remain without the pods that are `gone` by then; `None` if the API server has not checked the new one. It checks
@@ -108,9 +121,16 @@ mod tests {
     const FULL: Answer =
         (403, "Forbidden", "exceeded quota: all, requested: pods=1, used: pods=3, limited: pods=3");
 
-    /// An API server with one answer for pods with requests, and one for those without.
-    fn server(with_requests: Answer, without: Answer) -> Namespaced {
+    /// An API server with one answer for pods with requests, and one for those without. It has a second quota
+    /// for so many pods, of which three exist.
+    fn server(with_requests: Answer, without: Answer, second_quota: &'static str) -> Namespaced {
         let service = tower::service_fn(move |request: Request<Body>| async move {
+            if request.uri().path().ends_with("/resourcequotas") {
+                let status = json!({"hard": {"pods": second_quota}, "used": {"pods": "3"}});
+                let list =
+                    json!({"metadata": {}, "items": [{"metadata": {"name": "team"}, "status": status}]});
+                return Ok(Response::new(Body::from(list.to_string().into_bytes())));
+            }
             assert!(request.uri().to_string().contains("dryRun=All"), "{}", request.uri());
             let body = request.into_body().collect_bytes().await.map_err(std::io::Error::other)?;
             let pod: Value = serde_json::from_slice(&body)?;
@@ -139,7 +159,7 @@ mod tests {
             (busy, EXISTS, None),
         ] {
             let new = blueprint.pod(&blueprint.node(1, None, None));
-            let api = server(with_requests, without);
+            let api = server(with_requests, without, "3");
             let answer = refusal_of_both(&api, &blueprint, new, &[&Pod::default()]).await;
             assert_eq!(
                 answer.ok().map(|refusal| refusal.is_some()),
@@ -147,5 +167,15 @@ mod tests {
                 "{with_requests:?} {without:?}"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn a_second_full_quota_keeps_the_old_pod() {
+        let cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.1.0"));
+        let blueprint = Blueprint::new(&cluster, "dtkv/node");
+        let new = blueprint.pod(&blueprint.node(1, None, None));
+        let answer = refusal_of_both(&server(FULL, FULL, "2"), &blueprint, new, &[&Pod::default()]).await;
+        let refusal = answer.expect("an answer").expect("a refusal");
+        assert_eq!(refusal.to_string(), "the new pod would exceed the quota team, limited: pods=2");
     }
 }

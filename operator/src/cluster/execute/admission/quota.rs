@@ -1,8 +1,8 @@
-//! In a dry run, a `ResourceQuota` counts the old pod and its successor. This takes the old pod out of the figures in
-//! the refusal, so the operator needs no permission to read quotas.
+//! In a dry run, a `ResourceQuota` counts the old pod and its successor. This takes the old pod out of the figures.
+//! Those in a refusal are exact, but it names only the first full quota, so the others are checked from their status.
 
 use dtkv_operator_decide::quantity;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -11,16 +11,64 @@ type Amount = u128;
 
 const ONE: Amount = 1_000;
 
+/// What precedes the name of the quota in a refusal.
+pub const EXCEEDED: &str = "exceeded quota: ";
+
 /// Whether a refusal is that of a quota which admits the new pod once these are gone.
 pub fn suffices_without(refusal: &str, gone: &[&Pod]) -> bool {
-    let Some((_, figures)) = refusal.split_once("exceeded quota: ") else { return false };
+    let Some((_, figures)) = refusal.split_once(EXCEEDED) else { return false };
     // Without figures, a quota that fits exactly must not stop every rollout.
     let Some([requested, used, limited]) = parse(figures) else { return true };
     requested.iter().all(|(resource, more)| {
-        let freed = gone.iter().map(|pod| usage(&json!(pod.spec), resource)).sum();
-        let others = used.get(resource).map_or(0, |used| used.saturating_sub(freed));
+        let others = used_by_others(used.get(resource).copied(), resource, gone);
         limited.get(resource).is_none_or(|limit| others + more <= *limit)
     })
+}
+
+/// Why a quota would refuse a pod with this specification even after those are gone.
+pub fn shortage(quota: &ResourceQuota, spec: &Value, gone: &[&Pod]) -> Option<String> {
+    if !applies(&json!(quota.spec), spec) {
+        return None;
+    }
+    let status = quota.status.as_ref()?;
+    for (resource, limit) in status.hard.as_ref()? {
+        let used = status.used.as_ref()?.get(resource).and_then(|used| amount(&used.0));
+        let others = used_by_others(used, resource, gone);
+        let more = usage(spec, resource);
+        if more > 0 && amount(&limit.0).is_some_and(|limit| others + more > limit) {
+            let name = quota.metadata.name.as_deref().unwrap_or_default();
+            return Some(format!(
+                "the new pod would exceed the quota {name}, limited: {resource}={}",
+                limit.0
+            ));
+        }
+    }
+    None
+}
+
+/// Whether the scopes of a quota certainly include a pod of the operator.
+fn applies(quota: &Value, pod: &Value) -> bool {
+    let scopes = quota["scopes"].as_array().into_iter().flatten();
+    let scopes = scopes.map(|name| json!({"scopeName": name, "operator": "Exists"}));
+    let selectors = quota["scopeSelector"]["matchExpressions"].as_array().into_iter().flatten().cloned();
+    let class = &pod["priorityClassName"];
+    scopes.chain(selectors).all(|scope| {
+        let is_listed = scope["values"].as_array().is_some_and(|values| values.contains(class));
+        match (scope["scopeName"].as_str(), scope["operator"].as_str()) {
+            (Some("NotTerminating"), _) => true,
+            (Some("NotBestEffort"), _) => usage(pod, "limits.memory") > 0,
+            (Some("PriorityClass"), Some("Exists")) => class.is_string(),
+            (Some("PriorityClass"), Some("In")) => is_listed,
+            (Some("PriorityClass"), Some("NotIn")) => class.is_string() && !is_listed,
+            _ => false,
+        }
+    })
+}
+
+fn used_by_others(used: Option<Amount>, resource: &str, gone: &[&Pod]) -> Amount {
+    let freed = gone.iter().map(|pod| usage(&json!(pod.spec), resource)).sum();
+    // The status of a quota can lag behind the pods.
+    used.unwrap_or(0).saturating_sub(freed)
 }
 
 /// Reads `NAME, requested: pods=1,cpu=2, used: pods=3,cpu=6, limited: pods=3,cpu=6`.
@@ -95,5 +143,33 @@ mod tests {
             assert_eq!(suffices_without(&refusal, &[&old]), expected, "{refusal}");
         }
         assert!(!suffices_without("failed quota: all: must specify limits.cpu for: node", &[&old]));
+    }
+
+    #[test]
+    fn a_quota_counts_if_its_scopes_include_the_pod() {
+        let with_memory = |memory: &str| {
+            let container = json!({"name": "node", "resources": {"limits": {"memory": memory}}});
+            json!({"containers": [container], "priorityClassName": "high"})
+        };
+        let old: Pod = serde_json::from_value(json!({"spec": with_memory("256Mi")})).expect("a pod");
+        let of_class = |class: &str| {
+            let scope = json!({"scopeName": "PriorityClass", "operator": "In", "values": [class]});
+            json!({"scopeSelector": {"matchExpressions": [scope]}})
+        };
+        for (spec, memory, is_short) in [
+            (json!({}), "256Mi", false),
+            (json!({}), "300Mi", true),
+            (json!({"scopes": ["NotTerminating", "NotBestEffort"]}), "300Mi", true),
+            (json!({"scopes": ["Terminating"]}), "300Mi", false),
+            (of_class("high"), "300Mi", true),
+            (of_class("low"), "300Mi", false),
+        ] {
+            let hard = json!({"limits.memory": "768Mi", "secrets": "1"});
+            let used = json!({"limits.memory": "768Mi", "secrets": "2"});
+            let quota = json!({"spec": spec, "status": {"hard": hard, "used": used}});
+            let quota: ResourceQuota = serde_json::from_value(quota).expect("a quota");
+            let found = shortage(&quota, &with_memory(memory), &[&old]);
+            assert_eq!(found.is_some(), is_short, "{spec} {memory}");
+        }
     }
 }
