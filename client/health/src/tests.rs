@@ -253,7 +253,7 @@ fn a_starved_follower_is_a_finding_although_it_lacks_nothing_yet() {
     (cluster.replica(1, 3).starved, cluster.replica(1, 3).ready) = (true, false);
     let health = cluster.check(true, &[(ReplicaStarved, "n3 gets no entries of g1 from n1.")]);
     // A replica that an accepted loss has left behind refuses the entries of its leader, and looks the same.
-    assert!(health.findings[0].advice.contains("accept-loss --without`, replace it"));
+    assert!(health.findings[0].advice.contains("accept-loss --without`, stop and replace it"));
 }
 
 #[test]

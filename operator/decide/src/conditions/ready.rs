@@ -95,7 +95,15 @@ fn size(draft: &Draft) -> Option<Unfinished> {
     let (there, wanted) = (draft.facts.nodes.len(), draft.facts.wanted_nodes());
     let blocked =
         problem(draft, ProblemKind::NodesNeverServed).or_else(|| problem(draft, ProblemKind::ScaleInBlocked));
-    let in_progress = || ("Scaling", format!("the cluster has {there} nodes, and {wanted} are specified"));
+    let in_progress = || {
+        let mut text = format!("the cluster has {there} nodes, and {wanted} are specified");
+        let departing = draft.facts.nodes.iter().filter(|(_, node)| node.departing);
+        let departing: Vec<NodeId> = departing.map(|(id, _)| *id).collect();
+        if !departing.is_empty() {
+            text += &format!("; waiting for {} to be removed", nodes(departing));
+        }
+        ("Scaling", text)
+    };
     (there != wanted || draft.facts.staying().count() != wanted).then(|| blocked.unwrap_or_else(in_progress))
 }
 

@@ -135,8 +135,10 @@ fn fault(draft: &Draft, counts: &GroupCounts) -> Option<Cause> {
 
 /// A node whose pod is ready may well serve, although the operator cannot ask it.
 fn down(draft: &Draft) -> Option<Cause> {
+    // A node with a tombstone is meant to stop.
+    let faulty = draft.facts.down().filter(|id| !draft.facts.has_tombstone(*id));
     let (silent, down): (Vec<NodeId>, Vec<NodeId>) =
-        draft.facts.down().partition(|id| draft.cluster().nodes[id].is_unheard());
+        faulty.partition(|id| draft.cluster().nodes[id].is_unheard());
     match (down.is_empty(), silent.is_empty()) {
         (false, _) => Some(Cause::new("NodeDown", format!("{} down", nodes(down)))),
         (true, false) => {

@@ -36,7 +36,11 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
     if let Some((group, note)) = draft.memory.moves.iter().next() {
         let text = format!("move a replica of group {group} to node {}", note.add);
-        return OperationState::waiting(kind_of(note.reason), text, "the new replica to catch up");
+        let waiting_for = match note.reason {
+            MoveReason::Found => "the plan to need this learner, which is removed otherwise",
+            _ => "the new replica to catch up",
+        };
+        return OperationState::waiting(kind_of(note.reason), text, waiting_for);
     }
     let mut groups = facts.groups.iter();
     match groups.find(|(_, group)| group.leader.is_some() && !group.is_at_rest()) {

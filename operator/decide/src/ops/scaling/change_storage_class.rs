@@ -72,6 +72,9 @@ fn remove(draft: &mut Draft, node: NodeId, why: &str) -> OperationState {
     if draft.facts.is_named(node)
         && let Some(why) = shortage(draft, &rest)
     {
+        if draft.facts.nodes.values().any(|other| other.lost) {
+            return OperationState::blocked(Replace, work(node), "a lost node to be replaced");
+        }
         return stop(draft, node, &why);
     }
     if !draft.facts.most_answer(node) {
