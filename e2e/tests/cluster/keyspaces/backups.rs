@@ -133,7 +133,11 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
     let monday = entries.iter().find(|entry| entry.name == "monday").context("the restored keyspace")?;
     let backup = format!("{}/{}", old.cluster_id(), one["id"].as_str().unwrap_or_default());
     let begun = Keyspace { state: State::Creating.into(), backup, ..monday.clone() };
-    Catalog::open(&admin(&old)).await?.swap(Some(monday), Some(&begun)).await?;
+    let through = admin(&old);
+    let opened = Catalog::open(&through).await?;
+    opened.swap(Some(monday), Some(&begun)).await?;
+    // The copies of the catalog may be a second old otherwise.
+    opened.publish().await;
     ensure!(
         shell.json("dtkv backup restore one/latest -K carts --as monday").await?["restored_earlier"] == 4
     );
