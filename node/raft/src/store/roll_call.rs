@@ -225,9 +225,7 @@ impl Store {
                 None if planted::has(Mistake::EveryLeaderConfirmed) => None,
                 None => {
                     reply.not_led.push(*id);
-                    // This node may lead again, in a term that the asker cannot store or refuses. Its heartbeats would then
-                    // keep that replica ready.
-                    reviews.no_entries.get(&(from, GroupId(*id))).copied()
+                    None
                 }
             };
             match no_entries {

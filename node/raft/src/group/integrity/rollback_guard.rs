@@ -251,7 +251,9 @@ impl Group {
     async fn attempt(self, era: u64) {
         let source = self.confirmed_source(era).await;
         let has_caught_up = source.is_some_and(|Source { vote, index }| {
-            self.follows() == Some((NodeId(vote.node_id), vote.term)) && self.applied_index() >= index
+            let follows_source = self.follows() == Some((NodeId(vote.node_id), vote.term));
+            let has_stored_term = self.term() == vote.term;
+            follows_source && has_stored_term && self.applied_index() >= index
         });
         if has_caught_up && self.count_again(era, None).await.is_ok() {
             tracing::info!(group = %self.id(), "the replica has caught up and votes again");

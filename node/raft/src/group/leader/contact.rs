@@ -39,8 +39,14 @@ impl Role {
     /// The role of the replica that these belong to.
     pub fn of(metrics: &RaftServerMetrics<TypeConfig>, quorum: &QuorumClock, view: &LeaderView) -> Role {
         let (me, term) = (metrics.id, metrics.vote.leader_id.term);
+        // `metrics.vote` is the one on disk. With its term, a replica whose disk hangs would ask about a past leadership.
+        if let Some((leader, leaders_term)) = view.leader()
+            && leader != me
+            && metrics.current_leader == Some(leader)
+        {
+            return Role::Follows(leader, leaders_term.max(term));
+        }
         match metrics.current_leader {
-            Some(node) if node != me && view.leader() == Some(node) => Role::Follows(node, term),
             named if !metrics.state.is_leader() => Role::Searches(named),
             _ if quorum.resigned_term() == Some(term) => Role::Resigned,
             _ if quorum.allows_lease(term) => Role::Leads(me, term),

@@ -34,8 +34,8 @@ pub struct LeaderView {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The leader that the replica follows; None once it has turned out to be gone.
-    leader: Option<NodeId>,
+    /// The leader that the replica follows, and its term; None once it has turned out to be gone.
+    leader: Option<(NodeId, u64)>,
     /// When a leader was last heard.
     last_heard: Option<Instant>,
     /// When a watch or a read last waited for entries.
@@ -66,15 +66,16 @@ impl LeaderView {
         LeaderView { peers, state: Mutex::default() }
     }
 
-    /// The replica has received a message of this leader, and knows no later term.
-    pub fn note_leader(&self, leader: NodeId) {
+    /// The replica has received a message of this leader, and has stored no later term.
+    pub fn note_leader(&self, leader: NodeId, term: u64) {
         let mut state = self.state.lock();
         state.last_heard = Some(clock::now());
         if self.peers.is_lost(leader) {
             // The message arrived before the node was lost, and the search for another leader has begun.
             return;
         }
-        if state.leader.replace(leader) != Some(leader) {
+        if state.leader.is_none_or(|(_, known)| known < term) {
+            state.leader = Some((leader, term));
             // A replica that is new or behind may not know it as a member.
             self.peers.watch(leader);
             self.peers.note_role();
@@ -83,15 +84,16 @@ impl LeaderView {
 
     /// The leader no longer leads. Returns whether the replica followed it.
     pub fn forget_leader(&self, leader: NodeId) -> bool {
-        let followed = self.state.lock().leader.take_if(|followed| *followed == leader).is_some();
+        let followed = self.state.lock().leader.take_if(|(followed, _)| *followed == leader).is_some();
         if followed {
             self.peers.note_role();
         }
         followed
     }
 
-    /// The leader that the replica follows. None since its start, or since the leader has turned out to be gone.
-    pub fn leader(&self) -> Option<NodeId> {
+    /// The leader that the replica follows, and its term, which the replica may not have stored yet. None since its start,
+    /// or since the leader has turned out to be gone.
+    pub fn leader(&self) -> Option<(NodeId, u64)> {
         self.state.lock().leader
     }
 
@@ -164,14 +166,23 @@ mod tests {
         let peers = Arc::new(PeerLiveness::default());
         let (view, leader) = (LeaderView::new(peers.clone()), NodeId(1));
         peers.watch(leader);
-        view.note_leader(leader);
-        assert_eq!(view.leader(), Some(leader));
+        view.note_leader(leader, 1);
+        assert_eq!(view.leader(), Some((leader, 1)));
         peers.note_lost(leader);
         assert!(view.forget_leader(leader));
-        view.note_leader(leader);
+        view.note_leader(leader, 1);
         assert_eq!(view.leader(), None);
         peers.note_call(leader);
-        view.note_leader(leader);
-        assert_eq!(view.leader(), Some(leader));
+        view.note_leader(leader, 1);
+        assert_eq!(view.leader(), Some((leader, 1)));
+    }
+
+    #[test]
+    fn the_leader_with_the_highest_term_is_followed() {
+        let view = LeaderView::default();
+        for (node, term, followed) in [(1, 1, (1, 1)), (1, 3, (1, 3)), (2, 2, (1, 3)), (2, 4, (2, 4))] {
+            view.note_leader(NodeId(node), term);
+            assert_eq!(view.leader(), Some((NodeId(followed.0), followed.1)));
+        }
     }
 }
