@@ -1,85 +1,17 @@
-"""Sockets, host names and headers, against a scripted HTTP/2 peer that sends what grpcio's server cannot."""
+"""Sockets, host names and headers."""
 
 import asyncio
 import contextlib
 import os
 import socket
-import struct
-import unittest
-from unittest import mock
 
-import hpack
 import loops
+from peer import TIMEOUT_SECONDS, PeerTest
 
 import dtkv
-from dtkv import _http2
 from dtkv._channel import Endpoint
-from dtkv._http2 import ACK, DATA, END_HEADERS, END_STREAM, HEADERS, PING, SETTINGS, _frame
 
-Fields = dict[bytes, bytes]
-
-EMPTY_MESSAGE = bytes(5)
 LATIN_1 = "Zürich".encode("latin-1")
-TIMEOUT_SECONDS = 60
-
-
-class Peer:
-    """Answers every call with an empty message, or with the error in `trailers`."""
-
-    def __init__(self) -> None:
-        self.headers: Fields = {b":status": b"200", b"content-type": b"application/grpc"}
-        self.trailers: Fields = {b"grpc-status": b"0"}
-        self.requests: list[Fields] = []
-        self.connections: list[asyncio.StreamWriter] = []
-        self.has_disconnected = asyncio.Event()
-
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.connections.append(writer)
-        # Python 3.11 logs a handler that is cancelled at the end of the test.
-        ends = (EOFError, ConnectionError, asyncio.CancelledError)
-        with contextlib.closing(writer), contextlib.suppress(*ends):
-            await reader.readexactly(len(_http2.PREFACE))
-            writer.write(_frame(SETTINGS, 0, 0, b""))
-            await self._answer_frames(reader, writer)
-        self.has_disconnected.set()
-
-    async def _answer_frames(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        decoder = hpack.Decoder()
-        encoder = hpack.Encoder()
-        while True:
-            size, kind, flags, id = struct.unpack("!3sBBI", await reader.readexactly(_http2.HEAD_BYTES))
-            payload = await reader.readexactly(int.from_bytes(size))
-            if kind in (SETTINGS, PING) and not flags & ACK:
-                writer.write(_frame(kind, ACK, 0, payload if kind == PING else b""))
-            elif kind == HEADERS:
-                self.requests.append(dict(decoder.decode(payload, raw=True)))
-            elif kind == DATA and flags & END_STREAM:
-                writer.write(_frame(HEADERS, END_HEADERS, id, encoder.encode(self.headers.items())))
-                if self.trailers[b"grpc-status"] == b"0":
-                    writer.write(_frame(DATA, 0, id, EMPTY_MESSAGE))
-                writer.write(
-                    _frame(HEADERS, END_HEADERS | END_STREAM, id, encoder.encode(self.trailers.items()))
-                )
-
-
-class PeerTest(unittest.IsolatedAsyncioTestCase):
-    options: tuple[tuple[str, int], ...] = ()
-
-    async def asyncSetUp(self) -> None:
-        asyncio.get_running_loop().set_debug(False)
-        # On a slow machine, the client would open a second connection.
-        self.enterContext(mock.patch("dtkv._target.ATTEMPT_SECONDS", TIMEOUT_SECONDS))
-        self.enterContext(mock.patch("dtkv._connection.STAGGER_SECONDS", TIMEOUT_SECONDS))
-        # Every host leads to the peer, without DNS.
-        self.enterContext(mock.patch("dtkv._dial._ips", return_value={"127.0.0.1"}))
-        self.peer = Peer()
-        server = await asyncio.start_server(self.peer.serve, "127.0.0.1", 0)
-        self.addCleanup(server.close)
-        self.port = server.sockets[0].getsockname()[1]
-
-    def client(self, host: str = "127.0.0.1") -> dtkv.aio.Client:
-        address = f"{host}:{self.port}"
-        return dtkv.aio.Client(address, credentials="", timeout=TIMEOUT_SECONDS, channel_options=self.options)
 
 
 class TransportTest(PeerTest):

@@ -1,7 +1,6 @@
 """gRPC on the sockets of asyncio. Unlike grpcio, it has no threads, so `fork` and gevent do it no harm."""
 
 import asyncio
-import base64
 import gzip
 import math
 import ssl
@@ -9,13 +8,12 @@ import struct
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from typing import Self
-from urllib.parse import unquote_to_bytes
 
 from google.protobuf.message import DecodeError, Message
-from google.rpc.code_pb2 import Code
 
 from dtkv._channel import RESPONSE_BYTES_MAX, Endpoint, Headers, Metadata, Response, RpcError
 from dtkv._http2 import Http2, Stream
+from dtkv._statuses import check_status, is_grpc
 
 # Whether a message is compressed, and its size.
 PREFIX = struct.Struct("!?I")
@@ -92,10 +90,10 @@ class BuiltinChannel:
         stream = await self._http.request(headers, PREFIX.pack(self._compresses, len(body)) + body)
         try:
             while prefix := await self._http.read(stream, PREFIX.size):
-                if stream.headers.get(":status") != "200":
+                if not is_grpc(stream.headers):
                     break
                 yield await self._message(stream, prefix, kind), stream.headers
-            _check_status(stream.headers)
+            check_status(stream.headers)
         finally:
             self._http.finish(stream)
 
@@ -108,29 +106,10 @@ class BuiltinChannel:
             raise RpcError("RESOURCE_EXHAUSTED", f"a response has {size} bytes; the limit is 20 MiB")
         data = await self._http.read(stream, size)
         if data is None:
-            _check_status(stream.headers)
+            check_status(stream.headers)
         if data is None or is_compressed:
             raise RpcError("INTERNAL", "a response is incomplete, or compressed without our consent")
         try:
             return kind.FromString(data)
         except DecodeError as error:
             raise RpcError("INTERNAL", f"a response is damaged: {error}") from None
-
-
-def _check_status(headers: Headers) -> None:
-    status = headers.get("grpc-status")
-    if status == "0":
-        return
-    if status is None:
-        # From a proxy, or from another kind of server.
-        http_status = headers.get(":status")
-        name = "UNIMPLEMENTED" if http_status == "404" else "UNAVAILABLE"
-        raise RpcError(name, f"the answer is not gRPC, and has the HTTP status {http_status}")
-    names = {str(number): name for name, number in Code.items()}
-    try:
-        details = base64.b64decode(headers.get("grpc-status-details-bin", "") + "==")
-    except ValueError:
-        details = b""
-    # The message is percent-encoded UTF-8, but some proxies leave out the percent-encoding.
-    message = unquote_to_bytes(headers.get("grpc-message", "").encode("latin-1"))
-    raise RpcError(names.get(status, "UNKNOWN"), message.decode(errors="replace"), details)

@@ -52,7 +52,9 @@ def with_port(host: str, port: int) -> str:
 class RpcError(Exception):
     """A call that has ended without a response."""
 
-    def __init__(self, status: str, message: str, details: bytes = b"", was_sent: bool = True) -> None:
+    def __init__(
+        self, status: str, message: str, details: bytes = b"", was_sent: bool = True, was_reset: bool = False
+    ) -> None:
         super().__init__(status, message)
         self.status = status
         """The name of a gRPC status, like `UNAVAILABLE`."""
@@ -60,6 +62,8 @@ class RpcError(Exception):
         self.details = details
         """A `google.rpc.Status`, if the node has sent one."""
         self.was_sent = was_sent
+        self.was_reset = was_reset
+        """The status stands for the error code of an RST_STREAM, and says nothing about the request."""
 
 
 class Channel(Protocol):

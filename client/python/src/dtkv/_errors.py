@@ -130,7 +130,7 @@ class FailedAttempt(Exception):
         was_sent &= error.was_sent
         self.name = error.status
         self.detail = f"{address}: {error.message}"
-        self.transient = error.status not in ("RESOURCE_EXHAUSTED", "UNIMPLEMENTED")
+        self.transient = error.was_reset or error.status not in ("RESOURCE_EXHAUSTED", "UNIMPLEMENTED")
         self.unknown = was_sent and error.status != "UNIMPLEMENTED"
         self.timed_out = error.status == "DEADLINE_EXCEEDED"
         self.retry_after = 0.0

@@ -11,19 +11,33 @@ import struct
 from collections.abc import Iterable
 from typing import cast
 
-import hpack
-
+from dtkv import _frames, _hpack
 from dtkv._channel import RpcError
+from dtkv._frames import (
+    ACK,
+    CANCEL,
+    CONTINUATION,
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    GOAWAY,
+    HEAD_BYTES,
+    HEADERS,
+    ID_MAX,
+    PING,
+    RST_STREAM,
+    SETTINGS,
+    WINDOW_UPDATE,
+    Frame,
+    ProtocolError,
+    grown_window,
+    pack,
+    pack_window_update,
+)
+from dtkv._statuses import reset_error
 
-PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-# Types of frames, their flags, settings, and error codes.
-DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = 0, 1, 3, 4, 6, 7, 8, 9
-END_STREAM, ACK, END_HEADERS, PADDED, PRIORITY = 0x1, 0x1, 0x4, 0x8, 0x20
-ENABLE_PUSH, MAX_CONCURRENT_STREAMS, INITIAL_WINDOW_SIZE, MAX_FRAME_SIZE = 2, 3, 4, 5
-REFUSED_STREAM, CANCEL = 7, 8
-
-HEAD_BYTES, DEFAULT_WINDOW_BYTES, ID_MAX = 9, 65_535, (1 << 31) - 1
-SENT_FRAME_BYTES, RECEIVED_FRAME_BYTES_MAX, HEADER_BYTES_MAX = 16 << 10, 256 << 10, 256 << 10
+DEFAULT_WINDOW_BYTES = 65_535
+SENT_FRAME_BYTES, RECEIVED_FRAME_BYTES_MAX = 16 << 10, 256 << 10
 # Only the windows of streams limit the sender, so that a slow reader delays no other stream.
 STREAM_WINDOW_BYTES, CONNECTION_WINDOW_BYTES = 2 << 20, 1 << 30
 
@@ -40,7 +54,7 @@ class Stream:
         self.headers: dict[str, str] = {}
         """With the trailers, once it has ended."""
         self.body = bytearray()
-        self.is_sent = self.has_ended = False
+        self.is_sent = self.has_ended = self.is_reset = False
         self.error: RpcError | None = None
         self.changed = asyncio.Event()
 
@@ -55,8 +69,10 @@ class Http2(asyncio.Protocol):
         self._streams: dict[int, Stream] = {}
         self._next_id = 1
         self._received = bytearray()
-        self._decoder = hpack.Decoder(HEADER_BYTES_MAX)
-        self._header_block, self._header_flags = b"", 0
+        self._decoder = _hpack.Decoder()
+        self._open_headers: Frame | None = None
+        """The HEADERS frame whose block awaits a CONTINUATION."""
+        self._header_block = bytearray()
         self._window = self._stream_window = DEFAULT_WINDOW_BYTES
         self._unacknowledged = 0
         self._has_settings = self._is_paused = False
@@ -81,7 +97,7 @@ class Http2(asyncio.Protocol):
             while self.is_open and len(self._streams) >= self.streams_max:
                 await self._free_slot.wait()
         self._check_open()
-        block = _encode(headers)
+        block = _hpack.encode(headers)
         if len(block) > SENT_FRAME_BYTES:
             raise RpcError("RESOURCE_EXHAUSTED", "the metadata has more than 16 KiB", was_sent=False)
         stream = self._streams[self._next_id] = Stream(self._next_id, self._stream_window)
@@ -89,7 +105,7 @@ class Http2(asyncio.Protocol):
         if self._next_id > ID_MAX:
             self._why_closed = "the connection has no more stream ids"
         try:
-            await self._send(stream, _frame(HEADERS, END_HEADERS, stream.id, block), memoryview(body))
+            await self._send(stream, pack(HEADERS, END_HEADERS, stream.id, block), memoryview(body))
         except BaseException:
             self.finish(stream)
             raise
@@ -103,7 +119,7 @@ class Http2(asyncio.Protocol):
             if stream.has_ended:
                 return None
             if stream.unacknowledged >= STREAM_WINDOW_BYTES // 2:
-                self._write(_window_update(stream.id, stream.unacknowledged))
+                self._write(pack_window_update(stream.id, stream.unacknowledged))
                 stream.unacknowledged = 0
             stream.changed.clear()
             await stream.changed.wait()
@@ -114,14 +130,17 @@ class Http2(asyncio.Protocol):
     def finish(self, stream: Stream) -> None:
         """Forgets a stream, and cancels it if it is still open."""
         del self._streams[stream.id]
-        if not stream.error and not (stream.is_sent and stream.has_ended):
-            self._write(_frame(RST_STREAM, 0, stream.id, CANCEL.to_bytes(4)))
+        is_closed = stream.error or stream.is_reset or (stream.is_sent and stream.has_ended)
+        if not is_closed:
+            self._write(pack(RST_STREAM, 0, stream.id, CANCEL.to_bytes(4)))
         _wake(self._free_slot)
 
-    def close(self, why: str = "the connection is closed") -> None:
+    def close(self, why: str = "the connection is closed", code: int = _frames.NO_ERROR) -> None:
         if self._transport and self._pid == os.getpid():
+            # The event loop may be closed already.
+            with contextlib.suppress(RuntimeError):
+                self._write(pack(GOAWAY, 0, 0, struct.pack("!II", 0, code)))
             _shut_down(self._transport)
-            # Its event loop may be closed already.
             with contextlib.suppress(RuntimeError):
                 self._transport.abort()
         self._transport = None
@@ -130,12 +149,13 @@ class Http2(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         settings = {
-            ENABLE_PUSH: 0,
-            INITIAL_WINDOW_SIZE: STREAM_WINDOW_BYTES,
-            MAX_FRAME_SIZE: RECEIVED_FRAME_BYTES_MAX,
+            _frames.ENABLE_PUSH: 0,
+            _frames.INITIAL_WINDOW_SIZE: STREAM_WINDOW_BYTES,
+            _frames.MAX_FRAME_SIZE: RECEIVED_FRAME_BYTES_MAX,
         }
         payload = b"".join(struct.pack("!HI", *setting) for setting in settings.items())
-        self._write(PREFACE + _frame(SETTINGS, 0, 0, payload) + _window_update(0, CONNECTION_WINDOW_BYTES))
+        window = pack_window_update(0, CONNECTION_WINDOW_BYTES)
+        self._write(_frames.PREFACE + pack(SETTINGS, 0, 0, payload) + window)
 
     def connection_lost(self, error: Exception | None) -> None:
         self._transport = None
@@ -153,8 +173,8 @@ class Http2(asyncio.Protocol):
         try:
             while self._transport and self._take_frame():
                 pass
-        except (ValueError, IndexError, struct.error, hpack.HPACKError) as error:
-            self.close(f"the answer is not valid HTTP/2: {error}")
+        except ProtocolError as error:
+            self.close(f"the answer is not valid HTTP/2: {error}", error.code)
 
     async def _send(self, stream: Stream, frames: bytes, body: memoryview) -> None:
         """The first frames never wait for the socket, so that a renewal can pass a large request."""
@@ -165,7 +185,7 @@ class Http2(asyncio.Protocol):
                 stream.window -= size
                 stream.is_sent = size == len(body)
                 flags = END_STREAM if stream.is_sent else 0
-                self._write(frames + _frame(DATA, flags, stream.id, body[:size]))
+                self._write(frames + pack(DATA, flags, stream.id, body[:size]))
                 body = body[size:]
             else:
                 self._write(frames)
@@ -188,85 +208,113 @@ class Http2(asyncio.Protocol):
         size = int.from_bytes(self._received[:3])
         kind, flags, id = struct.unpack_from("!BBI", self._received, 3)
         if not self._has_settings and kind != SETTINGS:
-            raise ValueError("use the client port of a node, and credentials with ca.crt if it wants TLS")
+            raise ProtocolError("use the client port of a node, and credentials with ca.crt if it wants TLS")
         if size > RECEIVED_FRAME_BYTES_MAX:
-            raise ValueError(f"a frame has {size} bytes")
+            raise ProtocolError(f"a frame has {size} bytes", _frames.FRAME_SIZE_ERROR)
         if len(self._received) < HEAD_BYTES + size:
             return False
         payload = bytes(self._received[HEAD_BYTES : HEAD_BYTES + size])
         del self._received[: HEAD_BYTES + size]
-        self._on_frame(kind, flags, id & ID_MAX, payload)
+        frame = Frame(kind, flags, id & ID_MAX, payload)
+        frame.check()
+        self._check_order(frame)
+        self._on_frame(frame)
         return True
 
-    def _on_frame(self, kind: int, flags: int, id: int, payload: bytes) -> None:
-        stream = self._streams.get(id)
-        if kind == DATA:
-            self._on_data(stream, flags, payload)
-        elif kind == HEADERS:
-            self._header_block, self._header_flags = b"", flags
-            self._on_headers(stream, flags, _unpadded(flags, payload)[5 if flags & PRIORITY else 0 :])
-        elif kind == CONTINUATION:
-            self._on_headers(stream, flags, payload)
-        elif kind == RST_STREAM and stream:
-            code = int.from_bytes(payload)
-            message = f"the call was reset with the HTTP/2 error {code}"
-            self._end(stream, RpcError("UNAVAILABLE", message, was_sent=code != REFUSED_STREAM))
-        elif kind == SETTINGS and not flags & ACK:
-            self._on_settings(dict(struct.iter_unpack("!HI", payload)))
-        elif kind == PING and not flags & ACK:
-            self._write(_frame(PING, ACK, 0, payload))
-        elif kind == GOAWAY:
-            last = int.from_bytes(payload[:4]) & ID_MAX
-            cause = payload[8:200].decode(errors="replace") or "it may be stopping"
-            self._end_streams(last, f"the node is closing the connection: {cause}", was_sent=False)
-        elif kind == WINDOW_UPDATE:
-            increment = int.from_bytes(payload) & ID_MAX
-            if stream:
-                stream.window += increment
-            elif id == 0:
-                self._window += increment
-            _wake(self._may_send)
+    def _check_order(self, frame: Frame) -> None:
+        if self._open_headers:
+            if frame.kind != CONTINUATION or frame.id != self._open_headers.id:
+                raise ProtocolError("another frame interrupts a header block")
+        elif frame.kind == CONTINUATION:
+            raise ProtocolError("a CONTINUATION follows no HEADERS")
+        if frame.id and frame.kind in (DATA, HEADERS, RST_STREAM, WINDOW_UPDATE):
+            was_opened = frame.id % 2 == 1 and frame.id < self._next_id
+            if not was_opened:
+                raise ProtocolError(f"the stream {frame.id} was never opened")
 
-    def _on_data(self, stream: Stream | None, flags: int, payload: bytes) -> None:
-        self._unacknowledged += len(payload)
+    def _on_frame(self, frame: Frame) -> None:
+        """Ignores PRIORITY, acknowledgements, and the frames of extensions."""
+        stream = self._streams.get(frame.id)
+        if frame.kind == DATA:
+            self._on_data(stream, frame)
+        elif frame.kind in (HEADERS, CONTINUATION):
+            self._on_header_fragment(stream, frame)
+        elif frame.kind == RST_STREAM and stream:
+            stream.is_reset = True
+            self._end(stream, reset_error(int.from_bytes(frame.payload)))
+        elif frame.kind == SETTINGS and not frame.flags & ACK:
+            self._on_settings(frame.settings())
+        elif frame.kind == PING and not frame.flags & ACK:
+            self._write(pack(PING, ACK, 0, frame.payload))
+        elif frame.kind == GOAWAY:
+            self._on_goaway(frame.payload)
+        elif frame.kind == WINDOW_UPDATE:
+            self._on_window_update(stream, frame)
+
+    def _on_data(self, stream: Stream | None, frame: Frame) -> None:
+        content = frame.content()
+        self._unacknowledged += len(frame.payload)
         if self._unacknowledged >= CONNECTION_WINDOW_BYTES // 2:
-            self._write(_window_update(0, self._unacknowledged))
+            self._write(pack_window_update(0, self._unacknowledged))
             self._unacknowledged = 0
-        if not stream:
+        if not stream or stream.has_ended:
             return
-        stream.unacknowledged += len(payload)
+        stream.unacknowledged += len(frame.payload)
         if stream.unacknowledged > STREAM_WINDOW_BYTES:
-            raise ValueError("a response exceeds its window")
-        stream.body += _unpadded(flags, payload)
+            raise ProtocolError("a response exceeds its window", _frames.FLOW_CONTROL_ERROR)
+        stream.body += content
         stream.changed.set()
-        if flags & END_STREAM:
+        if frame.flags & END_STREAM:
             self._end(stream)
 
-    def _on_headers(self, stream: Stream | None, flags: int, fragment: bytes) -> None:
-        self._header_block += fragment
-        if len(self._header_block) > HEADER_BYTES_MAX:
-            raise ValueError("the headers are too large")
-        if not flags & END_HEADERS:
+    def _on_header_fragment(self, stream: Stream | None, frame: Frame) -> None:
+        first = self._open_headers or frame
+        self._header_block += frame.content() if frame.kind == HEADERS else frame.payload
+        if len(self._header_block) > _hpack.HEADER_BYTES_MAX:
+            raise ProtocolError("the headers are too large", _frames.ENHANCE_YOUR_CALM)
+        if not frame.flags & END_HEADERS:
+            self._open_headers = first
             return
         # Also for a cancelled stream, because later headers refer to these.
-        headers = cast(list[tuple[bytes, bytes]], self._decoder.decode(self._header_block, raw=True))
-        if stream:
-            # HTTP allows any bytes in a value, and Latin-1 keeps them all.
-            for name, value in headers:
-                stream.headers[name.decode("latin-1")] = value.decode("latin-1")
-            if self._header_flags & END_STREAM:
-                self._end(stream)
+        headers = self._decoder.decode(bytes(self._header_block))
+        self._open_headers = None
+        self._header_block.clear()
+        if stream and not stream.has_ended:
+            self._on_headers(stream, headers, is_last=bool(first.flags & END_STREAM))
+
+    def _on_headers(self, stream: Stream, headers: dict[str, str], is_last: bool) -> None:
+        is_interim = headers.get(":status", "").startswith("1")
+        if is_last:
+            stream.headers |= headers
+            self._end(stream)
+        elif stream.headers:
+            raise ProtocolError("trailers do not end their stream")
+        elif not is_interim:
+            stream.headers = headers
 
     def _on_settings(self, settings: dict[int, int]) -> None:
-        self.streams_max = settings.get(MAX_CONCURRENT_STREAMS, self.streams_max)
-        growth = settings.get(INITIAL_WINDOW_SIZE, self._stream_window) - self._stream_window
+        self.streams_max = settings.get(_frames.MAX_CONCURRENT_STREAMS, self.streams_max)
+        growth = settings.get(_frames.INITIAL_WINDOW_SIZE, self._stream_window) - self._stream_window
         self._stream_window += growth
         for stream in self._streams.values():
-            stream.window += growth
+            stream.window = grown_window(stream.window, growth)
         self._has_settings = True
-        self._write(_frame(SETTINGS, ACK, 0, b""))
+        self._write(pack(SETTINGS, ACK, 0, b""))
         _wake(self._may_send)
         _wake(self._free_slot)
+
+    def _on_goaway(self, payload: bytes) -> None:
+        last = int.from_bytes(payload[:4]) & ID_MAX
+        cause = payload[8:200].decode(errors="replace") or "it may be stopping"
+        self._end_streams(last, f"the node is closing the connection: {cause}", was_sent=False)
+
+    def _on_window_update(self, stream: Stream | None, frame: Frame) -> None:
+        increment = frame.increment()
+        if stream:
+            stream.window = grown_window(stream.window, increment)
+        elif frame.id == 0:
+            self._window = grown_window(self._window, increment)
+        _wake(self._may_send)
 
     def _end(self, stream: Stream, error: RpcError | None = None) -> None:
         if not stream.has_ended:
@@ -297,31 +345,3 @@ def _shut_down(transport: asyncio.Transport) -> None:
 def _wake(waiters: asyncio.Event) -> None:
     waiters.set()
     waiters.clear()
-
-
-def _frame(kind: int, flags: int, id: int, payload: bytes | memoryview) -> bytes:
-    return len(payload).to_bytes(3) + struct.pack("!BBI", kind, flags, id) + payload
-
-
-def _window_update(id: int, increment: int) -> bytes:
-    return _frame(WINDOW_UPDATE, 0, id, increment.to_bytes(4))
-
-
-def _unpadded(flags: int, payload: bytes) -> bytes:
-    return payload[1 : len(payload) - payload[0]] if flags & PADDED else payload
-
-
-def _encode(headers: Iterable[tuple[str, str]]) -> bytes:
-    """Plain literals, after a table size of 0. The encoder of hpack would write tokens to the debug log."""
-    return b"\x20" + b"".join(b"\x00" + _literal(name) + _literal(value) for name, value in headers)
-
-
-def _literal(text: str) -> bytes:
-    data = text.encode("ascii")
-    if len(data) < 127:
-        return len(data).to_bytes() + data
-    length, rest = bytearray([127]), len(data) - 127
-    while rest >= 128:
-        length.append(128 | rest & 127)
-        rest >>= 7
-    return bytes([*length, rest]) + data
