@@ -22,7 +22,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
 /** One gRPC call: a request, and its responses or the reason why there are none. */
-final class Attempt<R> extends ClientCall.Listener<R> {
+final class Attempt<Q, R> extends ClientCall.Listener<R> {
   private static final Metadata.Key<String> CLUSTER_ID = header("dtkv-cluster-id");
   private static final Metadata.Key<String> RESTORED_FROM = header("dtkv-restored-from");
   private static final Set<Reason> TRANSIENT = Set.of(Reason.NOT_LEADER, Reason.GROUP_NOT_READY, Reason.OVERLOADED,
@@ -32,13 +32,15 @@ final class Attempt<R> extends ClientCall.Listener<R> {
   final CompletableFuture<Failure> ended = new CompletableFuture<>();
   final Link link;
   private final Connection connection;
+  private final MethodDescriptor<Q, R> method;
   private final Consumer<R> receiver;
-  private ClientCall<?, R> call;
+  private ClientCall<Q, R> call;
   private volatile boolean wasSent;
 
-  Attempt(Connection connection, Link link, Consumer<R> receiver) {
+  Attempt(Connection connection, Link link, MethodDescriptor<Q, R> method, Consumer<R> receiver) {
     this.connection = connection;
     this.link = link;
+    this.method = method;
     this.receiver = receiver;
   }
 
@@ -61,7 +63,7 @@ final class Attempt<R> extends ClientCall.Listener<R> {
     return Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER);
   }
 
-  <Q> void send(MethodDescriptor<Q, R> method, Q request, Map<String, String> headers, CallOptions options) {
+  void send(Q request, Map<String, String> headers, CallOptions options) {
     var metadata = new Metadata();
     headers.forEach((name, value) -> metadata.put(header(name), value));
     Optional.ofNullable(connection.clusterId.get()).ifPresent(id -> metadata.put(CLUSTER_ID, id));
@@ -100,6 +102,7 @@ final class Attempt<R> extends ClientCall.Listener<R> {
   @Override
   public void onMessage(R response) {
     link.noteAnswer();
+    connection.knownMethods.add(method);
     receiver.accept(response);
   }
 
@@ -128,7 +131,8 @@ final class Attempt<R> extends ClientCall.Listener<R> {
       message.append(cause.getCause() == null ? ": " + cause.getMessage() : "");
     }
     var reason = switch (status.getCode()) {
-      case RESOURCE_EXHAUSTED, OUT_OF_RANGE, UNIMPLEMENTED -> Reason.INVALID_ARGUMENT;
+      case RESOURCE_EXHAUSTED, OUT_OF_RANGE -> Reason.INVALID_ARGUMENT;
+      case UNIMPLEMENTED -> connection.knownMethods.contains(method) ? Reason.TIMEOUT : Reason.INVALID_ARGUMENT;
       // The caller sees this only once its time is up.
       default -> Reason.TIMEOUT;
     };

@@ -28,7 +28,8 @@ final class Call {
   private final long timeout;
   private final long deadline;
   private volatile boolean isStopped;
-  private volatile long sentAt;
+
+  private enum Kind { READ, WRITE, RENEWAL }
 
   Call(Connection connection, Search search, Map<String, String> headers, long timeout) {
     this.connection = connection;
@@ -43,27 +44,28 @@ final class Call {
     isStopped = true;
   }
 
-  /** When the latest attempt began. */
-  long sentAt() {
-    return sentAt;
+  /** Sends a write that is harmless to repeat. */
+  <Q, R> CompletableFuture<Answer<R>> writeRepeatable(MethodDescriptor<Q, R> method, Q request) {
+    return new Retries<>(method, Kind.WRITE, isRetry -> request).start();
   }
 
-  /** Sends a write that is harmless to repeat. */
-  <Q, R> CompletableFuture<R> writeRepeatable(MethodDescriptor<Q, R> method, Q request) {
-    return new Retries<>(method, true, isRetry -> request).start();
+  /** Sends a renewal, with {@link Hedging}. Copies can arrive late, so the request must be unable to create a node. */
+  <Q, R> CompletableFuture<Answer<R>> renew(MethodDescriptor<Q, R> method, Q request) {
+    return new Retries<>(method, Kind.RENEWAL, isRetry -> request).start();
   }
 
   /** Sends a request whose outcome does not matter if it fails, such as a read. */
   <Q, R> CompletableFuture<R> send(MethodDescriptor<Q, R> method, Q request) {
-    return new Retries<>(method, false, isRetry -> request).start();
+    return new Retries<>(method, Kind.READ, isRetry -> request).start().thenApply(Answer::response);
   }
 
   /** Sends a write with a number, so that the store applies it once. */
   <Q, R> CompletableFuture<R> write(Sequences sequences, MethodDescriptor<Q, R> method, Function<Session, Q> request,
       Function<R, Code> code, Function<R, Long> lowest) {
-    return sequences.take(deadline - Tasks.now()).thenCompose(number -> {
-      var retries = new Retries<>(method, true, isRetry -> request.apply(sequences.session(number, isRetry)));
-      return retries.start().whenComplete((response, error) -> sequences.release(number)).thenCompose(response -> {
+    return sequences.take(timeLeft()).thenCompose(number -> {
+      var retries = new Retries<>(method, Kind.WRITE, isRetry -> request.apply(sequences.session(number, isRetry)));
+      return retries.start().whenComplete((answer, error) -> sequences.release(number)).thenCompose(answer -> {
+        R response = answer.response();
         if (code.apply(response) != Code.SESSION_EXPIRED) {
           return completedFuture(response);
         }
@@ -77,25 +79,30 @@ final class Call {
     });
   }
 
+  private long timeLeft() {
+    return deadline - Tasks.now();
+  }
+
   /** The attempts of one request, one after another. */
   private final class Retries<Q, R> {
-    private final CompletableFuture<R> result = new CompletableFuture<>();
+    private final CompletableFuture<Answer<R>> result = new CompletableFuture<>();
     private final MethodDescriptor<Q, R> method;
-    private final boolean isWrite;
+    private final Kind kind;
     private final Function<Boolean, Q> request;
+    private final Hedging hedging = new Hedging(this::isWanted, () -> transmit(Math.min(ATTEMPT_MS_MAX, timeLeft())));
     private long patience = Math.max(ATTEMPT_MS_MIN, Math.min(ATTEMPT_MS_MAX, timeout / 3));
     private int failures;
     private int misses;
     private boolean isUnknown;
     private Failure last = Failure.newBuilder().setReason(Reason.TIMEOUT).setMessage("no time was left").build();
 
-    Retries(MethodDescriptor<Q, R> method, boolean isWrite, Function<Boolean, Q> request) {
+    Retries(MethodDescriptor<Q, R> method, Kind kind, Function<Boolean, Q> request) {
       this.method = method;
-      this.isWrite = isWrite;
+      this.kind = kind;
       this.request = request;
     }
 
-    CompletableFuture<R> start() {
+    CompletableFuture<Answer<R>> start() {
       try {
         attempt();
       } catch (RuntimeException error) {
@@ -112,11 +119,11 @@ final class Call {
       if (began >= deadline) {
         throw error(last.getReason(), last.getReason() + " after " + timeout + " ms: " + last.getMessage());
       }
-      sentAt = began;
       long limit = Math.min(patience, deadline - began);
-      var attempt = new Attempt<R>(connection, connection.link(), result::complete);
-      var options = CallOptions.DEFAULT.withDeadlineAfter(limit, MILLISECONDS);
-      attempt.send(method, request.apply(isUnknown), headers, options);
+      var attempt = transmit(limit);
+      if (kind == Kind.RENEWAL) {
+        hedging.cover(attempt, limit);
+      }
       attempt.ended.thenAccept(failure -> {
         if (!result.isDone()) {
           recover(attempt, failure, limit, Tasks.now() - began >= limit * 3 / 4);
@@ -124,9 +131,21 @@ final class Call {
       });
     }
 
-    private void recover(Attempt<R> attempt, Failure failure, long limit, boolean hasTimedOut) {
+    private Attempt<Q, R> transmit(long limit) {
+      long sentAt = Tasks.now();
+      var attempt = new Attempt<>(
+          connection, connection.link(), method, response -> result.complete(new Answer<>(response, sentAt)));
+      attempt.send(request.apply(isUnknown), headers, CallOptions.DEFAULT.withDeadlineAfter(limit, MILLISECONDS));
+      return attempt;
+    }
+
+    private boolean isWanted() {
+      return !result.isDone() && !isStopped;
+    }
+
+    private void recover(Attempt<Q, R> attempt, Failure failure, long limit, boolean hasTimedOut) {
       // A later definite failure says nothing about this attempt.
-      isUnknown |= isWrite && failure.getOutcomeUnknown();
+      isUnknown |= kind == Kind.WRITE && failure.getOutcomeUnknown();
       if (failure.getReason() == Reason.INTERNAL) {
         attempt.leaveNode(failure);
       }
@@ -150,7 +169,7 @@ final class Call {
         patience = Math.max(patience + patience / 2, ATTEMPT_MS_MIN + bytes / REQUEST_BYTES_PER_MS);
       }
       long pause = Tasks.backoff(failures++) + (isFull ? 0 : failure.getRetryAfterMs());
-      Tasks.after(Math.min(pause, deadline - Tasks.now()), this::start);
+      Tasks.after(Math.min(pause, timeLeft()), this::start);
     }
 
     /** The caller's deadline is no evidence against a node, and a new connection needs time for its handshakes. */

@@ -1,20 +1,24 @@
 package dev.dtkv;
 
+import dev.dtkv.v1.KvGrpc;
 import io.grpc.Grpc;
 import io.grpc.ManagedChannel;
 import io.grpc.ManagedChannelBuilder;
+import io.grpc.MethodDescriptor;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CopyOnWriteArraySet;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 
 /** The links for new calls and watches. They are replaced after a failure, and when the credentials change. */
 final class Connection {
-  /** A node allows about 1,000 streams on a connection, and calls need some of them. */
-  static final int STREAMS_MAX = 256;
+  /** A proxy may allow as few as 100 streams on a connection, and calls need some of them. */
+  static final int STREAMS_MAX = 64;
   private static final long REREAD_MS = 1_000;
   private static final long QUIET_MS = 10_000;
   private static final int RESPONSE_BYTES_MAX = 32 << 20;
@@ -22,6 +26,12 @@ final class Connection {
   final boolean gzip;
   final List<Address> addresses;
   final AtomicReference<String> clusterId = new AtomicReference<>();
+  /**
+   * The methods that have succeeded, and the renewals, which every node has. For these, UNIMPLEMENTED is the 404 of a
+   * proxy that has no routes yet, and will pass.
+   */
+  final Set<MethodDescriptor<?, ?>> knownMethods =
+      new CopyOnWriteArraySet<>(List.of(KvGrpc.getUpdateTtlMethod(), KvGrpc.getUpdateLeaseMethod()));
   private final Credentials.Source source;
   private final Consumer<ManagedChannelBuilder<?>> customizer;
   // Spreads clients over the addresses of a name.

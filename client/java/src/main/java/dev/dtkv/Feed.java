@@ -12,19 +12,19 @@ import java.util.function.Function;
 
 /** A stream of responses for one reader. It buffers two; the rest waits on the node. */
 final class Feed<T> implements AutoCloseable {
-  final Attempt<?> attempt;
+  final Attempt<?, ?> attempt;
   private final BlockingQueue<Optional<T>> responses = new LinkedBlockingQueue<>();
 
   <Q, R> Feed(Target target, MethodDescriptor<Q, R> method, Q request, Function<R, T> convert) {
     var connection = target.client.connection;
     var link = connection.linkForStream();
-    var stream = new Attempt<R>(connection, link, next -> responses.add(Optional.of(convert.apply(next))));
+    var stream = new Attempt<>(connection, link, method, next -> responses.add(Optional.of(convert.apply(next))));
     stream.ended.whenComplete((failure, error) -> {
       link.streams.decrementAndGet();
       responses.add(Optional.empty());
     });
     try {
-      stream.send(method, request, target.watchHeaders(), CallOptions.DEFAULT);
+      stream.send(request, target.watchHeaders(), CallOptions.DEFAULT);
     } catch (RuntimeException error) {
       // An interceptor has thrown it.
       stream.ended.cancel(false);

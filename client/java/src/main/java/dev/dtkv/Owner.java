@@ -50,9 +50,6 @@ final class Owner {
   private Renewal renewal;
   private volatile boolean hasNumbers;
 
-  /** The TTL that a response confirms began no earlier than {@code sentAt}. */
-  record Answer<R>(R response, long sentAt) {}
-
   Owner(Settings settings, String key, Duration ttl) {
     this.settings = settings;
     this.key = key;
@@ -69,7 +66,7 @@ final class Owner {
     return claim(call -> call.writeRepeatable(method, request), timeout);
   }
 
-  private synchronized <R> CompletableFuture<Answer<R>> claim(Function<Call, CompletableFuture<R>> send, long timeout) {
+  private synchronized <T> CompletableFuture<T> claim(Function<Call, CompletableFuture<T>> send, long timeout) {
     if (isReleased()) {
       return failedFuture(DidNotHappenException.closed());
     }
@@ -77,7 +74,8 @@ final class Owner {
     var sent = send.apply(call);
     claim = call;
     claimed = sent.exceptionally(error -> null);
-    return sent.thenApply(response -> new Answer<>(response, call.sentAt()));
+    // A caller that gives up cancels its future, but a release must still wait for the request.
+    return sent.copy();
   }
 
   /** Begins a step once the earlier ones have ended, whether or not their callers still wait. */
@@ -103,8 +101,8 @@ final class Owner {
     long began = Tasks.now();
     var sent = claim(call -> call.write(sequences, KvGrpc.getPutMethod(), own -> request.setSession(own).build(),
         WriteResponse::getCode, WriteResponse::getLowestSequence), settings.timeout());
-    return sent.thenApply(answer -> {
-      RefusedException.check(answer.response.getCode(), Keys.decode(request.getKey()), Code.SUCCESS_OVERWRITE);
+    return sent.thenApply(response -> {
+      RefusedException.check(response.getCode(), Keys.decode(request.getKey()), Code.SUCCESS_OVERWRITE);
       return began;
     });
   }
@@ -140,7 +138,8 @@ final class Owner {
     }
     var call = call(timeout);
     renewing = call;
-    return call.send(method, request).thenApply(response -> new Answer<>(isKept.test(response), call.sentAt()));
+    return call.renew(method, request)
+        .thenApply(answer -> new Answer<>(isKept.test(answer.response()), answer.sentAt()));
   }
 
   /** Removes all that this id owns. The future never fails, because what remains will expire. */

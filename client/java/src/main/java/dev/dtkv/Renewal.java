@@ -16,7 +16,7 @@ final class Renewal {
 
   /** Renews one lock or node by its name, and answers whether the owner still has it. */
   interface Step {
-    CompletableFuture<Owner.Answer<Boolean>> send(long timeout);
+    CompletableFuture<Answer<Boolean>> send(long timeout);
   }
 
   Renewal(long ttl, Step first) {

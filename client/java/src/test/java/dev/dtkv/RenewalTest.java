@@ -21,8 +21,8 @@ class RenewalTest {
 
   @Test
   void missingNodeIsALoss() {
-    var renewal = new Renewal(TTL, timeout -> completedFuture(new Owner.Answer<>(true, Tasks.now())));
-    renewal.add(timeout -> completedFuture(new Owner.Answer<>(false, Tasks.now())));
+    var renewal = new Renewal(TTL, timeout -> completedFuture(new Answer<>(true, Tasks.now())));
+    renewal.add(timeout -> completedFuture(new Answer<>(false, Tasks.now())));
     renewal.start(Tasks.now() - TTL / 2);
     Tasks.await(renewal.report());
     assertFalse(renewal.isAlive());

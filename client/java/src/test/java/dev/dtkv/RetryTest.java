@@ -7,7 +7,6 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import com.google.protobuf.Any;
 import com.google.protobuf.ByteString;
 import dev.dtkv.v1.BatchPutRequest;
 import dev.dtkv.v1.BatchWriteResponse;
@@ -35,8 +34,6 @@ import io.grpc.ClientCall;
 import io.grpc.ClientInterceptor;
 import io.grpc.Context;
 import io.grpc.MethodDescriptor;
-import io.grpc.Status;
-import io.grpc.protobuf.StatusProto;
 import io.grpc.stub.StreamObserver;
 import java.time.Duration;
 import java.util.Collections;
@@ -304,21 +301,7 @@ class RetryTest extends WithFakeNode {
     return sessions.stream().map(Session::getSequence).collect(Collectors.toSet());
   }
 
-  private static void fail(StreamObserver<?> caller, Reason reason) {
-    fail(caller, Failure.newBuilder().setReason(reason).setOutcomeUnknown(reason == Reason.TIMEOUT));
-  }
-
-  private static void fail(StreamObserver<?> caller, Failure.Builder failure) {
-    caller.onError(StatusProto.toStatusException(com.google.rpc.Status.newBuilder()
-        .setCode(Status.Code.UNAVAILABLE.value()).addDetails(Any.pack(failure.build())).build()));
-  }
-
   private final class Kv extends KvGrpc.KvImplBase {
-    Kv() {
-      // On a slow machine, loading the descriptors could use up the time of an attempt.
-      Any.pack(Failure.getDefaultInstance());
-    }
-
     @Override
     public void put(PutRequest request, StreamObserver<WriteResponse> caller) {
       long seconds = Context.current().getDeadline().timeRemaining(TimeUnit.SECONDS);

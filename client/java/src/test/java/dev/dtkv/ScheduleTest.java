@@ -24,7 +24,6 @@ import dev.dtkv.v1.WatchKeyspaceResponse;
 import dev.dtkv.v1.WatchedEvent;
 import dev.dtkv.v1.WriteResponse;
 import io.grpc.Status;
-import io.grpc.stub.ServerCallStreamObserver;
 import io.grpc.stub.StreamObserver;
 import java.time.Duration;
 import java.util.List;
@@ -33,7 +32,6 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.LinkedBlockingQueue;
-import java.util.function.BooleanSupplier;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
@@ -128,12 +126,6 @@ class ScheduleTest extends WithFakeNode {
     }
   }
 
-  private static void waitUntil(BooleanSupplier condition) throws InterruptedException {
-    while (!condition.getAsBoolean()) {
-      Thread.sleep(10);
-    }
-  }
-
   private final class Kv extends KvGrpc.KvImplBase {
     @Override
     public void put(PutRequest request, StreamObserver<WriteResponse> caller) {
@@ -167,9 +159,7 @@ class ScheduleTest extends WithFakeNode {
 
     @Override
     public void watchKeyspace(WatchKeyspaceRequest request, StreamObserver<WatchKeyspaceResponse> caller) {
-      // With a handler, a response to a cancelled stream does not throw.
-      ((ServerCallStreamObserver<?>) caller).setOnCancelHandler(() -> {});
-      watches.add(caller);
+      watches.add(ignoringCancellation(caller));
     }
   }
 }
