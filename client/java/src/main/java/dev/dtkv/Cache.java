@@ -118,7 +118,7 @@ public final class Cache implements Subscription {
       while (!tracker.isClosed()) {
         try {
           take(tracker.next(Long.MAX_VALUE));
-        } catch (RuntimeException error) {
+        } catch (Throwable error) {
           recover(error);
         }
       }
@@ -145,20 +145,20 @@ public final class Cache implements Subscription {
     }
   }
 
-  private void recover(RuntimeException error) {
+  private void recover(Throwable error) {
     // If a listener has left the flag set, every wait would fail.
     Thread.interrupted();
-    problem = Optional.of(error instanceof DtkvException failure ? failure.problem : error.toString());
+    problem = Optional.of(Tasks.describe(error));
     if (tracker.isClosed() || tracker.mayPass(error)) {
       return;
     }
-    if (!outlivesRefusals) {
+    if (!outlivesRefusals && error instanceof DtkvException refusal) {
       Tasks.LOG.log(Level.ERROR, "the observer of {0} has stopped: {1}", tracker.key, problem.get());
-      throw error;
+      throw refusal;
     }
     if (!problem.equals(lastWarning)) {
       lastWarning = problem;
-      Tasks.LOG.log(Level.WARNING, "the cache of {0} is behind, and keeps trying: {1}", tracker.key, problem.get());
+      Tasks.warn("the cache of " + tracker.key + " is behind, and keeps trying", error);
     }
     tracker.listAgainAfter(RETRY_MS);
   }
@@ -166,7 +166,7 @@ public final class Cache implements Subscription {
   private void call(Runnable listener) {
     try {
       listener.run();
-    } catch (RuntimeException error) {
+    } catch (Throwable error) {
       // Closing makes the reads of a running listener throw.
       var level = tracker.isClosed() ? Level.DEBUG : Level.WARNING;
       Tasks.LOG.log(level, "a listener of the cache of " + tracker.key + " has failed", error);

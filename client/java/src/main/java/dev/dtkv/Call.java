@@ -105,7 +105,7 @@ final class Call {
     CompletableFuture<Answer<R>> start() {
       try {
         attempt();
-      } catch (RuntimeException error) {
+      } catch (Throwable error) {
         result.completeExceptionally(error);
       }
       return result;
@@ -128,6 +128,9 @@ final class Call {
         if (!result.isDone()) {
           recover(attempt, failure, limit, Tasks.now() - began >= limit * 3 / 4);
         }
+      }).exceptionally(error -> {
+        result.completeExceptionally(error);
+        return null;
       });
     }
 

@@ -37,7 +37,7 @@ public final class Client implements AutoCloseable {
       var call = new Call(connection, new Search(connection), Map.of(), timeout);
       var identity = call.send(AdminGrpc.getWhoAmIMethod(), WhoAmIRequest.getDefaultInstance());
       ownerPrefix = Tasks.await(identity).getOwnerPrefix();
-    } catch (RuntimeException error) {
+    } catch (Throwable error) {
       connection.close();
       throw error;
     }

@@ -89,7 +89,7 @@ final class Connection {
         replaceLinks(credentials);
       }
       hasWarned = false;
-    } catch (IOException | RuntimeException error) {
+    } catch (Throwable error) {
       Tasks.LOG.log(hasWarned ? Level.DEBUG : Level.WARNING, unusable(error) + "; keeping the previous ones");
       hasWarned = true;
     }
@@ -120,7 +120,7 @@ final class Connection {
     moves++;
     try {
       replaceLinks(failed.credentials);
-    } catch (RuntimeException error) {
+    } catch (Throwable error) {
       Tasks.LOG.log(Level.WARNING, "cannot make a new channel; keeping the previous one", error);
     }
   }
@@ -150,7 +150,7 @@ final class Connection {
     return new Link(address, builder.build(), credentials);
   }
 
-  private String unusable(Exception error) {
+  private String unusable(Throwable error) {
     return source.name() + " cannot be used: " + error.getMessage();
   }
 

@@ -25,7 +25,7 @@ final class Feed<T> implements AutoCloseable {
     });
     try {
       stream.send(request, target.watchHeaders(), CallOptions.DEFAULT);
-    } catch (RuntimeException error) {
+    } catch (Throwable error) {
       // An interceptor has thrown it.
       stream.ended.cancel(false);
       throw error;

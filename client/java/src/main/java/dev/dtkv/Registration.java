@@ -58,7 +58,7 @@ public final class Registration implements AutoCloseable {
       if (!owner.isReleased()) {
         Tasks.LOG.log(failures < 2 ? Level.WARNING : Level.DEBUG, "registering {0} again: {1}", owner.key, problem);
         register().exceptionally(error -> {
-          registerAgain(failures + 1, Tasks.unwrap(error).getMessage());
+          registerAgain(failures + 1, Tasks.describe(error));
           return null;
         });
       }

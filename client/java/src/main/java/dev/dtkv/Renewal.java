@@ -1,5 +1,7 @@
 package dev.dtkv;
 
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -76,9 +78,10 @@ final class Renewal {
       step = steps.get(position);
       left = safeUntil - Tasks.now();
     }
-    step.send(left).whenComplete((answer, error) -> {
+    // Within a stage, an exception of the step counts as its failure.
+    completedFuture(left).thenCompose(step::send).whenComplete((answer, error) -> {
       if (answer == null) {
-        retry();
+        retry(Tasks.unwrap(error));
       } else if (answer.response()) {
         renew(position + 1, Math.min(sentAt, answer.sentAt()));
       } else {
@@ -87,9 +90,13 @@ final class Renewal {
     });
   }
 
-  private synchronized void retry() {
-    if (isAlive()) {
+  private void retry(Throwable error) {
+    synchronized (this) {
+      if (!isAlive()) {
+        return;
+      }
       schedule(ttl / 10);
     }
+    Tasks.warn("a renewal has failed, and will be repeated", error);
   }
 }

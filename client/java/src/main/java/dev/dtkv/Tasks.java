@@ -4,6 +4,7 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import dev.dtkv.v1.Failure.Reason;
 import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -27,6 +28,7 @@ final class Tasks {
   /** For answers, retries and renewals. Nothing here may wait for a future, or run the user's code. */
   static final Executor POOL = queued(Math.max(4, Runtime.getRuntime().availableProcessors()));
   private static final int THREADS_MAX = 4_096;
+  private static final long HAND_OVER_RETRY_MS = 200;
   private static final Executor STAGES = queued(STAGES_MAX);
   /** For losses and grants, which must not wait behind stages that block. */
   static final Executor URGENT = growing(STAGES);
@@ -82,7 +84,25 @@ final class Tasks {
   }
 
   static Future<?> after(long delay, Runnable task) {
-    return TIMER.schedule(() -> POOL.execute(task), delay, MILLISECONDS);
+    return TIMER.schedule(() -> handOver(task), delay, MILLISECONDS);
+  }
+
+  /** The process may be unable to start a thread for a while, and the timer would swallow that error. */
+  private static void handOver(Runnable task) {
+    try {
+      POOL.execute(() -> runLogged(task));
+    } catch (Throwable error) {
+      after(HAND_OVER_RETRY_MS, task);
+      LOG.log(Level.WARNING, "cannot start a task; trying again", error);
+    }
+  }
+
+  private static void runLogged(Runnable task) {
+    try {
+      task.run();
+    } catch (Throwable error) {
+      LOG.log(Level.WARNING, "a task has failed", error);
+    }
   }
 
   static CompletableFuture<Void> pause(long delay) {
@@ -119,7 +139,7 @@ final class Tasks {
             close.accept(resource);
           }
         });
-      } catch (RuntimeException | Error error) {
+      } catch (Throwable error) {
         URGENT.execute(() -> result.completeExceptionally(error));
       }
     }, null);
@@ -155,6 +175,19 @@ final class Tasks {
     Thread.currentThread().interrupt();
     return isWrite ? new UnknownOutcomeException(Reason.UNSPECIFIED, "the thread was interrupted", cause)
         : new DidNotHappenException(Reason.UNSPECIFIED, "the thread was interrupted", cause);
+  }
+
+  /** The library's own failures explain themselves. Any other one is a defect, and needs its stack trace. */
+  static void warn(String message, Throwable error) {
+    if (error instanceof DtkvException failure) {
+      LOG.log(Level.WARNING, message + ": " + failure.problem);
+    } else {
+      LOG.log(Level.WARNING, message, error);
+    }
+  }
+
+  static String describe(Throwable error) {
+    return unwrap(error) instanceof DtkvException failure ? failure.problem : String.valueOf(unwrap(error));
   }
 
   static Throwable unwrap(Throwable error) {

@@ -50,7 +50,7 @@ final class Tracker implements AutoCloseable {
   <T> T into(Function<Tracker, T> open) {
     try {
       return open.apply(this);
-    } catch (RuntimeException error) {
+    } catch (Throwable error) {
       close();
       throw error;
     }
@@ -66,8 +66,13 @@ final class Tracker implements AutoCloseable {
   }
 
   void listAgainAfter(long delay) {
-    closeFeed();
     cursor = Optional.empty();
+    reopenAfter(delay);
+  }
+
+  /** Drops the stream, whose last response may be lost. The next one begins at the cursor. */
+  void reopenAfter(long delay) {
+    closeFeed();
     pause = delay;
   }
 
@@ -81,7 +86,7 @@ final class Tracker implements AutoCloseable {
   }
 
   /** Whether {@link #next} is worth calling again after this failure. It will then pause first. */
-  boolean mayPass(RuntimeException error) {
+  boolean mayPass(Throwable error) {
     pause = Tasks.backoff(++failures);
     if (!(error instanceof DtkvException failure)) {
       return false;
@@ -143,10 +148,11 @@ final class Tracker implements AutoCloseable {
     }
     var start = Cursor.after(first);
     var goal = goal(first, page);
+    var state = new Update.State(nodes.stream().map(Node::of).toList(), first.getIndex(), start, goal);
     resumeAt(start);
     misses = 0;
     missing = List.of();
-    return new Update.State(nodes.stream().map(Node::of).toList(), first.getIndex(), start, goal);
+    return state;
   }
 
   /** A cursor after all writes that the listing can have seen. */

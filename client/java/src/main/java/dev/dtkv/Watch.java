@@ -6,6 +6,7 @@ import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.NoSuchElementException;
+import java.util.Optional;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
@@ -15,6 +16,8 @@ import java.util.function.Consumer;
  * {@link Event.Resync} if the store no longer has the next event. One thread iterates; any thread can close it.
  */
 public final class Watch implements Iterable<Event>, AutoCloseable {
+  private static final long RETRY_MS = 1_000;
+
   private final Tracker tracker;
   private final Queue<Delivery> ready = new ArrayDeque<>();
   // The update indexes of listed values that may be newer than the cursor.
@@ -64,7 +67,13 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
   /** Iterates on a thread of the library. Cancelling the future, or an exception of the listener, closes the watch. */
   public CompletableFuture<Void> listen(Consumer<Event> listener) {
     var ended = Tasks.spawn(() -> forEach(listener));
-    ended.whenComplete((over, error) -> close());
+    ended.whenComplete((over, error) -> {
+      close();
+      // Many callers never look at the future.
+      if (error != null && !ended.isCancelled()) {
+        Tasks.warn("the watch of " + tracker.key + " has stopped", Tasks.unwrap(error));
+      }
+    });
     return ended;
   }
 
@@ -87,22 +96,38 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
   }
 
   private boolean fill() {
-    while (ready.isEmpty() && !tracker.isClosed()) {
-      try {
-        var update = tracker.next(Long.MAX_VALUE);
-        if (update instanceof Update.State state) {
-          queue(state);
-        } else if (update instanceof Update.Events response) {
-          queue(response);
-        }
-      } catch (RuntimeException error) {
-        if (!tracker.isClosed() && !tracker.mayPass(error)) {
-          close();
-          throw error;
-        }
+    try {
+      while (ready.isEmpty() && !tracker.isClosed()) {
+        nextUpdate().ifPresent(this::queue);
       }
+    } catch (Throwable error) {
+      close();
+      throw error;
     }
     return !tracker.isClosed();
+  }
+
+  /** Empty after a failed attempt. Only a permanent failure of the store throws. */
+  private Optional<Update> nextUpdate() {
+    try {
+      return Optional.of(tracker.next(Long.MAX_VALUE));
+    } catch (DtkvException error) {
+      if (!tracker.isClosed() && !tracker.mayPass(error)) {
+        throw error;
+      }
+    } catch (Throwable defect) {
+      Tasks.warn("the watch of " + tracker.key + " is interrupted, and keeps trying", defect);
+      tracker.reopenAfter(RETRY_MS);
+    }
+    return Optional.empty();
+  }
+
+  private void queue(Update update) {
+    if (update instanceof Update.State state) {
+      queue(state);
+    } else if (update instanceof Update.Events response) {
+      queue(response);
+    }
   }
 
   private void queue(Update.State state) {
