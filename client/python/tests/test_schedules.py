@@ -5,106 +5,20 @@ import gc
 import socket
 import threading
 import time
-import unittest
-from collections.abc import AsyncIterator, Callable
-from typing import Any
+from collections.abc import Callable
 from unittest import mock
 
 import grpc
 import loops
-from google.rpc.status_pb2 import Status
+from fake_node import EXPIRED, FORBIDDEN, SILENCE, UNKNOWN, FakeNodeTest
 
 import dtkv
 from dtkv import _threads
 from dtkv._http2 import Http2
 from dtkv.v1 import kv_pb2 as pb
-from dtkv.v1.admin_pb2 import Keyspace, WhoAmIResponse
-
-UNKNOWN = pb.Failure(reason=pb.Failure.TIMEOUT, outcome_unknown=True)
-FORBIDDEN = pb.Failure(reason=pb.Failure.FORBIDDEN)
-EXPIRED = pb.WriteResponse(code=pb.SESSION_EXPIRED, lowest_sequence=70)
-SILENCE = None
 
 
-class ScheduleTest(unittest.IsolatedAsyncioTestCase):
-    options: tuple[tuple[str, int], ...] = ()
-
-    async def asyncSetUp(self) -> None:
-        asyncio.get_running_loop().set_debug(False)
-        # On a slow machine, an unplanned retry would take the next answer.
-        self.enterContext(mock.patch("dtkv._target.ATTEMPT_SECONDS", 60))
-        self.enterContext(mock.patch("dtkv._connection.STAGGER_SECONDS", 60))
-        self.answers: list[Any] = []
-        self.requests: list[Any] = []
-        self.connections = 0
-        self.headers: list[tuple[str, str]] = []
-        self.is_silent = asyncio.Event()
-        self.further_responses: asyncio.Queue[pb.WatchKeyspaceResponse] = asyncio.Queue()
-        unary, stream = grpc.unary_unary_rpc_method_handler, grpc.unary_stream_rpc_method_handler
-        names = (
-            "Put",
-            "Get",
-            "Remove",
-            "BatchPut",
-            "List",
-            "TryLock",
-            "UpdateLease",
-            "UpdateTtl",
-            "DropOwner",
-        )
-        calls: Any = {name: unary(self.answer, getattr(pb, f"{name}Request").FromString) for name in names}
-        calls["WatchEvents"] = stream(self.watch, pb.WatchEventsRequest.FromString)
-        calls["WatchKeyspace"] = stream(self.watch_keyspace, pb.WatchKeyspaceRequest.FromString)
-        admin: Any = {"WhoAmI": unary(self.who_am_i), "GetKeyspace": unary(self.keyspace)}
-        services = {"dtkv.v1.Kv": calls, "dtkv.v1.Admin": admin}
-        self.server = server = grpc.aio.server(
-            handlers=[grpc.method_handlers_generic_handler(*s) for s in services.items()]
-        )
-        port = server.add_insecure_port("127.0.0.1:0")
-        await server.start()
-        self.addAsyncCleanup(server.stop, None)
-        self.address = f"127.0.0.1:{port}"
-        client = dtkv.aio.Client(self.address, credentials="", timeout=180, channel_options=self.options)
-        self.store = (await self.enterAsyncContext(client)).group(1)
-        self.client = client
-
-    async def who_am_i(self, _: Any, context: Any) -> bytes:
-        self.connections += 1
-        await context.send_initial_metadata([("dtkv-cluster-id", "ours")])
-        return WhoAmIResponse(owner_prefix=b"prefixed").SerializeToString()
-
-    async def keyspace(self, *_: Any) -> bytes:
-        return Keyspace(partition_depth=2).SerializeToString()
-
-    async def answer(self, request: Any, context: Any) -> Any:
-        self.requests.append(request)
-        self.metadata = dict(context.invocation_metadata())
-        self.seconds_left = context.time_remaining()
-        answer = self.answers.pop(0) if self.answers else FORBIDDEN
-        if callable(answer):
-            answer = await answer()
-        if answer is SILENCE:
-            self.is_silent.set()
-            await asyncio.Event().wait()
-        if isinstance(answer, pb.Failure):
-            status = Status()
-            status.details.add().Pack(answer)
-            await context.abort(
-                grpc.StatusCode.UNKNOWN, "", (("grpc-status-details-bin", status.SerializeToString()),)
-            )
-        await context.send_initial_metadata(self.headers)
-        return answer.SerializeToString()
-
-    async def watch(self, request: Any, context: Any) -> AsyncIterator[Any]:
-        yield await self.answer(request, context)
-
-    async def watch_keyspace(self, request: Any, context: Any) -> AsyncIterator[Any]:
-        # A stream that is not cancelled yet must not take responses from the queue of the next one.
-        responses = self.further_responses
-        yield await self.answer(request, context)
-        while True:
-            yield (await responses.get()).SerializeToString()
-
+class ScheduleTest(FakeNodeTest):
     async def test_a_retry_keeps_its_number_owner_and_cluster(self) -> None:
         self.answers = [UNKNOWN, pb.WriteResponse(index=7)]
         self.assertEqual(await self.store.put("a", "1"), dtkv.Written(7, created=True))
@@ -292,7 +206,7 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
         self.assertTrue(node and node.value == value)
 
     async def test_a_cache_outlives_a_refusal_and_says_so(self) -> None:
-        self.enterContext(mock.patch("dtkv._watches.REFUSED_PAUSE_SECONDS", 0))
+        self.enterContext(mock.patch("dtkv._watches.RELIST_PAUSE_SECONDS", 0))
         seen = []
 
         async def look() -> pb.Failure:
@@ -357,6 +271,18 @@ class ScheduleTest(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(registration._request.value, b"second")
         with self.assertRaisesRegex(dtkv.DidNotHappen, "CLOSED"):
             await registration.set("late")
+
+    async def test_a_later_set_and_the_release_disown_an_unanswered_value(self) -> None:
+        self.answers = [UNKNOWN, pb.WriteResponse(), SILENCE, pb.WriteResponse(), pb.OwnedResponse()]
+        async with self.store.register("a", "first", ttl=600) as registration:
+            unanswered = asyncio.create_task(registration.set("second"))
+            await self.is_silent.wait()
+            unanswered.cancel()
+            await registration.set("third")
+        # The store refuses a late copy of any number below the acknowledged one.
+        numbers = [(it.session.sequence, it.session.acknowledged_below) for it in self.requests]
+        self.assertEqual(numbers, [(1, 1), (1, 1), (2, 2), (3, 3), (4, 4)])
+        self.assertEqual(len({it.session.client_id for it in self.requests}), 1)
 
     async def test_an_interrupt_that_comes_with_the_result_loses_no_lock_and_no_event(self) -> None:
         def interrupted(call: Callable[[], object]) -> None:

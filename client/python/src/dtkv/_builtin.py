@@ -3,7 +3,6 @@
 import asyncio
 import gzip
 import math
-import ssl
 import struct
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
@@ -12,6 +11,7 @@ from typing import Self
 from google.protobuf.message import DecodeError, Message
 
 from dtkv._channel import RESPONSE_BYTES_MAX, Endpoint, Headers, Metadata, Response, RpcError
+from dtkv._credentials import Tls
 from dtkv._http2 import Http2, Stream
 from dtkv._statuses import check_status, is_grpc
 
@@ -33,12 +33,14 @@ class BuiltinChannel:
                 self._loop.call_soon_threadsafe(self._http.close)
 
     @classmethod
-    async def open(cls, endpoint: Endpoint, tls: ssl.SSLContext | None, compresses: bool) -> Self:
+    async def open(cls, endpoint: Endpoint, tls: Tls | None, compresses: bool) -> Self:
         http = Http2()
         name = endpoint.server_name if tls else None
         try:
+            # A client certificate needs a file descriptor, so this can fail like the socket.
+            context = tls.context() if tls else None
             await asyncio.get_running_loop().create_connection(
-                lambda: http, endpoint.ip, endpoint.port, ssl=tls, server_hostname=name
+                lambda: http, endpoint.ip, endpoint.port, ssl=context, server_hostname=name
             )
             await http.wait_for_settings()
         except OSError as error:

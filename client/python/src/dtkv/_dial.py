@@ -55,7 +55,7 @@ class Dialer:
     async def open(self, endpoint: Endpoint, tls: Tls | None) -> Channel:
         if self._grpcio:
             return self._grpcio.open(endpoint, tls)
-        return await BuiltinChannel.open(endpoint, tls.context() if tls else None, self._compresses)
+        return await BuiltinChannel.open(endpoint, tls, self._compresses)
 
 
 async def _look_up(host: str) -> set[str]:

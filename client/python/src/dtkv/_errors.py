@@ -1,6 +1,7 @@
 """Errors, by what the caller knows about the outcome."""
 
 from collections.abc import Sequence
+from typing import Self
 
 from google.protobuf.message import DecodeError
 from google.rpc.status_pb2 import Status
@@ -60,6 +61,14 @@ class PartialBatch(OutcomeUnknown):
 
     results: Sequence[str | Error] = ()
     """For each item its code, or the error of its part."""
+
+
+class Unexpected(DidNotHappen):
+    """A failed attempt of background work, whose cause is none of the library's errors."""
+
+    @classmethod
+    def of(cls, cause: BaseException) -> Self:
+        return cls("INTERNAL", f"unexpected {type(cause).__name__}: {cause}", True)
 
 
 _TYPES = {"CAS_MISMATCH": Conflict, "FENCED": Fenced, "LOCK_BY_OTHER": Taken, "NOT_OWNER": Taken}

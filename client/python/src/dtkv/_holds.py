@@ -11,10 +11,10 @@ from dataclasses import replace
 from typing import Self
 
 from dtkv import txn
-from dtkv._errors import DidNotHappen, Error, FailedAttempt, Fenced, OutcomeUnknown, Taken, check
+from dtkv._errors import DidNotHappen, Error, FailedAttempt, Fenced, OutcomeUnknown, Taken, Unexpected, check
 from dtkv._resource import Resource, Scope
 from dtkv._session import Session
-from dtkv._target import Target
+from dtkv._target import Target, pauses
 from dtkv._values import Guard, decode, encode, to_ms
 from dtkv.v1 import kv_pb2 as pb
 
@@ -41,8 +41,8 @@ class Hold(Resource):
     def __init__(self, scope: Scope, target: Target, key: str, ttl: float, wait: float | None) -> None:
         if not TTL_SECONDS_MIN <= ttl < math.inf:
             raise ValueError(f"a TTL that is renewed lasts at least {TTL_SECONDS_MIN} seconds, not {ttl}")
-        super().__init__(scope)
-        self._key, self._ttl = key, ttl
+        super().__init__(scope, key)
+        self._ttl = ttl
         # A group has room for 65,536 sessions an hour, so owners that have nothing left are used again.
         spare = target.spare_sessions.pop() if target.spare_sessions else None
         session = spare if spare and self._fits(spare) else Session()
@@ -124,7 +124,7 @@ class Hold(Resource):
         try:
             while True:
                 await asyncio.sleep(self._renewed + self._ttl / 3 - time.monotonic())
-                sent = await self._renew(self._time_left())
+                sent = await self._renew_in_time()
                 if not self.held:
                     raise DidNotHappen("TIMEOUT", "the renewal was confirmed too late", True)
                 self._renewed = sent
@@ -134,6 +134,18 @@ class Hold(Resource):
             self.losses += 1
             self._notify()
             return error
+
+    async def _renew_in_time(self) -> float:
+        """A renewal retries failed calls by itself, but not other exceptions."""
+        backoff = pauses()
+        while True:
+            try:
+                return await self._supervised(self._renew(self._time_left()))
+            except Unexpected:
+                pause = next(backoff)
+                if pause >= self._time_left():
+                    raise
+            await asyncio.sleep(pause)
 
     async def _renew(self, timeout: float) -> float:
         """Returns the time from which the TTL counts."""
@@ -159,7 +171,8 @@ class Hold(Resource):
         try:
             async with self._writing:
                 await self._drop()
-        except Error as error:
+        except Exception as cause:
+            error = cause if isinstance(cause, Error) else self._unexpected(cause)
             self._may_remain = True
             level = logging.WARNING if self._is_ready else logging.DEBUG
             log.log(level, "%r may stay until its TTL expires: %s: %s", self._key, error.name, error.detail)
@@ -230,7 +243,7 @@ class Registration(Hold):
             await self._keep()
             while not self.held:
                 try:
-                    await self._acquire()
+                    await self._supervised(self._acquire())
                 except Error as error:
                     log.warning("%r is still not registered: %s: %s", self._key, error.name, error.detail)
                     await asyncio.sleep(RETRY_SECONDS if error.transient else self._ttl / 3)

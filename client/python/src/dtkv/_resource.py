@@ -2,12 +2,22 @@
 
 import asyncio
 import contextlib
+import logging
+import math
 import os
+import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Generator
-from typing import Any, Self
+from collections.abc import Callable, Coroutine, Generator
+from contextvars import Context
+from typing import Any, Self, TypeVar
 
-from dtkv._errors import closed, inherited
+from dtkv._errors import Error, FailedAttempt, Unexpected, closed, inherited
+
+T = TypeVar("T")
+
+TRACEBACK_INTERVAL_SECONDS = 60
+
+log = logging.getLogger("dtkv")
 
 
 class Scope:
@@ -25,13 +35,14 @@ class Scope:
 class Resource(ABC):
     """Starts with `await` or `async with`. Its own task cleans up, even if the caller is cancelled."""
 
-    def __init__(self, scope: Scope) -> None:
-        self._scope = scope
+    def __init__(self, scope: Scope, key: str) -> None:
+        self._scope, self._key = scope, key
         self._task: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
         self._is_ready = self._has_ended = False
         self._error: Exception | None = None
         self._pid = 0
+        self._logged_at: dict[type[BaseException], float] = {}
 
     def __await__(self) -> Generator[Any, None, Self]:
         return self._start().__await__()
@@ -74,6 +85,10 @@ class Resource(ABC):
         self._notify()
 
     @property
+    def _name(self) -> str:
+        return type(self).__name__.lower()
+
+    @property
     def _is_inherited(self) -> bool:
         """It runs in the process that has forked this one, and only that may end it."""
         return self._pid not in (0, os.getpid())
@@ -92,10 +107,34 @@ class Resource(ABC):
                 await self._run()
         except Exception as error:
             self._error = error
+            if self._is_ready and not isinstance(error, Error):
+                log.exception("the %s of %r has ended", self._name, self._key)
         finally:
             self._has_ended = True
             self._notify()
             await self._release()
+
+    async def _supervised(self, attempt: Coroutine[Any, Any, T]) -> T:
+        """Runs one attempt. After the start, no caller waits, so foreign exceptions become `Unexpected`."""
+        # Otherwise all later calls would join the trace of the request that has started the resource.
+        context = Context() if self._is_ready else None
+        try:
+            return await asyncio.create_task(attempt, context=context)
+        except (Error, FailedAttempt):
+            raise
+        # grpcio and interceptors can raise `CancelledError` although nobody has cancelled this task.
+        except (Exception, asyncio.CancelledError) as cause:
+            if not self._is_ready or (self._task and self._task.cancelling()):
+                raise
+            raise self._unexpected(cause) from None
+
+    def _unexpected(self, cause: BaseException) -> Unexpected:
+        """Logs the traceback, but not for each of many quick attempts."""
+        now = time.monotonic()
+        if now >= self._logged_at.get(type(cause), -math.inf) + TRACEBACK_INTERVAL_SECONDS:
+            self._logged_at[type(cause)] = now
+            log.error("an attempt of the %s of %r has failed", self._name, self._key, exc_info=cause)
+        return Unexpected.of(cause)
 
     def _publish(self) -> None:
         self._is_ready = True
@@ -117,10 +156,9 @@ class Resource(ABC):
         return False
 
     def _check_running(self) -> None:
-        name = type(self).__name__.lower()
         if self._has_ended:
-            raise (self._error or closed(name)).with_traceback(None)
+            raise (self._error or closed(self._name)).with_traceback(None)
         if self._is_inherited:
-            raise inherited(name)
+            raise inherited(self._name)
         if not self._task:
-            raise RuntimeError(f"start the {name} with `await` or `async with`")
+            raise RuntimeError(f"start the {self._name} with `await` or `async with`")

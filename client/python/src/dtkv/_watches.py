@@ -15,7 +15,7 @@ from typing import Any, Self, TypeVar
 from dtkv import _cursors
 from dtkv._copy import Copy
 from dtkv._cursors import Cursor
-from dtkv._errors import DidNotHappen, Error, FailedAttempt
+from dtkv._errors import DidNotHappen, Error, FailedAttempt, Unexpected
 from dtkv._listing import Listing, read_goal, read_listing
 from dtkv._resource import Resource, Scope
 from dtkv._target import Patience, Target, pauses
@@ -24,7 +24,7 @@ from dtkv.v1 import kv_pb2 as pb
 
 # A watch whose group is not found tries at least this many other connections before it gives up.
 MISSES_MIN = 5
-REFUSED_PAUSE_SECONDS = 1.0
+RELIST_PAUSE_SECONDS = 1.0
 # A quiet shard reports its progress only every 5 s.
 PROGRESS_SECONDS_MAX = 10
 
@@ -64,10 +64,10 @@ class Follower(Resource):
         keys_only: bool = False,
         start: Cursor | None = None,
     ) -> None:
-        super().__init__(scope)
+        super().__init__(scope, key)
         # With stale reads, a later page could be older than the index at which the watch begins.
         self._target = replace(target, consistency=pb.LINEARIZABLE)
-        self._key, self._keys_only = key, keys_only
+        self._keys_only = keys_only
         self._needs_state = with_state and start is None
         # Empty and None mean "from now on".
         self._cursor = b"" if start is None and target.keyspace else start
@@ -102,16 +102,14 @@ class Follower(Resource):
         """Returns if the watch goes on."""
         raise error from None
 
+    async def _on_unexpected(self) -> None:
+        """Runs before the attempt that follows a foreign exception."""
+
     async def _run(self) -> None:
         deadline = time.monotonic() + self._target.timeout
         while True:
             try:
-                if self._needs_state:
-                    listing = await read_listing(self._target, self._key, self._keys_only)
-                    self._cursor, self.missing_shards, self._awaits_shards = listing.cursor, (), False
-                    await self._on_listing(listing)
-                    self._needs_state = False
-                await self._follow()
+                await self._supervised(self._load_and_follow())
                 self._needs_state = True
                 raise _loading()
             except (FailedAttempt, Error) as failure:
@@ -125,7 +123,17 @@ class Follower(Resource):
             self._notify()
             if not may_pass:
                 await self._on_refusal(error)
+            if isinstance(error, Unexpected):
+                await self._on_unexpected()
             await asyncio.sleep(next(self._backoff))
+
+    async def _load_and_follow(self) -> None:
+        if self._needs_state:
+            listing = await read_listing(self._target, self._key, self._keys_only)
+            self._cursor, self.missing_shards, self._awaits_shards = listing.cursor, (), False
+            await self._on_listing(listing)
+            self._needs_state = False
+        await self._follow()
 
     def _may_pass(self, failure: FailedAttempt | Error) -> bool:
         # Unlike a listing, a stream has not tried other nodes yet.
@@ -260,6 +268,11 @@ class Mirror(Follower):
         if not self._is_ready and time.monotonic() >= self._catch_up_by:
             raise self._problem
 
+    async def _on_unexpected(self) -> None:
+        # The copy may lack events that the cursor has passed.
+        self._needs_state = True
+        await asyncio.sleep(RELIST_PAUSE_SECONDS)
+
 
 class LiveMapping(Mapping[str, bytes]):
     """Iterates over a snapshot, because the content can change at any time."""
@@ -315,7 +328,7 @@ class Cache(Mirror, LiveMapping):
                 "the cache of %r is behind, and keeps trying: %s: %s", self._key, error.name, error.detail
             )
         self._last_refusal, self._needs_state = error.name, True
-        await asyncio.sleep(REFUSED_PAUSE_SECONDS)
+        await asyncio.sleep(RELIST_PAUSE_SECONDS)
 
     async def _on_events(self, shard: int, events: Sequence[Event], cursor: Cursor) -> None:
         await super()._on_events(shard, events, cursor)
