@@ -100,7 +100,7 @@ public final class Cache implements Subscription {
     long deadline = Tasks.now() + timeout + PROGRESS_MS;
     while (copy.isLoading()) {
       if (Tasks.now() >= deadline) {
-        throw new DidNotHappenException(Reason.TIMEOUT, "the cache of " + tracker.key
+        throw new DidNotHappenException(Reason.TIMEOUT, "the cache of " + tracker.name
             + " has not caught up with its listing in time; allow more with withTimeout", null);
       }
       try {
@@ -131,12 +131,12 @@ public final class Cache implements Subscription {
       problem = Optional.of("the cache is loading its keys again");
     } else if (!missingShards().isEmpty()) {
       problem = Optional.of("the changes of the shards " + missingShards() + " are held up");
-    } else if (update instanceof Update.State || !tracker.awaitsShards()) {
+    } else if (problem.isPresent() && (update instanceof Update.State || tracker.hasHeardAllShards())) {
       problem = Optional.empty();
     }
     if (update instanceof Update.Events && lastWarning.isPresent()) {
       lastWarning = Optional.empty();
-      Tasks.LOG.log(Level.INFO, "the cache of {0} follows the store again", tracker.key);
+      Tasks.LOG.log(Level.INFO, "the cache of {0} follows the store again", tracker.name);
     }
     if (hasChanged) {
       synchronized (listeners) {
@@ -153,12 +153,12 @@ public final class Cache implements Subscription {
       return;
     }
     if (!outlivesRefusals && error instanceof DtkvException refusal) {
-      Tasks.LOG.log(Level.ERROR, "the observer of {0} has stopped: {1}", tracker.key, problem.get());
+      Tasks.LOG.log(Level.ERROR, "the observer of {0} has stopped: {1}", tracker.name, problem.get());
       throw refusal;
     }
     if (!problem.equals(lastWarning)) {
       lastWarning = problem;
-      Tasks.warn("the cache of " + tracker.key + " is behind, and keeps trying", error);
+      Tasks.warn("the cache of " + tracker.name + " is behind, and keeps trying", error);
     }
     tracker.listAgainAfter(RETRY_MS);
   }
@@ -169,7 +169,7 @@ public final class Cache implements Subscription {
     } catch (Throwable error) {
       // Closing makes the reads of a running listener throw.
       var level = tracker.isClosed() ? Level.DEBUG : Level.WARNING;
-      Tasks.LOG.log(level, "a listener of the cache of " + tracker.key + " has failed", error);
+      Tasks.LOG.log(level, "a listener of the cache of " + tracker.name + " has failed", error);
     }
   }
 

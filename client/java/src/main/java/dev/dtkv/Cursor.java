@@ -46,7 +46,7 @@ sealed interface Cursor {
 
   String text();
 
-  Feed<Update.Events> open(Target target, String key);
+  Feed<Update.Events> open(Target target, List<String> keys);
 
   /** The cursor after the next event, if further events of its response follow. That ends at {@code end}. */
   Cursor past(WatchedEvent event, Cursor end);
@@ -79,8 +79,8 @@ sealed interface Cursor {
     }
 
     @Override
-    public Feed<Update.Events> open(Target target, String key) {
-      var request = WatchEventsRequest.newBuilder().setGroupId(target.group).addKeys(Keys.encode(key))
+    public Feed<Update.Events> open(Target target, List<String> keys) {
+      var request = WatchEventsRequest.newBuilder().setGroupId(target.group).addAllKeys(Keys.encodeAll(keys))
           .setCursor(WatchCursor.newBuilder().setIndex(index).setSkip(skip).setGeneration(generation)).build();
       return new Feed<>(target, KvGrpc.getWatchEventsMethod(), request, response -> {
         var at = response.getCursor();
@@ -110,8 +110,8 @@ sealed interface Cursor {
     }
 
     @Override
-    public Feed<Update.Events> open(Target target, String key) {
-      var request = WatchKeyspaceRequest.newBuilder().addKeys(Keys.encode(key)).setCursor(bytes).build();
+    public Feed<Update.Events> open(Target target, List<String> keys) {
+      var request = WatchKeyspaceRequest.newBuilder().addAllKeys(Keys.encodeAll(keys)).setCursor(bytes).build();
       return new Feed<>(target, KvGrpc.getWatchKeyspaceMethod(), request, response -> new Update.Events(
           response.getEventsList(), response.getShard(), response.getMissingShardsList(),
           response.getProgressIntervalMs(),

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.google.protobuf.ByteString;
 import java.nio.CharBuffer;
 import java.util.HexFormat;
+import java.util.List;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
@@ -60,6 +61,10 @@ public final class Keys {
     return ByteString.copyFrom(key.codePoints()
         .mapToObj(point -> isRaw(point) ? new byte[] {(byte) point} : Character.toString(point).getBytes(UTF_8))
         .map(ByteString::copyFrom).toList());
+  }
+
+  static List<ByteString> encodeAll(List<String> keys) {
+    return keys.stream().map(Keys::encode).toList();
   }
 
   static String decode(ByteString key) {

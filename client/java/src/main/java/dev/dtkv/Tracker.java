@@ -1,47 +1,48 @@
 package dev.dtkv;
 
-import static java.util.concurrent.CompletableFuture.completedFuture;
-
-import dev.dtkv.v1.Code;
 import dev.dtkv.v1.Failure;
 import dev.dtkv.v1.Failure.Reason;
-import dev.dtkv.v1.ListResponse;
 import java.lang.System.Logger.Level;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
-import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
-/** Lists a key, and streams its changes from there, for a watch or a cache. One thread reads; any can close it. */
+/**
+ * Lists keys, and streams their changes from there, for a watch or a cache. Several keys must be in one partition, and
+ * none below another. One thread reads; any can close it.
+ */
 final class Tracker implements AutoCloseable {
-  private static final int PAGE_BYTES = 1 << 20;
-  // More than a node counts for each entry of a page, besides its key and value.
-  private static final int NODE_BYTES = 512;
+  private static final long SPLIT_CHECK_MS = 3_000;
   private static final int PATIENCE_MAX = 8;
 
-  final String key;
-  private final AsyncStore store;
+  /** The keys, for messages. */
+  final String name;
+  private final List<String> keys;
+  private final Settings settings;
   private final Target target;
+  private final Waiter waiter = new Waiter();
   // Empty while a listing is needed.
   private Optional<Cursor> cursor = Optional.empty();
   private long silenceMax = 10_000;
   // On a narrow link, a large response looks like silence. So after that, the next stream waits twice as long.
   private int patience = 1;
   private boolean skipsFirst;
-  private FirstRound firstRound = new FirstRound();
+  private FirstRound firstRound;
   private long pause;
   private int failures;
   private int misses;
   private Feed<Update.Events> feed;
-  private volatile CompletableFuture<?> awaited = completedFuture(null);
-  private volatile boolean isClosed;
   private volatile List<Integer> missing = List.of();
 
   Tracker(Settings settings, String key) {
-    this.key = key;
-    store = new AsyncStore(settings.plain(), false);
+    this(settings, List.of(key));
+  }
+
+  Tracker(Settings settings, List<String> keys) {
+    this.keys = keys;
+    this.settings = settings.plain();
+    name = String.join(" and ", keys);
     target = settings.target();
     target.client.adopt(this, () -> CompletableFuture.runAsync(this::close, Tasks.POOL));
   }
@@ -58,7 +59,7 @@ final class Tracker implements AutoCloseable {
 
   /** Where the changes from now on begin. */
   Cursor present() {
-    return Cursor.after(firstPage(Listing.of(key).keysOnly().pageSize(1)));
+    return new Lister(settings, keys, waiter).present();
   }
 
   void resumeAt(Cursor start) {
@@ -79,7 +80,7 @@ final class Tracker implements AutoCloseable {
   /** Waits for the next listing or response, and for the latter at most until the deadline. */
   Update next(long deadline) {
     if (pause > 0) {
-      await(Tasks.pause(pause));
+      waiter.await(Tasks.pause(pause));
       pause = 0;
     }
     return cursor.isEmpty() ? list() : receive(deadline);
@@ -102,7 +103,7 @@ final class Tracker implements AutoCloseable {
     var stream = open();
     long until = Math.min(deadline, Tasks.now() + patience * silenceMax);
     var update = stream.poll(until).orElseThrow(() -> abandon(stream, until == deadline));
-    firstRound.note(update);
+    firstRound.record(update);
     if (skipsFirst) {
       skipsFirst = false;
       if (update.events().isEmpty() && update.cursor().isPresent()) {
@@ -113,7 +114,7 @@ final class Tracker implements AutoCloseable {
     failures = 0;
     misses = 0;
     if (!update.missing().isEmpty() && !update.missing().equals(missing)) {
-      Tasks.LOG.log(Level.WARNING, "the watch of {0} goes on without the shards {1}", key, update.missing());
+      Tasks.LOG.log(Level.WARNING, "the watch of {0} goes on without the shards {1}", name, update.missing());
     }
     missing = update.missing();
     silenceMax = update.interval() > 0 ? Math.max(2L * update.interval(), 2_000) : silenceMax;
@@ -122,7 +123,7 @@ final class Tracker implements AutoCloseable {
   }
 
   private DtkvException abandon(Feed<Update.Events> stream, boolean wasCutShort) {
-    boolean isEvidence = !isClosed && (stream.attempt.ended.isDone() || !wasCutShort);
+    boolean isEvidence = !isClosed() && (stream.attempt.ended.isDone() || !wasCutShort);
     var failure = stream.attempt.ended.getNow(
         Failure.newBuilder().setReason(Reason.TIMEOUT).setMessage("the stream is silent").build());
     if (!wasCutShort && !stream.attempt.ended.isDone()) {
@@ -136,81 +137,25 @@ final class Tracker implements AutoCloseable {
   }
 
   Update.State list() {
-    var listing = Listing.of(key).recursive();
-    var first = firstPage(listing);
-    var nodes = new ArrayList<>(first.getNodesList());
-    var page = first;
-    while (!page.getContinuation().isEmpty()) {
-      page = await(store.page(listing.after(page.getContinuation()), Function.identity()));
-      // If the directory has been removed meanwhile, the events report that.
-      RefusedException.check(page.getCode(), key, Code.NOT_FOUND, Code.PARENT_NOT_DIR);
-      nodes.addAll(page.getNodesList());
-    }
-    var start = Cursor.after(first);
-    var goal = goal(first, page);
-    var state = new Update.State(nodes.stream().map(Node::of).toList(), first.getIndex(), start, goal);
-    resumeAt(start);
+    var state = new Lister(settings, keys, waiter).list();
+    resumeAt(state.cursor());
     misses = 0;
     missing = List.of();
     return state;
   }
 
-  /** A cursor after all writes that the listing can have seen. */
-  private Cursor goal(ListResponse first, ListResponse last) {
-    var start = Cursor.after(first);
-    if (start instanceof Cursor.InPartition) {
-      return first.getIndex() == last.getIndex() ? start : afterLastChange(last.getIndex());
-    }
-    // The shards share the room of a page, and a node reads one again if it has used up its share.
-    long bytes = first.getNodesList().stream()
-        .mapToLong(node -> node.getKey().size() + node.getValue().size() + NODE_BYTES).sum();
-    boolean wasReadOnce = first == last && bytes * start.positions().size() <= PAGE_BYTES;
-    return wasReadOnce ? start : present();
-  }
-
-  /** Writes to other keys raise the index of a page too, but a stream reports those only after seconds. */
-  private Cursor afterLastChange(long listedAt) {
-    long changedAt = await(store.get(key, Function.identity())).getNode().getUpdateIndex();
-    long index = changedAt == 0 ? listedAt : Math.min(changedAt, listedAt);
-    return new Cursor.InPartition(index + 1, 0, 0);
-  }
-
-  /** Treats a value as a listing of itself. */
-  private ListResponse firstPage(Listing listing) {
-    while (true) {
-      var page = await(store.page(listing, Function.identity()));
-      if (page.getCode() != Code.PARENT_NOT_DIR) {
-        RefusedException.check(page.getCode(), key, Code.NOT_FOUND);
-        return page;
-      }
-      var read = await(store.get(key, Function.identity()));
-      if (!read.getNode().getDir()) {
-        var value = ListResponse.newBuilder().setIndex(read.getIndex());
-        return (read.hasNode() ? value.addNodes(read.getNode()) : value).build();
-      }
-    }
-  }
-
-  /** Waits in such a way that closing ends the wait. */
-  private <T> T await(CompletableFuture<T> future) {
-    awaited = future;
-    if (isClosed) {
-      future.cancel(false);
-    }
-    try {
-      return Tasks.await(future);
-    } catch (CancellationException closed) {
-      throw DidNotHappenException.closed();
-    }
+  private Cursor presentOrFailSoon() {
+    var hurried = settings.withCalls(Math.min(settings.timeout(), SPLIT_CHECK_MS), settings.consistency());
+    return new Lister(hurried, keys, waiter).present();
   }
 
   private synchronized Feed<Update.Events> open() {
-    if (isClosed) {
+    if (isClosed()) {
       throw DidNotHappenException.closed();
     }
     if (feed == null) {
-      feed = cursor.orElseThrow().open(target, key);
-      firstRound = new FirstRound();
+      feed = cursor.orElseThrow().open(target, keys);
+      firstRound = new FirstRound(this::presentOrFailSoon);
       // Above the partitions, a stream begins with an empty response, which does not show that the link carries more.
       skipsFirst = patience > 1 && !(cursor.orElseThrow() instanceof Cursor.InPartition);
     }
@@ -222,9 +167,9 @@ final class Tracker implements AutoCloseable {
     feed = null;
   }
 
-  /** Whether the first response of some shard may still be on its way. */
-  boolean awaitsShards() {
-    return firstRound.isOpen();
+  /** Whether the stream of the latest response has heard from every shard. See {@link FirstRound}. */
+  boolean hasHeardAllShards() {
+    return firstRound.isComplete();
   }
 
   List<Integer> missingShards() {
@@ -232,13 +177,12 @@ final class Tracker implements AutoCloseable {
   }
 
   boolean isClosed() {
-    return isClosed;
+    return waiter.isClosed();
   }
 
   @Override
   public void close() {
-    isClosed = true;
-    awaited.cancel(false);
+    waiter.close();
     closeFeed();
     target.client.forget(this);
   }

@@ -71,7 +71,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
       close();
       // Many callers never look at the future.
       if (error != null && !ended.isCancelled()) {
-        Tasks.warn("the watch of " + tracker.key + " has stopped", Tasks.unwrap(error));
+        Tasks.warn("the watch of " + tracker.name + " has stopped", Tasks.unwrap(error));
       }
     });
     return ended;
@@ -116,7 +116,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
         throw error;
       }
     } catch (Throwable defect) {
-      Tasks.warn("the watch of " + tracker.key + " is interrupted, and keeps trying", defect);
+      Tasks.warn("the watch of " + tracker.name + " is interrupted, and keeps trying", defect);
       tracker.reopenAfter(RETRY_MS);
     }
     return Optional.empty();

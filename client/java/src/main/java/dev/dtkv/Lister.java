@@ -1,0 +1,97 @@
+package dev.dtkv;
+
+import dev.dtkv.v1.Code;
+import dev.dtkv.v1.ListResponse;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.function.Function;
+
+/** Reads the state from which a watch begins, for one key or for several of one partition. */
+final class Lister {
+  private static final int PAGE_BYTES = 1 << 20;
+  // More than a node counts for each entry of a page, besides its key and value.
+  private static final int NODE_BYTES = 512;
+
+  private final AsyncStore store;
+  private final List<String> keys;
+  private final Waiter waiter;
+
+  Lister(Settings settings, List<String> keys, Waiter waiter) {
+    this.store = new AsyncStore(settings, false);
+    this.keys = keys;
+    this.waiter = waiter;
+  }
+
+  /** Where the changes from now on begin. */
+  Cursor present() {
+    return Cursor.after(firstPage(keys.get(0), Listing.of(keys.get(0)).keysOnly().pageSize(1)));
+  }
+
+  Update.State list() {
+    var listings = keys.stream().map(this::pages).toList();
+    var nodes = listings.stream().flatMap(List::stream).flatMap(page -> page.getNodesList().stream()).map(Node::of);
+    var first = listings.get(0).get(0);
+    var start = Cursor.after(first);
+    var goal = start instanceof Cursor.InPartition ? goalInPartition(listings) : goalAbovePartitions(listings.get(0));
+    return new Update.State(nodes.toList(), first.getIndex(), start, goal);
+  }
+
+  private List<ListResponse> pages(String key) {
+    var listing = Listing.of(key).recursive();
+    var page = firstPage(key, listing);
+    var pages = new ArrayList<>(List.of(page));
+    while (!page.getContinuation().isEmpty()) {
+      page = waiter.await(store.page(listing.after(page.getContinuation()), Function.identity()));
+      // If the directory has been removed meanwhile, the events report that.
+      RefusedException.check(page.getCode(), key, Code.NOT_FOUND, Code.PARENT_NOT_DIR);
+      pages.add(page);
+    }
+    return pages;
+  }
+
+  /** Treats a value as a listing of itself. */
+  private ListResponse firstPage(String key, Listing listing) {
+    while (true) {
+      var page = waiter.await(store.page(listing, Function.identity()));
+      if (page.getCode() != Code.PARENT_NOT_DIR) {
+        RefusedException.check(page.getCode(), key, Code.NOT_FOUND);
+        return page;
+      }
+      var read = waiter.await(store.get(key, Function.identity()));
+      if (!read.getNode().getDir()) {
+        var value = ListResponse.newBuilder().setIndex(read.getIndex());
+        return (read.hasNode() ? value.addNodes(read.getNode()) : value).build();
+      }
+    }
+  }
+
+  /** A cursor after all writes that the listings can have seen. */
+  private Cursor goalInPartition(List<List<ListResponse>> listings) {
+    long firstIndex = listings.get(0).get(0).getIndex();
+    long goal = firstIndex;
+    for (int at = 0; at < keys.size(); at++) {
+      var pages = listings.get(at);
+      long listedAt = pages.get(pages.size() - 1).getIndex();
+      if (listedAt != firstIndex) {
+        goal = Math.max(goal, lastChange(keys.get(at), listedAt));
+      }
+    }
+    return new Cursor.InPartition(goal + 1, 0, 0);
+  }
+
+  /** Writes to other keys raise the index of a page too, but a stream reports those only after seconds. */
+  private long lastChange(String key, long listedAt) {
+    long changedAt = waiter.await(store.get(key, Function.identity())).getNode().getUpdateIndex();
+    return changedAt == 0 ? listedAt : Math.min(changedAt, listedAt);
+  }
+
+  private Cursor goalAbovePartitions(List<ListResponse> pages) {
+    var first = pages.get(0);
+    var start = Cursor.after(first);
+    // The shards share the bytes of a page, and a node reads one again if it has used up its share.
+    long bytes = first.getNodesList().stream()
+        .mapToLong(node -> node.getKey().size() + node.getValue().size() + NODE_BYTES).sum();
+    boolean wasReadOnce = pages.size() == 1 && bytes * start.positions().size() <= PAGE_BYTES;
+    return wasReadOnce ? start : present();
+  }
+}
