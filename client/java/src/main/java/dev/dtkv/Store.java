@@ -255,7 +255,15 @@ public final class Store {
 
   /** Loads all values at or below a key, and keeps the copy current. */
   public Cache cache(String directory) {
-    return new Tracker(settings, directory).into(tracker -> new Cache(tracker, settings.timeout(), true));
+    return Caches.open(settings, List.of(directory));
+  }
+
+  /**
+   * Like {@link #cache}, for several directories. Those that one write can change together get the same cache, which
+   * has the values of them all. Close each cache, or the client.
+   */
+  public Map<String, Cache> caches(List<String> directories) {
+    return Caches.openAll(settings, directories);
   }
 
   private static <P> Stream<P> pages(P first, Function<P, ByteString> continuation, Function<ByteString, P> read) {

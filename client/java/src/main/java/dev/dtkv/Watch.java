@@ -1,13 +1,13 @@
 package dev.dtkv;
 
 import java.util.ArrayDeque;
+import java.util.Deque;
 import java.util.HashMap;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.NoSuchElementException;
 import java.util.Optional;
-import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
@@ -19,13 +19,14 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
   private static final long RETRY_MS = 1_000;
 
   private final Tracker tracker;
-  private final Queue<Delivery> ready = new ArrayDeque<>();
+  private final Deque<Delivery> ready = new ArrayDeque<>();
   // The update indexes of listed values that may be newer than the cursor.
   private final Map<String, Long> listed = new HashMap<>();
   // Null until the first state has been delivered.
   private volatile Cursor delivered;
+  private volatile boolean isWriteComplete = true;
 
-  private record Delivery(Event event, Cursor cursor) {}
+  private record Delivery(Event event, Cursor cursor, boolean endsWrite) {}
 
   /** Begins with the current state. */
   Watch(Tracker tracker) {
@@ -59,6 +60,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
         hasPromised = false;
         var delivery = ready.remove();
         delivered = delivery.cursor;
+        isWriteComplete = delivery.endsWrite;
         return delivery.event;
       }
     };
@@ -88,6 +90,14 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
       throw new IllegalStateException("the watch has no cursor yet; take its first event");
     }
     return delivered.text();
+  }
+
+  /**
+   * Whether the last event that was delivered ends its write. If not, further events with its index follow, unless the
+   * last {@link Event.Resync} has included them. Nodes before 0.25.0 report every event as an end.
+   */
+  public boolean isWriteComplete() {
+    return isWriteComplete;
   }
 
   /** The shards whose changes are held up, while those of the others arrive. */
@@ -134,7 +144,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
     listed.clear();
     state.nodes().stream().filter(node -> !node.isDirectory() && node.updateIndex() > state.firstIndex())
         .forEach(node -> listed.put(node.key(), node.updateIndex()));
-    ready.add(new Delivery(new Event.Resync(state.nodes()), state.cursor()));
+    ready.add(new Delivery(new Event.Resync(state.nodes()), state.cursor(), true));
   }
 
   /** All earlier events have been delivered by now. */
@@ -147,7 +157,11 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
       var change = Event.Change.of(event);
       if (change.index() > listed.getOrDefault(change.key(), 0L)) {
         listed.remove(change.key());
-        ready.add(new Delivery(change, cursor));
+        ready.add(new Delivery(change, cursor, !event.getMore()));
+      } else if (!event.getMore() && !ready.isEmpty()) {
+        // The listing has included the last event of this write, so the one before it marks the end.
+        var previous = ready.removeLast();
+        ready.add(new Delivery(previous.event, previous.cursor, true));
       }
     }
     if (ready.isEmpty()) {
