@@ -3,7 +3,6 @@ package dtkv
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -118,39 +117,4 @@ func TestRefusedCacheKeepsItsStateUntilItsNewListingIsASnapshot(t *testing.T) {
 	is(t, resumed.SendMsg(&pb.WatchEventsResponse{Events: move[1:], Cursor: &pb.WatchCursor{Index: 12}, ProgressIntervalMs: 60_000}), nil)
 	<-changed
 	equal(t, fmt.Sprintf("%s %v", cache.Snapshot(), cache.Behind()), "map[a.z:1] <nil>")
-}
-
-func TestResumedCacheIsBehindUntilAllShardsHaveAnswered(t *testing.T) {
-	s, cursor := newScript(t), cursorOf([4]uint64{0, 1, 11, 0}, [4]uint64{1, 1, 11, 0})
-	load := background(func() (*Cache, error) { return s.Cache(t.Context(), "a") })
-	s.expect("List", &pb.ListRequest{}).answer(&pb.ListResponse{WatchCursor: cursor})
-	cache, err := load()
-	is(t, err, nil)
-	s.expect("WatchKeyspace", &pb.WatchKeyspaceRequest{}).fail(pb.Failure_GROUP_NOT_READY, false)
-	resumed := s.expect("WatchKeyspace", &pb.WatchKeyspaceRequest{})
-	send := func(events ...*pb.WatchedEvent) {
-		is(t, resumed.SendMsg(&pb.WatchKeyspaceResponse{Events: events, Cursor: cursor, ProgressIntervalMs: 60_000}), nil)
-	}
-	changed := cache.changed
-	send()
-	send(move...)
-	<-changed
-	equal(t, cache.Behind() != nil, true)
-	send()
-	for cache.Behind() != nil {
-		time.Sleep(time.Millisecond)
-	}
-}
-
-func TestFirstRoundEndsWithAMarkOrWithEventsForEachShard(t *testing.T) {
-	two, three := cursorOf(make([][4]uint64, 2)...), cursorOf(make([][4]uint64, 3)...)
-	mark, events, split := &pb.WatchKeyspaceResponse{Cursor: two}, &pb.WatchKeyspaceResponse{Cursor: two, Events: move}, &pb.WatchKeyspaceResponse{Cursor: three}
-	for want, responses := range map[string][]*pb.WatchKeyspaceResponse{
-		"[true false false]":      {mark, mark, split},
-		"[true true false false]": {mark, events, events, events},
-		"[true true false]":       {mark, split, split},
-	} {
-		var round firstRound
-		equal(t, fmt.Sprint(convert(responses, round.isOpenAfter)), want)
-	}
 }

@@ -83,11 +83,16 @@ func (s *script) expect(method string, request proto.Message) incoming {
 // expectNone checks that no call arrives for a moment.
 func (s *script) expectNone() {
 	s.t.Helper()
+	s.expectNoneFor(200 * time.Millisecond)
+}
+
+func (s *script) expectNoneFor(span time.Duration) {
+	s.t.Helper()
 	select {
 	case call := <-s.calls:
 		name, _ := grpc.MethodFromServerStream(call)
 		s.t.Fatal("an unexpected call of ", name)
-	case <-time.After(200 * time.Millisecond):
+	case <-time.After(span):
 	}
 }
 
@@ -119,6 +124,16 @@ func is(t *testing.T, err error, targets ...error) {
 	for _, target := range targets {
 		if !errors.Is(err, target) {
 			t.Fatalf("got the error %v, want %v", err, target)
+		}
+	}
+}
+
+// eventually waits for a condition.
+func eventually(t *testing.T, condition func() bool) {
+	t.Helper()
+	for began := time.Now(); !condition(); time.Sleep(time.Millisecond) {
+		if time.Since(began) > 20*time.Second {
+			t.Fatal("the condition has not come true")
 		}
 	}
 }

@@ -17,7 +17,10 @@ const (
 	entryBytesMax = 512
 )
 
-var errReloading = errors.New("the state has to be read again")
+var (
+	errReloading = errors.New("the state has to be read again")
+	errSplit     = errors.New("a shard has split, and its halves have not answered yet")
+)
 
 // watcher follows a key through failures. Without a position, it begins with a listing.
 type watcher struct {
@@ -39,26 +42,6 @@ type update struct {
 	shard   uint32
 	from    position // Before the events.
 	isEarly bool     // The first response of some shard may still be on its way.
-}
-
-// firstRound finds out when all shards have answered on a stream above the partitions. Its first response comes from
-// none of them. They follow in turn, and then comes a progress mark, which nodes up to 0.24.0 may leave out.
-type firstRound struct{ shards, left int }
-
-// isOpenAfter takes the next response.
-func (r *firstRound) isOpenAfter(response *pb.WatchKeyspaceResponse) bool {
-	if r.shards > 0 && r.left == 0 {
-		return false
-	}
-	switch shards := len(position{keyspace: response.Cursor}.shards()); {
-	case shards != r.shards: // The stream has begun, or a shard has split.
-		r.shards, r.left = shards, shards
-	case len(response.Events) > 0:
-		r.left--
-	default:
-		r.left = 0
-	}
-	return r.left > 0
 }
 
 // listing is the state of a key. It is no snapshot: its later pages may include changes that the first one lacks.
@@ -194,13 +177,17 @@ func (w *watcher) follow(ctx context.Context, o op, handle func(update, *pb.Watc
 		// This stream begins with an empty response, which does not show that the link carries more.
 		skipsFirst, round := w.patience > 0, firstRound{}
 		return stream(ctx, r, o, pb.Kv_WatchKeyspace_FullMethodName, request, &w.patience, func(response *pb.WatchKeyspaceResponse) bool {
-			isEarly := round.isOpenAfter(response)
+			wasOver := round.isOver
+			round.observe(response, time.Now())
+			if wasOver && !round.isOver {
+				w.interrupted(o.wrap(errSplit))
+			}
 			isSkipped := skipsFirst && len(response.Events) == 0 && response.End == nil
 			skipsFirst = false
 			if isSkipped {
 				return true
 			}
-			u := update{events: eventsOf(response.Events), shard: response.Shard, from: w.position, isEarly: isEarly}
+			u := update{events: eventsOf(response.Events), shard: response.Shard, from: w.position, isEarly: !round.isOver}
 			w.position = position{keyspace: response.Cursor}
 			w.noteMissing(response.MissingShards)
 			return handle(u, response.End)
