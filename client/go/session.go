@@ -98,8 +98,11 @@ func (s *Store) write(ctx context.Context, o op, method string, request proto.Me
 			return o.wrap(whyDone(ctx))
 		}
 		*field = numbered
-		err := r.call(ctx, o, method, request, response, numbered)
-		s.session.finish(numbered.Sequence)
+		err := func() error {
+			// The caller may recover from a panic, and a number that stays open would block later writes.
+			defer s.session.finish(numbered.Sequence)
+			return r.call(ctx, o, method, request, response, numbered)
+		}()
 		if err != nil {
 			return err
 		}
