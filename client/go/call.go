@@ -67,6 +67,13 @@ func (r route) headers() metadata.MD {
 
 // call sends a request until the store answers. numbered is its session, or nil if it is harmless to repeat.
 func (r route) call(ctx context.Context, o op, method string, request, response proto.Message, numbered *pb.Session) error {
+	return r.retry(ctx, o, request, numbered, func(ctx context.Context, timeout time.Duration) *Error {
+		return r.attempt(ctx, timeout, o, method, request, response)
+	})
+}
+
+// retry makes attempts until one succeeds or fails for good, or the call's time is over. It gives each its timeout.
+func (r route) retry(ctx context.Context, o op, request proto.Message, numbered *pb.Session, attempt func(context.Context, time.Duration) *Error) error {
 	size := proto.Size(request)
 	if size > requestBytesMax {
 		return o.error(ErrInvalidArgument, fmt.Sprintf("the request has %d bytes, the limit is 5 MiB, and 1 MiB for a value", size))
@@ -81,7 +88,7 @@ func (r route) call(ctx context.Context, o op, method string, request, response 
 	var last *Error
 	for failures, misses := 0, 0; ; failures++ {
 		began := time.Now()
-		e := r.attempt(ctx, patience, o, method, request, response)
+		e := attempt(ctx, patience)
 		if e == nil {
 			return nil
 		}
@@ -130,10 +137,10 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 	var header metadata.MD
 	var reached peer.Peer // Stays empty if the request has never got a stream.
 	if err = l.conn.Invoke(ctx, method, request, response, grpc.Header(&header), grpc.Peer(&reached)); err == nil {
-		ls.succeeded(l, header)
+		ls.succeeded(l, method, header)
 		return nil
 	}
-	e := o.failure(err, l.name, reached.Addr != nil)
+	e := o.failure(err, l.name, reached.Addr != nil, ls.isServed(method))
 	// The node may notice the deadline first, and then answers or cancels the stream.
 	isLate := status.Code(err) == codes.DeadlineExceeded || errors.Is(ctx.Err(), context.DeadlineExceeded)
 	switch {
@@ -142,7 +149,7 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 	case e.Code == errGroupNotFound:
 		ls.missed(l)
 	case !e.transient:
-	case e.Code == "OVERLOADED" || errors.Is(ctx.Err(), context.Canceled) || isLate && isLast:
+	case e.Code == errOverloaded || errors.Is(ctx.Err(), context.Canceled) || isLate && isLast:
 		// Neither load nor impatient callers may cause a storm of new connections.
 		ls.failed(l, attemptMax)
 	case isLate:
@@ -187,7 +194,7 @@ func stream[R any, P interface {
 		}
 		if !opened {
 			header, _ := s.Header() // It has come before the response.
-			ls.succeeded(l, header)
+			ls.succeeded(l, method, header)
 		}
 		opened = true
 		silence.Stop() // A slow reader is not a dead stream.
@@ -202,7 +209,7 @@ func stream[R any, P interface {
 		}
 		return o.wrap(whyDone(ctx))
 	}
-	e := o.failure(err, l.name, false)
+	e := o.failure(err, l.name, false, ls.isServed(method))
 	if streamCtx.Err() != nil {
 		*p++
 		e.Message = "no answer from " + l.name + " in time"

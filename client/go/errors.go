@@ -53,6 +53,8 @@ const (
 	errGroupNotFound Code = "GROUP_NOT_FOUND"
 )
 
+const errOverloaded Code = "OVERLOADED"
+
 func (c Code) Error() string { return string(c) }
 
 // Error is the error of a call, after all its retries.
@@ -122,8 +124,8 @@ func (o op) check(code pb.Code) error {
 	return o.error(Code(code.String()), advice[code])
 }
 
-// failure converts the gRPC error of one attempt.
-func (o op) failure(err error, address string, sent bool) *Error {
+// failure converts the gRPC error of one attempt. isServed says that the nodes are known to have its method.
+func (o op) failure(err error, address string, sent, isServed bool) *Error {
 	s := status.Convert(err)
 	for _, detail := range s.Details() {
 		if f, ok := detail.(*pb.Failure); ok {
@@ -141,8 +143,12 @@ func (o op) failure(err error, address string, sent bool) *Error {
 		}
 	}
 	e := o.error("", fmt.Sprintf("no answer from %s: %s", address, s.Message()))
-	e.Unknown = sent && s.Code() != codes.Unimplemented
-	e.transient = s.Code() != codes.ResourceExhausted && s.Code() != codes.Unimplemented
+	if s.Code() == codes.Unimplemented {
+		// An older node may lack the method. But gRPC reports the 404 of a proxy that is starting in the same way.
+		e.transient = isServed
+		return e
+	}
+	e.Unknown, e.transient = sent, s.Code() != codes.ResourceExhausted
 	return e
 }
 

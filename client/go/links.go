@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/metadata"
+
+	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
 )
 
 const (
@@ -44,10 +46,11 @@ type links struct {
 	mu        sync.Mutex
 	endpoints []endpoint // The first one is dialed next.
 	current   *link
-	overflow  []*link        // To the address of the current link, for the watches that it has no room for.
-	open      map[*link]bool // Nil once the client is closed.
-	silent    int            // The links in a row that have timed out without any answer.
-	gaveUpAt  time.Time      // When a call has last found its group on none of the nodes that it asked.
+	overflow  []*link         // To the address of the current link, for the watches that it has no room for.
+	open      map[*link]bool  // Nil once the client is closed.
+	silent    int             // The links in a row that have timed out without any answer.
+	gaveUpAt  time.Time       // When a call has last found its group on none of the nodes that it asked.
+	served    map[string]bool // The gRPC methods that the nodes are known to have.
 	headers   metadata.MD
 	secrets   secrets
 	tls       *tls.Config
@@ -60,6 +63,8 @@ func newLinks(config Config) (*links, error) {
 		return nil, err
 	}
 	ls := &links{config: config, endpoints: endpoints, open: map[*link]bool{}}
+	// Every node has the renewals, and the first one may already meet a proxy's 404.
+	ls.served = map[string]bool{pb.Kv_UpdateTtl_FullMethodName: true, pb.Kv_UpdateLease_FullMethodName: true}
 	host, _ := os.Hostname()                    // Without it, the node shows the IP address.
 	label := fmt.Sprintf("%.80s", config.Label) // Nodes keep no more, and limit the metadata.
 	ls.headers = metadata.Pairs("dtkv-host", url.PathEscape(host), "dtkv-owner-name", url.PathEscape(label))
@@ -165,13 +170,20 @@ func (ls *links) release(l *link, watches int) {
 
 // succeeded notes an answer. The client stays with the first cluster that answers, and moves on only to one that was
 // restored from it. Nodes of other clusters refuse it.
-func (ls *links) succeeded(l *link, header metadata.MD) {
+func (ls *links) succeeded(l *link, method string, header metadata.MD) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l.worked, l.hasAnswered, ls.silent = time.Now(), true, 0
+	ls.served[method] = true
 	if own := ls.headers[clusterHeader]; own == nil || slices.Equal(own, header[restoredHeader]) {
 		ls.headers.Set(clusterHeader, header[clusterHeader]...)
 	}
+}
+
+func (ls *links) isServed(method string) bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.served[method]
 }
 
 // failed gives later calls a new connection, unless this one has worked within the grace period.

@@ -95,20 +95,21 @@ func (l *Lock) acquire(ctx context.Context, queue bool, announce announcer) erro
 }
 
 // extend renews this grant. It compares the token itself, because a guard would need the right to read.
-func (l *Lock) extend(ctx context.Context) error {
+func (l *Lock) extend(ctx context.Context) (time.Time, error) {
 	o, response := &l.owner, &pb.LockResponse{}
 	request := &pb.UpdateLeaseRequest{GroupId: o.store.group, Key: []byte(o.key), HoldMs: millis(o.ttl), Session: o.unnumbered()}
 	renewal := op{"renew", o.key}
-	if err := o.store.read(ctx, renewal, pb.Kv_UpdateLease_FullMethodName, request, response); err != nil {
-		return err
+	sent, err := o.hedger.call(ctx, o.store.route, renewal, pb.Kv_UpdateLease_FullMethodName, request, response)
+	if err != nil {
+		return sent, err
 	}
 	if response.FencingToken != l.token {
-		return renewal.error(ErrFenced, "the store has another grant")
+		return sent, renewal.error(ErrFenced, "the store has another grant")
 	}
-	if l.announced == "" {
-		return nil
+	if l.announced != "" {
+		_, err = o.extendNode(ctx, l.announced) // The lock expires first.
 	}
-	return o.extendNode(ctx, l.announced)
+	return sent, err
 }
 
 // awaitGrant returns when it is time to ask again: the owner's entry has got a token or is gone, or its place needs renewing.

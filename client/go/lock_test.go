@@ -64,7 +64,7 @@ func TestRenewalNamesWhatItHoldsAndNoticesAnEarlierGrant(t *testing.T) {
 	s.expect("Put", &pb.PutRequest{}).answer(&pb.WriteResponse{})
 	lock, err := elect()
 	is(t, err, nil)
-	extend := func() (any, error) { return nil, lock.extend(t.Context()) }
+	extend := func() (time.Time, error) { return lock.extend(t.Context()) }
 	extended := background(extend)
 	s.expect("UpdateLease", lease).answer(&pb.LockResponse{FencingToken: 9})
 	s.expect("UpdateTtl", ttl).answer(&pb.WriteResponse{})

@@ -33,6 +33,7 @@ type owner struct {
 	dropErr error
 	writing chan struct{} // Holds an element while a value is written, and for good once the drop has begun.
 	mayOwn  bool          // A write of the acquisition may have created a node.
+	hedger  hedger
 
 	isRegistration bool
 }
@@ -126,10 +127,10 @@ func (o *owner) shard() *Store {
 // unnumbered returns the session for a renewal, which is harmless to repeat.
 func (o *owner) unnumbered() *pb.Session { return &pb.Session{ClientId: o.store.session.id[:]} }
 
-// extendNode starts the TTL of one temporary node again.
-func (o *owner) extendNode(ctx context.Context, key string) error {
+// extendNode starts the TTL of one temporary node again, and returns when the successful request was sent.
+func (o *owner) extendNode(ctx context.Context, key string) (time.Time, error) {
 	request := &pb.UpdateTtlRequest{GroupId: o.store.group, Key: []byte(key), TtlMs: millis(o.ttl), Session: o.unnumbered()}
-	return o.store.read(ctx, op{"renew", key}, pb.Kv_UpdateTtl_FullMethodName, request, &pb.WriteResponse{})
+	return o.hedger.call(ctx, o.store.route, op{"renew", key}, pb.Kv_UpdateTtl_FullMethodName, request, &pb.WriteResponse{})
 }
 
 // exclusively runs one write of a value at a time, and none after the drop, because the id may then have another owner.
@@ -199,25 +200,34 @@ func (t *term) err() error {
 }
 
 // renew calls extend at intervals, and returns when the term has ended. Extend names what it renews, because a restore
-// can bring back what the same id had before.
-func (t *term) renew(extend func(context.Context) error) {
+// can bring back what the same id had before. It returns the time from which the new TTL counts.
+func (t *term) renew(extend func(context.Context) (time.Time, error)) {
 	for t.err() == nil && sleep(t.ctx, t.owner.ttl/3-time.Since(*t.sent.Load())) {
 		ctx, cancel := context.WithDeadline(t.ctx, t.deadline())
 		// The loss is reported in time even if the call hangs, for example in a logger.
 		stop := context.AfterFunc(ctx, func() { _ = t.err() })
 		t.owner.store.session.renewedTTL = t.owner.ttl
-		sent := time.Now()
-		err := extend(ctx)
+		sent, err := extend(ctx)
 		stop()
 		cancel()
 		switch {
 		case t.err() != nil || isTransient(err):
-		case err != nil:
+		case err == nil:
+			t.sent.Store(&sent)
+		case provesLoss(err):
 			t.lose(err.Error())
 		default:
-			t.sent.Store(&sent)
+			t.owner.store.client.config.Logger.Warn("dtkv: a renewal has failed, still trying", "error", err)
+			sleep(t.ctx, min(t.owner.ttl/10, time.Second))
 		}
 	}
+}
+
+// provesLoss reports whether the store has refused a renewal. An error of a proxy, an interceptor or one broken node
+// says nothing about the key.
+func provesLoss(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Code != "" && e.Code != errInternal
 }
 
 // tooSlow is the error of an acquisition for which begin has returned nil.

@@ -100,9 +100,19 @@ func (r *Registration) write(ctx context.Context, value []byte) error {
 	return err
 }
 
+// writeLatest also writes the value of a Set that has given up while it waited for the retries of this write.
+func (r *Registration) writeLatest(ctx context.Context) error {
+	for {
+		value := r.value.Load()
+		if err := r.write(ctx, *value); err != nil || r.value.Load() == value {
+			return err
+		}
+	}
+}
+
 func (r *Registration) put(ctx context.Context) error {
 	o, sent := &r.owner, time.Now()
-	err := o.exclusively(ctx, func(ctx context.Context) error { return r.write(ctx, *r.value.Load()) })
+	err := o.exclusively(ctx, r.writeLatest)
 	o.mayOwn = o.mayOwn || !errors.Is(err, ErrDidNotHappen)
 	if err != nil {
 		return err
@@ -121,7 +131,7 @@ func (r *Registration) put(ctx context.Context) error {
 func (r *Registration) keep() {
 	for o := &r.owner; o.ctx.Err() == nil; {
 		t, _ := r.current()
-		t.renew(func(ctx context.Context) error { return o.extendNode(ctx, o.key) })
+		t.renew(func(ctx context.Context) (time.Time, error) { return o.extendNode(ctx, o.key) })
 		for err := t.err(); err != nil && o.ctx.Err() == nil; {
 			o.store.client.config.Logger.Warn("dtkv: not registered, trying again", "error", err)
 			if err = r.acquire(o.ctx); err != nil && !isTransient(err) {

@@ -77,3 +77,55 @@ func TestRegistrationReturnsWithTheLastValueThatWasNotRefused(t *testing.T) {
 	is(t, err, nil)
 	is(t, registration.Set(t.Context(), []byte("late")), ErrClosed, ErrDidNotHappen)
 }
+
+// reregistering returns a lost registration whose put of the value "up" is under way.
+func reregistering(t *testing.T, put *pb.PutRequest) (*script, *Registration, incoming) {
+	s := newScript(t)
+	register := background(func() (*Registration, error) { return s.Register(t.Context(), "a", []byte("up"), time.Hour) })
+	s.expect("Put", put).answer(&pb.WriteResponse{})
+	registration, err := register()
+	is(t, err, nil)
+	held, _ := registration.current()
+	held.lose("the test says so")
+	return s, registration, s.expect("Put", put)
+}
+
+func TestLatePutOfARegistrationDoesNotUndoASetThatGaveUp(t *testing.T) {
+	put := &pb.PutRequest{}
+	s, registration, late := reregistering(t, put)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	is(t, registration.Set(ctx, []byte("draining")), context.DeadlineExceeded)
+	late.answer(&pb.WriteResponse{})
+	eventually(t, func() bool { return registration.Err() == nil || len(s.calls) > 0 })
+	is(t, registration.Err(), ErrLost)
+	s.expect("Put", put).answer(&pb.WriteResponse{})
+	equal(t, string(put.Value), "draining")
+	is(t, registration.Wait(t.Context()), nil)
+}
+
+func TestSetFollowsTheRetriesOfARegistration(t *testing.T) {
+	put := &pb.PutRequest{}
+	s, registration, late := reregistering(t, put)
+	set := background(func() (any, error) { return nil, registration.Set(t.Context(), []byte("draining")) })
+	s.expectNone()
+	late.fail(pb.Failure_TIMEOUT, true)
+	s.expect("Put", put).answer(&pb.WriteResponse{})
+	retried := put.Session.Sequence
+	s.expect("Put", put).answer(&pb.WriteResponse{})
+	equal(t, string(put.Value), "draining")
+	equal(t, put.Session.AcknowledgedBelow, retried+1)
+	_, err := set()
+	is(t, err, nil)
+}
+
+func TestCloseMakesTheStoreRefuseALatePutOfTheRegistration(t *testing.T) {
+	put, drop := &pb.PutRequest{}, &pb.DropOwnerRequest{}
+	s, registration, _ := reregistering(t, put)
+	closed := background(func() (any, error) { return nil, registration.Close() })
+	s.expect("DropOwner", drop).answer(&pb.OwnedResponse{})
+	equal(t, drop.Session.AcknowledgedBelow, put.Session.Sequence+1)
+	_, err := closed()
+	is(t, err, nil)
+	s.expectNone()
+}

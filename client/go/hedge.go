@@ -1,0 +1,69 @@
+package dtkv
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+)
+
+const hedgeDelay = time.Second
+
+// hedger sends renewals as hedged requests. A proxy may choose a node for each call, and a TTL has time for only two
+// attempts in a row, so one hanging node would often cost a lock.
+//
+// It is only for requests that cannot create anything, because a hedge may arrive after the release.
+type hedger struct {
+	isOverloaded atomic.Bool // A node has answered OVERLOADED since the last success.
+}
+
+// reply is the response to one of the requests.
+type reply struct {
+	response proto.Message
+	sent     time.Time
+}
+
+// call is like [Store.read], but sends a hedge after each second in which an attempt gets no answer. It takes the
+// first response, and returns when the request for that one was sent.
+func (h *hedger) call(ctx context.Context, r route, o op, method string, request proto.Message, response answer) (time.Time, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var first atomic.Pointer[reply]
+	responseType := response.ProtoReflect().Type()
+	send := func(attemptCtx context.Context, timeout time.Duration) *Error {
+		own := &reply{response: responseType.New().Interface(), sent: time.Now()}
+		e := r.attempt(attemptCtx, timeout, o, method, request, own.response)
+		if e == nil {
+			first.CompareAndSwap(nil, own)
+			cancel()
+		} else if e.Code == errOverloaded {
+			h.isOverloaded.Store(true)
+		}
+		return e
+	}
+	err := r.retry(ctx, o, request, nil, func(attemptCtx context.Context, timeout time.Duration) *Error {
+		// A hedge outlives the attempt beside which it began.
+		stop := h.start(func() { send(ctx, timeout) })
+		defer stop()
+		return send(attemptCtx, timeout)
+	})
+	winner := first.Load()
+	if winner == nil {
+		return time.Time{}, err
+	}
+	h.isOverloaded.Store(false)
+	proto.Merge(response, winner.response)
+	return winner.sent, o.check(response.GetCode())
+}
+
+// start runs hedge once a second, each time in a new goroutine, until stop is called or a node is overloaded.
+func (h *hedger) start(hedge func()) (stop func()) {
+	ctx, stop := context.WithCancel(context.Background())
+	go func() {
+		for sleep(ctx, hedgeDelay) && !h.isOverloaded.Load() {
+			go hedge()
+		}
+	}()
+	return stop
+}
