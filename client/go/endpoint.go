@@ -24,10 +24,10 @@ func parseEndpoints(texts []string) (endpoints []endpoint, err error) {
 		if e.address, e.plaintext = strings.CutPrefix(e.address, "http://"); !e.plaintext {
 			e.address, e.needsTLS = strings.CutPrefix(e.address, "https://")
 		}
-		host, digits, _ := net.SplitHostPort(e.address) // After an error, both are empty.
-		if port, err := strconv.ParseUint(digits, 10, 16); err != nil || port == 0 || host == "" {
+		if !isHostPort(e.address) {
 			return nil, fmt.Errorf("the address %q is not host:port, like 127.0.0.1:9332", text)
 		}
+		host, _, _ := net.SplitHostPort(e.address)
 		e.loopback = host == "localhost" || net.ParseIP(host).IsLoopback()
 		endpoints = append(endpoints, e)
 	}
@@ -35,6 +35,12 @@ func parseEndpoints(texts []string) (endpoints []endpoint, err error) {
 		return nil, errors.New("all addresses are empty; write host:port, like 127.0.0.1:9332")
 	}
 	return endpoints, nil
+}
+
+func isHostPort(address string) bool {
+	host, digits, _ := net.SplitHostPort(address) // After an error, both are empty.
+	port, err := strconv.ParseUint(digits, 10, 16)
+	return err == nil && port != 0 && host != ""
 }
 
 // check refuses credentials with which the endpoint would be reached in an unsafe way.
