@@ -20,6 +20,13 @@ SILENCE = None
 TIMEOUT_SECONDS = 60
 
 
+def details_of(failure: pb.Failure) -> bytes:
+    status = Status()
+    status.details.add().Pack(failure)
+    details: bytes = status.SerializeToString()
+    return details
+
+
 async def until(condition: Callable[[], object]) -> None:
     async with asyncio.timeout(TIMEOUT_SECONDS):
         while not condition():
@@ -34,9 +41,11 @@ class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
         # On a slow machine, an unplanned retry would take the next answer.
         self.enterContext(mock.patch("dtkv._target.ATTEMPT_SECONDS", 60))
         self.enterContext(mock.patch("dtkv._connection.STAGGER_SECONDS", 60))
+        self.enterContext(mock.patch("dtkv._hedging.HEDGE_SECONDS", 60))
         self.answers: list[Any] = []
         self.requests: list[Any] = []
         self.connections = 0
+        self.connections_without_route: set[int] = set()
         self.headers: list[tuple[str, str]] = []
         self.is_silent = asyncio.Event()
         self.further_responses: asyncio.Queue[pb.WatchKeyspaceResponse] = asyncio.Queue()
@@ -80,6 +89,8 @@ class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
 
     async def who_am_i(self, _: Any, context: Any) -> bytes:
         self.connections += 1
+        if self.connections in self.connections_without_route:
+            await context.abort(grpc.StatusCode.UNIMPLEMENTED, "from a proxy")
         await context.send_initial_metadata([("dtkv-cluster-id", "ours")])
         return WhoAmIResponse(owner_prefix=b"prefixed").SerializeToString()
 
@@ -99,11 +110,8 @@ class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
         if isinstance(answer, grpc.StatusCode):
             await context.abort(answer, "from a proxy")
         if isinstance(answer, pb.Failure):
-            status = Status()
-            status.details.add().Pack(answer)
-            await context.abort(
-                grpc.StatusCode.UNKNOWN, "", (("grpc-status-details-bin", status.SerializeToString()),)
-            )
+            trailers = (("grpc-status-details-bin", details_of(answer)),)
+            await context.abort(grpc.StatusCode.UNKNOWN, "", trailers)
         await context.send_initial_metadata(self.headers)
         return answer.SerializeToString()
 

@@ -5,7 +5,8 @@ import gc
 import socket
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from unittest import mock
 
 import grpc
@@ -16,6 +17,13 @@ import dtkv
 from dtkv import _threads
 from dtkv._http2 import Http2
 from dtkv.v1 import kv_pb2 as pb
+
+
+@contextmanager
+def clock_of_holds() -> Iterator[mock.Mock]:
+    """Replaces the clock by which TTLs count, but not that of deadlines."""
+    with mock.patch("dtkv._holds.time") as clock, mock.patch("dtkv._hedging.time", clock):
+        yield clock
 
 
 class ScheduleTest(FakeNodeTest):
@@ -101,7 +109,7 @@ class ScheduleTest(FakeNodeTest):
     async def test_a_grant_that_expires_while_it_is_confirmed_is_not_returned(self) -> None:
         self.answers = [pb.LockResponse(fencing_token=3), pb.LockResponse(fencing_token=3)]
         self.answers += [pb.LockResponse(code=pb.NOT_FOUND), pb.OwnedResponse(), pb.OwnedResponse()]
-        with mock.patch("dtkv._holds.time") as clock, self.assertRaises(dtkv.Fenced):
+        with clock_of_holds() as clock, self.assertRaises(dtkv.Fenced):
             # Each answer takes a whole TTL.
             clock.monotonic = lambda: 60 * len(self.requests)
             await self.store.lock("a", ttl=60, wait=0)
@@ -109,7 +117,7 @@ class ScheduleTest(FakeNodeTest):
     async def test_a_renewal_names_the_lock_and_notices_an_earlier_grant(self) -> None:
         self.answers = [pb.LockResponse(fencing_token=9), pb.LockResponse(fencing_token=5)]
         self.answers += [pb.OwnedResponse()] * 2
-        with mock.patch("dtkv._holds.time") as clock, self.assertRaises(dtkv.Fenced):
+        with clock_of_holds() as clock, self.assertRaises(dtkv.Fenced):
             clock.monotonic = lambda: 60 if self.requests else 0
             await self.store.lock("a", ttl=60, wait=0)
         self.assertEqual((type(self.requests[1]), self.requests[1].key), (pb.UpdateLeaseRequest, b"a"))
@@ -117,7 +125,7 @@ class ScheduleTest(FakeNodeTest):
     async def test_an_owner_that_has_renewed_gets_no_longer_ttl(self) -> None:
         grant = pb.LockResponse(fencing_token=1)
         self.answers = [grant, grant, pb.OwnedResponse()]
-        with mock.patch("dtkv._holds.time") as clock:
+        with clock_of_holds() as clock:
             clock.monotonic = lambda: 60 if self.requests else 0
             await (await self.store.lock("a", ttl=60)).close()
         self.answers = [pb.LockResponse(fencing_token=2), pb.OwnedResponse()]

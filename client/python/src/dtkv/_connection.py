@@ -21,6 +21,9 @@ from dtkv._values import encode
 from dtkv.v1.admin_pb2 import WhoAmIRequest, WhoAmIResponse
 
 CLUSTER_ID, RESTORED_FROM = "dtkv-cluster-id", "dtkv-restored-from"
+WHO_AM_I = "Admin/WhoAmI"
+# Every node has these, so the first renewal need not prove it.
+RENEWALS = ("Kv/UpdateTtl", "Kv/UpdateLease")
 LABEL_CHARACTERS_MAX = 80
 # Impatient callers leave a connection only once it has been silent for so long.
 SILENCE_SECONDS = 3.0
@@ -28,7 +31,8 @@ SILENCE_SECONDS = 3.0
 DIAL_SECONDS = 8.0
 # Meanwhile, the next address is tried too: after this time for each connection that is being opened.
 STAGGER_SECONDS = 0.25
-WATCHES_PER_LINK_MAX = 256
+# nginx allows 128 streams on a connection, and grpcio does not report that limit.
+WATCHES_PER_LINK_MAX = 64
 # A missing group is looked for on every address, and this often more: one address may lead to many nodes.
 EXTRA_SEARCHES = 3
 SEARCH_PAUSE_SECONDS = 3.0
@@ -72,6 +76,8 @@ class Connection:
         self._last_dialed: Address | None = None
         self._adding_link = asyncio.Lock()
         self._searches_from = -math.inf
+        self._known_methods = set(RENEWALS)
+        """If one of these is `UNIMPLEMENTED`, a proxy lacks its routes for a moment."""
         self._pid = 0
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
@@ -90,6 +96,7 @@ class Connection:
         """A new connection to the same cluster."""
         connection = Connection(self._dialer, self._credentials, "")
         connection._metadata, connection._is_closed = self._metadata.copy(), self._is_closed
+        connection._known_methods = self._known_methods.copy()
         return connection
 
     def metadata(self) -> Metadata:
@@ -106,7 +113,7 @@ class Connection:
 
     @asynccontextmanager
     async def attempt(
-        self, timeout: float, is_last: bool = False, is_watch: bool = False
+        self, method: str, timeout: float, is_last: bool = False, is_watch: bool = False
     ) -> AsyncIterator[Link]:
         """Lends a link, and turns `RpcError` into `FailedAttempt`. A last attempt ends at the deadline."""
         link = await self._choose(timeout, is_watch)
@@ -115,7 +122,9 @@ class Connection:
         try:
             yield link
         except RpcError as error:
-            failure = FailedAttempt(error, link.endpoint, was_sent=True)
+            failure = FailedAttempt(
+                error, link.endpoint, was_sent=True, method_exists=method in self._known_methods
+            )
             if failure.timed_out and is_last:
                 link.has_failed |= link.is_silent
             elif failure.name == "GROUP_NOT_FOUND" and not is_watch:
@@ -141,10 +150,14 @@ class Connection:
         path, metadata = f"/dtkv.v1.{method}", self.metadata() + more
         response, headers = await link.channel.call(path, request, kind, metadata, timeout)
         link.unanswered_since = None
-        self.follow_cluster(headers)
+        self.record_answer(method, headers)
         return response
 
-    def follow_cluster(self, headers: Headers) -> None:
+    def record_answer(self, method: str, headers: Headers) -> None:
+        self._known_methods.add(method)
+        self._follow_cluster(headers)
+
+    def _follow_cluster(self, headers: Headers) -> None:
         """Stays with the first cluster that answers, and moves on only to one that was restored from it."""
         own, theirs = self._metadata.get(CLUSTER_ID), headers.get(CLUSTER_ID)
         # The id is sent back as metadata, which must be ASCII.
@@ -252,12 +265,13 @@ class Connection:
             channel = await self._dialer.open(endpoint, None if address.scheme == "http" else tls)
             # If this harmless call fails, the caller's write is known not to have happened.
             link = Link(address, endpoint, tls, channel)
-            caller = await self.call(link, "Admin/WhoAmI", WhoAmIRequest(), WhoAmIResponse, (), DIAL_SECONDS)
+            caller = await self.call(link, WHO_AM_I, WhoAmIRequest(), WhoAmIResponse, (), DIAL_SECONDS)
         except BaseException as error:
             if channel:
                 await channel.close()
             if isinstance(error, RpcError):
-                raise FailedAttempt(error, endpoint, was_sent=False) from None
+                exists = WHO_AM_I in self._known_methods
+                raise FailedAttempt(error, endpoint, was_sent=False, method_exists=exists) from None
             raise
         self.owner_prefix = caller.owner_prefix
         self._links.add(link)

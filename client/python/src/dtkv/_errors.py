@@ -135,11 +135,11 @@ def inherited(what: str) -> RuntimeError:
 class FailedAttempt(Exception):
     """What one gRPC error means for the next attempt."""
 
-    def __init__(self, error: RpcError, address: object, was_sent: bool) -> None:
+    def __init__(self, error: RpcError, address: object, was_sent: bool, method_exists: bool = False) -> None:
         was_sent &= error.was_sent
         self.name = error.status
         self.detail = f"{address}: {error.message}"
-        self.transient = error.was_reset or error.status not in ("RESOURCE_EXHAUSTED", "UNIMPLEMENTED")
+        self.transient = _may_pass(error, method_exists)
         self.unknown = was_sent and error.status != "UNIMPLEMENTED"
         self.timed_out = error.status == "DEADLINE_EXCEEDED"
         self.retry_after = 0.0
@@ -165,6 +165,14 @@ class FailedAttempt(Exception):
     def as_error(self, unknown: bool = False) -> Error:
         definite = NoHistory if self.name == "NO_HISTORY" else DidNotHappen
         return (OutcomeUnknown if unknown else definite)(self.name, self.detail, self.transient)
+
+
+def _may_pass(error: RpcError, method_exists: bool) -> bool:
+    """For an error without the details of a node."""
+    if error.status == "UNIMPLEMENTED":
+        # This also stands for the 404 of a proxy that has just started.
+        return method_exists
+    return error.status != "RESOURCE_EXHAUSTED" or error.was_reset
 
 
 def _failure(details: bytes) -> pb.Failure | None:

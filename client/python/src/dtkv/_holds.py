@@ -13,8 +13,9 @@ from typing import Self
 from dtkv import txn
 from dtkv._errors import DidNotHappen, Error, FailedAttempt, Fenced, OutcomeUnknown, Taken, Unexpected, check
 from dtkv._resource import Resource, Scope
+from dtkv._retries import pauses
 from dtkv._session import Session
-from dtkv._target import Target, pauses
+from dtkv._target import Target
 from dtkv._values import Guard, decode, encode, to_ms
 from dtkv.v1 import kv_pb2 as pb
 
@@ -69,8 +70,11 @@ class Hold(Resource):
         """Asks for it once."""
 
     @abstractmethod
-    async def _extend(self, timeout: float) -> bool:
-        """False if it is gone. It names what it renews, because a restore brings back earlier holds."""
+    async def _extend(self, timeout: float) -> float | None:
+        """Returns when the confirmed request was sent, or None if the hold is gone.
+
+        The request names what it renews, because a restore brings back earlier holds.
+        """
 
     def _fits(self, spare: Session) -> bool:
         # A late renewal of an earlier hold must not shorten this one.
@@ -149,16 +153,17 @@ class Hold(Resource):
 
     async def _renew(self, timeout: float) -> float:
         """Returns the time from which the TTL counts."""
-        sent, self._target.session.renewed_ttl = time.monotonic(), self._ttl
-        if not await self._extend(timeout):
+        self._target.session.renewed_ttl = self._ttl
+        sent = await self._extend(timeout)
+        if sent is None:
             raise Fenced("FENCED", f"{self._key!r} has expired or was removed")
         return sent
 
-    async def _extend_node(self, key: str, timeout: float) -> bool:
+    async def _extend_node(self, key: str, timeout: float) -> float | None:
         request = pb.UpdateTtlRequest(key=encode(key), ttl_ms=to_ms(self._ttl))
-        response = await self._target.renew("UpdateTtl", request, pb.WriteResponse, timeout)
+        response, sent = await self._target.renew("UpdateTtl", request, pb.WriteResponse, timeout)
         check(response.code, f"renew {key!r}", pb.NOT_FOUND, pb.NOT_OWNER, pb.NOT_TEMP_NODE)
-        return response.code == pb.SUCCESS
+        return sent if response.code == pb.SUCCESS else None
 
     async def _drop(self) -> None:
         # Its number also makes the store refuse late copies of this owner's earlier writes.
@@ -233,7 +238,7 @@ class Registration(Hold):
         self._is_guard_lost = response.code == pb.FENCED
         check(response.code, f"register {self._key!r}", pb.SUCCESS_OVERWRITE)
 
-    async def _extend(self, timeout: float) -> bool:
+    async def _extend(self, timeout: float) -> float | None:
         return await self._extend_node(self._key, timeout)
 
     async def _run(self) -> None:
@@ -294,12 +299,13 @@ class Lock(Hold):
         check(response.code, f"lock {self._key!r}", pb.LOCK_BY_SELF)
         self.token = response.fencing_token
 
-    async def _extend(self, timeout: float) -> bool:
+    async def _extend(self, timeout: float) -> float | None:
         # Without a guard, which would need the right to read.
         request = pb.UpdateLeaseRequest(key=encode(self._key), hold_ms=to_ms(self._ttl))
-        response = await self._target.renew("UpdateLease", request, pb.LockResponse, timeout)
+        response, sent = await self._target.renew("UpdateLease", request, pb.LockResponse, timeout)
         check(response.code, f"renew {self._key!r}", pb.NOT_FOUND, pb.LOCK_BY_OTHER, pb.NOT_LOCK_NODE)
-        return response.code == pb.SUCCESS and response.fencing_token == self.token
+        is_same_grant = response.code == pb.SUCCESS and response.fencing_token == self.token
+        return sent if is_same_grant else None
 
     async def _wait_for_turn(self, seconds: float) -> None:
         entry = pb.WatchedKey(key=encode(f"{self._key}.{self._target.session.id.hex()}"))
@@ -360,10 +366,13 @@ class Leadership(Lock):
         response = await replace(self._target, guard=self.guard).write("Put", request, pb.WriteResponse)
         check(response.code, f"lead {self._election!r}", pb.SUCCESS_OVERWRITE)
 
-    async def _extend(self, timeout: float) -> bool:
+    async def _extend(self, timeout: float) -> float | None:
         deadline = time.monotonic() + timeout
-        has_lock = await super()._extend(timeout)
-        return has_lock and await self._extend_node(self._announced, deadline - time.monotonic())
+        sent = await super()._extend(timeout)
+        if sent is None or await self._extend_node(self._announced, deadline - time.monotonic()) is None:
+            return None
+        # The lock was renewed first, so it expires first.
+        return sent
 
 
 def _check_candidate(value: bytes) -> None:

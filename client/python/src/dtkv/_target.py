@@ -1,12 +1,12 @@
 """Calls to one keyspace or group, with retries."""
 
 import asyncio
-import logging
 import random
 import time
-from collections.abc import AsyncGenerator, Callable, Iterator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import quote
 
@@ -15,6 +15,8 @@ from google.protobuf.message import Message
 from dtkv._channel import Metadata, Response, RpcError
 from dtkv._connection import Connection
 from dtkv._errors import DidNotHappen, FailedAttempt, OutcomeUnknown
+from dtkv._hedging import hedged
+from dtkv._retries import ATTEMPT_SECONDS_MIN, Retries
 from dtkv._session import Session
 from dtkv._values import Guard, encode
 from dtkv.v1 import kv_pb2 as pb
@@ -27,24 +29,12 @@ Streamed = TypeVar(
     "Streamed", bound=pb.WatchStateResponse | pb.WatchEventsResponse | pb.WatchKeyspaceResponse
 )
 
-ATTEMPT_SECONDS_MIN, ATTEMPT_SECONDS, ATTEMPT_SECONDS_MAX = 0.5, 3.0, 48.0
+ATTEMPT_SECONDS = 3.0
 PATIENCE_MAX = 8
-# After a timeout, attempts get a second for so many bytes. That leaves room at 1 Mbit/s.
-REQUEST_BYTES_PER_SECOND = 80_000
 # A group forgets an idle client after an hour, and would then apply a retry again.
 TIMEOUT_SECONDS_MAX = 1800
 # Escaped, a longer key would not fit into the metadata.
 PARTITION_BYTES_MAX = 2048
-
-log = logging.getLogger("dtkv")
-
-
-def pauses() -> Iterator[float]:
-    """Growing, random pauses between attempts."""
-    limit = 0.02
-    while True:
-        yield random.uniform(limit / 2, limit)
-        limit = min(limit * 2, 0.5)
 
 
 def checked_timeout(seconds: float) -> float:
@@ -109,10 +99,17 @@ class Target:
             # a number that it has used would get its answer.
             lowest = response.lowest_sequence + random.randrange(1 << 16, 1 << 20)
 
-    async def renew(self, method: str, request: Any, kind: type[Answer], timeout: float) -> Answer:
-        """A renewal is harmless to repeat, so it needs no number."""
+    async def renew(
+        self, method: str, request: Any, kind: type[Answer], timeout: float
+    ) -> tuple[Answer, float]:
+        """Also returns when the answered request was sent.
+
+        A renewal creates nothing and is harmless to repeat, so it needs no number, and can be hedged.
+        """
         request.group_id, request.session.client_id = self.group, self.session.id
-        return await replace(self, timeout=timeout).call(f"Kv/{method}", request, kind)
+        retries = replace(self, timeout=timeout)._retries(f"Kv/{method}", request)
+        attempt = partial(self._attempt, retries, kind)
+        return await retries.run(partial(hedged, attempt, retries))
 
     async def call(
         self,
@@ -123,51 +120,19 @@ class Target:
         prepare_write: Callable[[bool], None] | None = None,
     ) -> Response:
         """Retries until the deadline. Without `prepare_write`, the call must be harmless to repeat."""
-        deadline = deadline or time.monotonic() + self.timeout
-        limit = connect_limit = min(max(self.timeout / 3, ATTEMPT_SECONDS_MIN), ATTEMPT_SECONDS)
-        # A later definite failure says nothing about an earlier attempt, so this is never reset.
-        unknown = False
-        last: FailedAttempt | None = None
-        backoff, misses = pauses(), 0
-        metadata = self._metadata(is_write=prepare_write is not None)
-        while (left := deadline - time.monotonic()) > 0:
-            try:
-                async with self.connection.attempt(min(connect_limit, left), is_last=left <= limit) as link:
-                    if prepare_write:
-                        prepare_write(unknown)
-                    timeout = min(limit, deadline - time.monotonic())
-                    return await self.connection.call(link, method, request, kind, metadata, timeout)
-            except DidNotHappen as error:
-                raise (OutcomeUnknown(error.name, error.detail) if unknown else error) from None
-            except FailedAttempt as failure:
-                unknown |= failure.unknown and prepare_write is not None
-                misses += failure.name == "GROUP_NOT_FOUND"
-                may_find = failure.name == "GROUP_NOT_FOUND" and self.connection.keeps_searching(misses)
-                if not failure.transient and not may_find:
-                    raise failure.as_error(unknown) from None
-                log.debug("retrying %s after %s: %s", method, failure.name, failure.detail)
-                # An attempt that the deadline has cut short would hide the cause.
-                if not (last and failure.timed_out and left < limit):
-                    last = failure
-                if failure.timed_out:
-                    upload = ATTEMPT_SECONDS_MIN + request.ByteSize() // REQUEST_BYTES_PER_SECOND
-                    limit = max(min(limit * 2, ATTEMPT_SECONDS_MAX), upload)
-                retry_at = time.monotonic() + next(backoff) + failure.retry_after
-                await asyncio.sleep(min(retry_at, deadline) - time.monotonic())
-                # Timers of uvloop fire up to 1 ms early, and so short an attempt has an unknown outcome.
-                if retry_at >= deadline:
-                    break
-        raise last.as_error(unknown) if last else DidNotHappen("TIMEOUT", "no time was left to send it", True)
+        retries = self._retries(method, request, deadline, is_write=prepare_write is not None)
+        return await retries.run(partial(self._attempt, retries, kind, prepare_write))
 
     async def stream(
         self, method: str, request: Message, kind: type[Streamed], patience: Patience | None = None
     ) -> AsyncGenerator[Streamed, None]:
         """Opens a watch once. It ends with `FailedAttempt`, also if the node falls silent."""
         patience = patience or Patience()
-        async with self.connection.attempt(ATTEMPT_SECONDS, is_watch=True) as link:
+        method = f"Kv/{method}"
+        async with self.connection.attempt(method, ATTEMPT_SECONDS, is_watch=True) as link:
             metadata = (*self.connection.metadata(), *self._metadata(), ("dtkv-missing-shards", "allow"))
             silence = 2 * ATTEMPT_SECONDS
-            responses = link.channel.stream(f"/dtkv.v1.Kv/{method}", request, kind, metadata)
+            responses = link.channel.stream(f"/dtkv.v1.{method}", request, kind, metadata)
             async with aclosing(responses):
                 while True:
                     silence *= patience.factor
@@ -179,9 +144,32 @@ class Target:
                     except TimeoutError:
                         patience.factor = min(2 * patience.factor, PATIENCE_MAX)
                         raise RpcError("UNAVAILABLE", f"the watch was silent for {silence:g} s") from None
-                    self.connection.follow_cluster(headers)
+                    self.connection.record_answer(method, headers)
                     silence = max(2 * response.progress_interval_ms / 1000, ATTEMPT_SECONDS)
                     yield response
+
+    def _retries(
+        self, method: str, request: Message, deadline: float | None = None, is_write: bool = False
+    ) -> Retries:
+        deadline = deadline or time.monotonic() + self.timeout
+        limit = min(max(self.timeout / 3, ATTEMPT_SECONDS_MIN), ATTEMPT_SECONDS)
+        return Retries(self.connection, method, request, deadline, limit, is_write)
+
+    async def _attempt(
+        self, retries: Retries, kind: type[Response], prepare_write: Callable[[bool], None] | None = None
+    ) -> Response:
+        method, left = retries.method, retries.time_left
+        is_last = left <= retries.limit
+        metadata = self._metadata(is_write=prepare_write is not None)
+        try:
+            async with self.connection.attempt(method, min(retries.connect_limit, left), is_last) as link:
+                if prepare_write:
+                    prepare_write(retries.unknown)
+                timeout = min(retries.limit, retries.time_left)
+                return await self.connection.call(link, method, retries.request, kind, metadata, timeout)
+        except FailedAttempt as failure:
+            retries.record(failure, is_last)
+            raise
 
     def _metadata(self, is_write: bool = False) -> Metadata:
         metadata = {"dtkv-keyspace": self.keyspace}

@@ -18,7 +18,8 @@ from dtkv._cursors import Cursor
 from dtkv._errors import DidNotHappen, Error, FailedAttempt, Unexpected
 from dtkv._listing import Listing, read_goal, read_listing
 from dtkv._resource import Resource, Scope
-from dtkv._target import Patience, Target, pauses
+from dtkv._retries import pauses
+from dtkv._target import Patience, Target
 from dtkv._values import Event, Leader, Resync, encode, to_event
 from dtkv.v1 import kv_pb2 as pb
 
