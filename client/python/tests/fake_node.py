@@ -27,6 +27,10 @@ def details_of(failure: pb.Failure) -> bytes:
     return details
 
 
+async def abort(context: Any, failure: pb.Failure) -> None:
+    await context.abort(grpc.StatusCode.UNKNOWN, "", (("grpc-status-details-bin", details_of(failure)),))
+
+
 async def until(condition: Callable[[], object]) -> None:
     async with asyncio.timeout(TIMEOUT_SECONDS):
         while not condition():
@@ -44,6 +48,8 @@ class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
         self.enterContext(mock.patch("dtkv._hedging.HEDGE_SECONDS", 60))
         self.answers: list[Any] = []
         self.requests: list[Any] = []
+        self.keyspace_answer = Keyspace(partition_depth=2)
+        self.keyspace_failure: pb.Failure | None = None
         self.connections = 0
         self.connections_without_route: set[int] = set()
         self.headers: list[tuple[str, str]] = []
@@ -94,8 +100,10 @@ class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
         await context.send_initial_metadata([("dtkv-cluster-id", "ours")])
         return WhoAmIResponse(owner_prefix=b"prefixed").SerializeToString()
 
-    async def keyspace(self, *_: Any) -> bytes:
-        return Keyspace(partition_depth=2).SerializeToString()
+    async def keyspace(self, _: Any, context: Any) -> bytes:
+        if self.keyspace_failure:
+            await abort(context, self.keyspace_failure)
+        return self.keyspace_answer.SerializeToString()
 
     async def answer(self, request: Any, context: Any) -> Any:
         self.requests.append(request)
@@ -110,8 +118,7 @@ class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
         if isinstance(answer, grpc.StatusCode):
             await context.abort(answer, "from a proxy")
         if isinstance(answer, pb.Failure):
-            trailers = (("grpc-status-details-bin", details_of(answer)),)
-            await context.abort(grpc.StatusCode.UNKNOWN, "", trailers)
+            await abort(context, answer)
         await context.send_initial_metadata(self.headers)
         return answer.SerializeToString()
 

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import replace
 
 from google.protobuf.message import Message
 
@@ -11,7 +10,6 @@ from dtkv._errors import DidNotHappen, Error, PartialBatch, check, code_name
 from dtkv._target import Target
 from dtkv._values import Node, decode, encode, found_node
 from dtkv.v1 import kv_pb2 as pb
-from dtkv.v1.admin_pb2 import GetKeyspaceRequest, Keyspace
 
 ITEMS_MAX = 1024
 BYTES_MAX = 4 << 20
@@ -133,11 +131,10 @@ async def write(target: Target, method: str, items: Items, request: Callable[[It
 
 
 async def _depth(target: Target) -> int:
-    """Not cached: a keyspace can be created again with another depth, and any node answers from memory."""
+    """Not cached: a keyspace can be created again with another depth."""
     if not target.keyspace:
         return 0
-    request = GetKeyspaceRequest(name=target.keyspace)
-    return (await replace(target, keyspace="").call("Admin/GetKeyspace", request, Keyspace)).partition_depth
+    return (await target.describe_keyspace()).partition_depth
 
 
 def _by_partition(items: Items, positions: Iterable[int], depth: int) -> list[list[int]]:

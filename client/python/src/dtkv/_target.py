@@ -20,6 +20,7 @@ from dtkv._retries import ATTEMPT_SECONDS_MIN, Retries
 from dtkv._session import Session
 from dtkv._values import Guard, encode
 from dtkv.v1 import kv_pb2 as pb
+from dtkv.v1.admin_pb2 import GetKeyspaceRequest, Keyspace
 
 Answer = TypeVar(
     "Answer",
@@ -110,6 +111,11 @@ class Target:
         retries = replace(self, timeout=timeout)._retries(f"Kv/{method}", request)
         attempt = partial(self._attempt, retries, kind)
         return await retries.run(partial(hedged, attempt, retries))
+
+    async def describe_keyspace(self) -> Keyspace:
+        """Any node answers this from memory."""
+        request = GetKeyspaceRequest(name=self.keyspace)
+        return await replace(self, keyspace="").call("Admin/GetKeyspace", request, Keyspace)
 
     async def call(
         self,

@@ -16,6 +16,7 @@ from dtkv import _cursors
 from dtkv._copy import Copy
 from dtkv._cursors import Cursor
 from dtkv._errors import DidNotHappen, Error, FailedAttempt, Unexpected
+from dtkv._first_round import FirstRound, count_shards
 from dtkv._listing import Listing, read_goal, read_listing
 from dtkv._resource import Resource, Scope
 from dtkv._retries import pauses
@@ -30,27 +31,6 @@ RELIST_PAUSE_SECONDS = 1.0
 PROGRESS_SECONDS_MAX = 10
 
 log = logging.getLogger("dtkv")
-
-
-class FirstRound:
-    """Finds out when all shards have answered on a stream above the partitions.
-
-    Its first response comes from none of them. They follow in turn, and then comes a progress mark, which
-    nodes up to 0.24.0 may leave out.
-    """
-
-    _shards = _left = 0
-
-    def is_open_after(self, response: pb.WatchKeyspaceResponse) -> bool:
-        if self._shards and not self._left:
-            return False
-        shards = len(_cursors.positions(response.cursor))
-        if shards != self._shards:
-            # The stream has begun, or a shard has split.
-            self._shards = self._left = shards
-        else:
-            self._left = self._left - 1 if response.events else 0
-        return self._left > 0
 
 
 class Follower(Resource):
@@ -160,11 +140,13 @@ class Follower(Resource):
             responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse, self._patience)
         # Above the partitions, the first response is empty, and does not show that the link carries more.
         skips_first = self._is_ready and isinstance(self._cursor, bytes) and self._patience.factor > 1
-        first_round = FirstRound()
+        first_round: FirstRound | None = None
         async with aclosing(responses):
             async for response in responses:
                 if isinstance(response, pb.WatchKeyspaceResponse):
-                    self._awaits_shards = first_round.is_open_after(response)
+                    first_round = first_round or await self._begin_round()
+                    first_round.record(response)
+                    self._awaits_shards = first_round.is_open
                 if skips_first:
                     skips_first = False
                     if not response.events and not response.HasField("end"):
@@ -183,6 +165,11 @@ class Follower(Resource):
                 if response.HasField("end"):
                     return
                 self._backoff, self._misses = pauses(), 0
+
+    async def _begin_round(self) -> FirstRound:
+        # The round decides only when a follower that is behind becomes current again.
+        is_resuming = self._is_ready and self._problem
+        return FirstRound(await count_shards(self._target) if is_resuming else 0)
 
     def _note_missing(self, shards: tuple[int, ...]) -> None:
         if shards and shards != self.missing_shards:
