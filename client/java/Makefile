@@ -1,4 +1,4 @@
-.PHONY: check bundle install
+.PHONY: check check-spring bundle install
 
 MVN := mvn --batch-mode --quiet
 SOURCES := pom.xml spring-boot/pom.xml $(shell find .mvn src spring-boot/src ../contract/proto/dtkv -type f)
@@ -9,6 +9,20 @@ JAVAC := javac -J-XX:TieredStopAtLevel=1 --release 17 -Xlint:all -Werror
 
 check: target/programs.jar
 	$(MVN) checkstyle:check surefire:test
+	$(MAKE) check-spring BOOT=3.5.16 CLOUD=4.3.3
+	$(MAKE) check-spring BOOT=4.2.0 CLOUD=5.1.0
+
+# Tests the module with one version of Spring Boot and of Spring Cloud.
+check-spring: SPRING = target/spring-$(BOOT)-$(CLOUD)
+check-spring: JARS = spring-boot/target/classes:target/classes:target/dependency/*:target/junit/*:$(SPRING)/lib/*
+check-spring: target/packaged target/junit
+	rm -rf $(SPRING)
+	$(MVN) --file spring-boot/tests dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(SPRING)/lib \
+	  -Dboot.version=$(BOOT) -Dcloud.version=$(CLOUD)
+	$(JAVAC) -proc:none -cp '$(JARS)' -d $(SPRING)/classes spring-boot/tests/example/*.java
+	java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '$(SPRING)/classes:$(JARS)' org.junit.platform.console.ConsoleLauncher \
+	  execute --select-package=example --fail-if-no-tests --details=summary --disable-banner >$(SPRING)/log 2>&1 \
+	  || { cat $(SPRING)/log; false; }
 
 # Puts the library and its module for Spring Boot into the local Maven repository.
 install:
@@ -36,11 +50,14 @@ target/programs.jar: target/packaged $(EXAMPLES)
 	$(JAVAC) -cp 'target/classes:target/dependency/*' -d target/examples $(EXAMPLES)
 	jar --create --file $@ -C target/examples . -C target/test-classes driver
 
-# JUnit's console launcher runs these tests without Maven.
-target/example-tests.jar: target/programs.jar ../examples/java/pom.xml $(EXAMPLE_TESTS)
-	rm -rf target/junit target/example-tests
-	$(MVN) dependency:copy -DoutputDirectory=target/junit \
+# JUnit's console launcher runs tests without Maven.
+target/junit: ../examples/java/pom.xml
+	rm -rf $@
+	$(MVN) dependency:copy -DoutputDirectory=$@ \
 	  -Dartifact=org.junit.platform:junit-platform-console-standalone:$(JUNIT_VERSION)
+
+target/example-tests.jar: target/programs.jar target/junit $(EXAMPLE_TESTS)
+	rm -rf target/example-tests
 	$(JAVAC) -cp 'target/examples:target/classes:target/dependency/*:target/junit/*' \
 	  -d target/example-tests $(EXAMPLE_TESTS)
 	jar --create --file $@ -C target/example-tests .

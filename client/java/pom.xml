@@ -151,6 +151,7 @@
           <sourceDirectories>
             <sourceDirectory>${project.basedir}/src</sourceDirectory>
             <sourceDirectory>${project.basedir}/spring-boot/src</sourceDirectory>
+            <sourceDirectory>${project.basedir}/spring-boot/tests</sourceDirectory>
             <sourceDirectory>${project.basedir}/../examples/java</sourceDirectory>
           </sourceDirectories>
         </configuration>

@@ -1,8 +1,9 @@
 package dev.dtkv.spring;
 
+import java.util.Objects;
 import org.springframework.boot.context.config.ConfigDataResource;
 
-/** What one import names. Spring loads equal ones once. */
+/** What one import names: a directory of one store. Spring loads equal ones once. */
 final class Directory extends ConfigDataResource {
   static final String PREFIX = "dtkv:";
 
@@ -17,18 +18,24 @@ final class Directory extends ConfigDataResource {
     this.mayBeMissing = mayBeMissing;
   }
 
+  /** As the application has written it. */
+  String location() {
+    return PREFIX + key;
+  }
+
   @Override
   public boolean equals(Object other) {
-    return other instanceof Directory directory && key.equals(directory.key);
+    return other instanceof Directory directory && key.equals(directory.key)
+        && options.origin().equals(directory.options.origin()) && options.enabled() == directory.options.enabled();
   }
 
   @Override
   public int hashCode() {
-    return key.hashCode();
+    return Objects.hash(key, options.origin());
   }
 
   @Override
   public String toString() {
-    return PREFIX + key;
+    return location() + " in " + options.origin();
   }
 }

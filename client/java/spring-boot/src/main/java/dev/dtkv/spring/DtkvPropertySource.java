@@ -1,49 +1,66 @@
 package dev.dtkv.spring;
 
-import dev.dtkv.Cache;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import org.springframework.core.env.ConfigurableEnvironment;
 import org.springframework.core.env.EnumerablePropertySource;
 
-/** The values below one imported directory. Its name is that of the import, like {@code dtkv:app}. */
+/**
+ * The values below one imported directory. Its name is that of the import, like {@code dtkv:app}. If the same directory
+ * is also imported from another store, the name of that later import includes its store.
+ */
 public final class DtkvPropertySource extends EnumerablePropertySource<String> {
   final Directory directory;
-  private volatile Map<String, String> values;
-  private volatile Optional<Cache> cache = Optional.empty();
+  private final Map<String, String> loaded;
+  private volatile Optional<Follower> follower = Optional.empty();
 
-  DtkvPropertySource(Directory directory, Map<String, String> values) {
-    super(directory.toString(), directory.key);
+  DtkvPropertySource(String name, Directory directory, Map<String, String> loaded) {
+    super(name, directory.key);
     this.directory = directory;
-    this.values = values;
+    this.loaded = loaded;
+  }
+
+  static List<DtkvPropertySource> allIn(ConfigurableEnvironment environment) {
+    return environment.getPropertySources().stream()
+        .filter(DtkvPropertySource.class::isInstance).map(DtkvPropertySource.class::cast).toList();
   }
 
   /** All properties at one moment, whereas a write may come between two calls of {@link #getProperty}. */
   public Map<String, String> snapshot() {
-    return values;
+    return follower.flatMap(own -> own.values(this)).orElse(loaded);
   }
 
   /** Whether the properties follow the store now. If not, they keep their last values. */
   public boolean isCurrent() {
-    return cache.map(Cache::isCurrent).orElse(false);
+    return problem().isEmpty();
+  }
+
+  /** Why the properties do not follow the store now. Empty while they do. */
+  public Optional<String> problem() {
+    return follower.map(own -> own.problem(this)).orElse(Optional.of(Follower.NOT_FOLLOWED));
   }
 
   @Override
   public String getProperty(String name) {
-    return values.get(name);
+    return snapshot().get(name);
   }
 
   @Override
   public boolean containsProperty(String name) {
-    return values.containsKey(name);
+    return snapshot().containsKey(name);
   }
 
   @Override
   public String[] getPropertyNames() {
-    return values.keySet().toArray(String[]::new);
+    return snapshot().keySet().toArray(String[]::new);
   }
 
-  void update(Map<String, String> values, Cache cache) {
-    this.values = values;
-    this.cache = Optional.of(cache);
+  /** Returns false if it stays with another follower, as the imports of a parent context do. */
+  synchronized boolean join(Follower candidate) {
+    if (follower.isEmpty() || !follower.get().isRunning()) {
+      follower = Optional.of(candidate);
+    }
+    return follower.get() == candidate;
   }
 }

@@ -1,112 +1,157 @@
 package dev.dtkv.spring;
 
+import com.google.protobuf.ByteString;
 import dev.dtkv.Cache;
-import dev.dtkv.DtkvException;
-import java.util.Collections;
+import java.util.Comparator;
+import java.util.HashMap;
+import java.util.IdentityHashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
-import java.util.Objects;
+import java.util.Optional;
 import java.util.Set;
-import java.util.TreeSet;
-import java.util.concurrent.ExecutionException;
-import org.apache.commons.logging.Log;
-import org.apache.commons.logging.LogFactory;
+import java.util.SortedMap;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Collectors;
+import org.springframework.context.ApplicationEvent;
+import org.springframework.context.ApplicationListener;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.SmartLifecycle;
 
-/** Keeps one import current while the application runs, and announces its changes. */
-final class Follower implements SmartLifecycle {
-  private static final Log LOG = LogFactory.getLog(Follower.class);
-  private static final long RETRY_MS = 1_000;
+/** Keeps all imports of one context current while it runs. It applies each write once, to all imports together. */
+final class Follower implements SmartLifecycle, ApplicationListener<ApplicationEvent> {
+  static final String NOT_FOLLOWED = "the import is not followed now";
+  // A refresh loads the imports into an environment of its own, from which the context cannot be reached.
+  private static final Set<Follower> RUNNING = ConcurrentHashMap.newKeySet();
 
   private final ConfigurableApplicationContext context;
-  private final DtkvPropertySource source;
-  private Thread thread;
+  private final CloudRefresh cloud;
+  private final Announcer announcer;
+  // Apart from the lock of the lifecycle, so that a listener that hangs cannot hold up the shutdown.
+  private final Object updateLock = new Object();
+  // Both maps compare by identity, because property sources are equal if their names are.
+  private volatile Map<DtkvPropertySource, Mirror> mirrors = Map.of();
+  // Replaced as a whole, so that readers never see a write in only one import.
+  private volatile Map<DtkvPropertySource, State> states = Map.of();
 
-  Follower(ConfigurableApplicationContext context, DtkvPropertySource source) {
+  private record State(Map<String, String> values, Cache cache) {}
+
+  Follower(ConfigurableApplicationContext context) {
     this.context = context;
-    this.source = source;
+    cloud = new CloudRefresh(context);
+    announcer = new Announcer(context, cloud, this::isRunning);
+  }
+
+  /** The source that a context has for this directory, if the calling thread is refreshing that context. */
+  static Optional<DtkvPropertySource> beforeRefresh(Directory directory) {
+    return RUNNING.stream()
+        .filter(follower -> follower.cloud.isRefreshingOnThisThread())
+        .flatMap(follower -> DtkvPropertySource.allIn(follower.context.getEnvironment()).stream())
+        .filter(source -> source.directory.equals(directory))
+        .findFirst();
   }
 
   @Override
   public synchronized void start() {
-    thread = new Thread(this::run, source.getName());
-    thread.setDaemon(true);
-    thread.start();
+    cloud.findRefresher();
+    RUNNING.add(this);
+    followImports();
   }
 
   @Override
   public synchronized void stop() {
-    if (thread != null) {
-      thread.interrupt();
-      thread = null;
-    }
+    RUNNING.remove(this);
+    replaceMirrors(Map.of());
   }
 
   @Override
-  public synchronized boolean isRunning() {
-    return thread != null;
+  public boolean isRunning() {
+    return RUNNING.contains(this);
   }
 
-  /** Only opening the cache needs retries: once it is open, it keeps trying by itself. */
-  private void run() {
-    String lastProblem = "";
-    try {
-      while (true) {
-        try {
-          follow();
-        } catch (DtkvException | IllegalArgumentException | ExecutionException error) {
-          if (!Thread.currentThread().isInterrupted() && !lastProblem.equals(error.getMessage())) {
-            LOG.warn("cannot follow " + source.getName() + " yet, and will keep trying: " + error.getMessage());
-          }
-          lastProblem = String.valueOf(error.getMessage());
+  /** A refresh may have found other imports in the files of the application. */
+  @Override
+  public void onApplicationEvent(ApplicationEvent event) {
+    if (CloudRefresh.isEnvironmentChange(event)) {
+      followImports();
+    }
+  }
+
+  Optional<Map<String, String>> values(DtkvPropertySource source) {
+    return Optional.ofNullable(states.get(source)).map(State::values);
+  }
+
+  Optional<String> problem(DtkvPropertySource source) {
+    var mirror = mirrors.get(source);
+    var state = states.get(source);
+    if (mirror == null) {
+      return Optional.of(NOT_FOLLOWED);
+    }
+    return mirror.problem(source.directory.key)
+        .or(() -> state == null ? Optional.of(NOT_FOLLOWED) : state.cache.problem());
+  }
+
+  private synchronized void followImports() {
+    if (!isRunning()) {
+      return;
+    }
+    var sources = DtkvPropertySource.allIn(context.getEnvironment()).stream()
+        .filter(source -> source.directory.options.follow() && source.join(this)).toList();
+    boolean isUnchanged = sources.size() == mirrors.size() && sources.stream().allMatch(mirrors::containsKey);
+    if (!isUnchanged) {
+      replaceMirrors(mirrorsFor(sources));
+    }
+  }
+
+  private Map<DtkvPropertySource, Mirror> mirrorsFor(List<DtkvPropertySource> sources) {
+    var byClient = sources.stream().collect(Collectors.groupingBy(
+        source -> List.of(source.directory.options.origin(), source.directory.options.credentials())));
+    var created = new IdentityHashMap<DtkvPropertySource, Mirror>();
+    for (var group : byClient.values()) {
+      var keys = group.stream().map(source -> source.directory.key).toList();
+      var options = group.stream().map(source -> source.directory.options).max(Comparator.comparing(Options::timeout));
+      var mirror = new Mirror(options.orElseThrow(), keys, this::update);
+      group.forEach(source -> created.put(source, mirror));
+    }
+    return created;
+  }
+
+  private void replaceMirrors(Map<DtkvPropertySource, Mirror> next) {
+    var previous = mirrors;
+    mirrors = next;
+    previous.values().forEach(Mirror::close);
+    Set.copyOf(next.values()).forEach(Mirror::start);
+  }
+
+  private void update() {
+    synchronized (updateLock) {
+      var latest = readCaches();
+      var changes = new LinkedHashMap<DtkvPropertySource, Set<String>>();
+      for (var source : DtkvPropertySource.allIn(context.getEnvironment())) {
+        if (latest.containsKey(source)) {
+          changes.put(source, Names.differences(source.snapshot(), latest.get(source).values));
         }
-        Thread.sleep(RETRY_MS);
       }
-    } catch (InterruptedException stopped) {
-      LOG.debug("no longer following " + source.getName());
+      changes.values().removeIf(Set::isEmpty);
+      // An import whose cache is not open keeps its last values.
+      var next = new IdentityHashMap<>(states);
+      next.putAll(latest);
+      states = next;
+      announcer.announce(changes);
     }
   }
 
-  private void follow() throws InterruptedException, ExecutionException {
-    var directory = source.directory;
-    try (var client = directory.options.connect()) {
-      var cache = directory.options.store(client).cache(directory.key);
-      cache.onChange(() -> update(cache));
-      cache.ended().get();
-    }
-  }
-
-  private void update(Cache cache) {
-    var values = Names.properties(source.directory.key, cache.snapshot());
-    var names = differences(source.snapshot(), values);
-    source.update(values, cache);
-    // A refresh by Spring Cloud loads the import again, and puts that copy into the environment.
-    if (context.getEnvironment().getPropertySources().get(source.getName()) instanceof DtkvPropertySource copy) {
-      copy.update(values, cache);
-    }
-    if (!names.isEmpty()) {
-      LOG.info("properties of " + source.getName() + " have changed: " + names.size());
-      if (CloudRefresh.isPresent(context)) {
-        announce(() -> CloudRefresh.rebind(context, names));
-        announce(() -> CloudRefresh.refreshScope(context));
+  private Map<DtkvPropertySource, State> readCaches() {
+    // Imports that share a cache must also share its snapshot.
+    var snapshots = new HashMap<Cache, SortedMap<String, ByteString>>();
+    var latest = new IdentityHashMap<DtkvPropertySource, State>();
+    mirrors.forEach((source, mirror) -> {
+      var cache = mirror.caches().get(source.directory.key);
+      if (cache != null) {
+        var snapshot = snapshots.computeIfAbsent(cache, Cache::snapshot);
+        latest.put(source, new State(Names.properties(source.directory.key, snapshot), cache));
       }
-      announce(() -> context.publishEvent(new DtkvChangeEvent(source, names)));
-    }
-  }
-
-  /** A value that one bean refuses must not keep the change from the others. */
-  private void announce(Runnable step) {
-    try {
-      step.run();
-    } catch (RuntimeException error) {
-      LOG.error("the application has failed to take a change of " + source.getName(), error);
-    }
-  }
-
-  private static Set<String> differences(Map<String, String> before, Map<String, String> after) {
-    var names = new TreeSet<>(before.keySet());
-    names.addAll(after.keySet());
-    names.removeIf(name -> Objects.equals(before.get(name), after.get(name)));
-    return Collections.unmodifiableSet(names);
+    });
+    return latest;
   }
 }

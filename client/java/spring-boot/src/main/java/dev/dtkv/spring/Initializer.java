@@ -1,16 +1,33 @@
 package dev.dtkv.spring;
 
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.ConfigurableApplicationContext;
 
-/** Gives each import a follower, which starts and stops with the context. */
+/** Gives a context with imports its follower, which starts and stops with it. */
 final class Initializer implements ApplicationContextInitializer<ConfigurableApplicationContext> {
+  private static final Log LOG = LogFactory.getLog(Initializer.class);
+
   @Override
   public void initialize(ConfigurableApplicationContext context) {
-    for (var any : context.getEnvironment().getPropertySources()) {
-      if (any instanceof DtkvPropertySource source && source.directory.options.follow()) {
-        context.getBeanFactory().registerSingleton(source.getName(), new Follower(context, source));
-      }
+    var sources = DtkvPropertySource.allIn(context.getEnvironment());
+    if (sources.isEmpty()) {
+      return;
     }
+    var effective = Options.bind(Binder.get(context.getEnvironment()));
+    sources.forEach(source -> warnIfOverruled(source.directory, effective));
+    context.getBeanFactory().registerSingleton(Follower.class.getName(), new Follower(context));
+  }
+
+  /** Spring loads the imports of a file before it reads the files of profiles, whose settings thus come too late. */
+  private static void warnIfOverruled(Directory directory, Options effective) {
+    if (effective.enabled() && effective.origin().equals(directory.options.origin())) {
+      return;
+    }
+    String setting = effective.enabled() ? "names " + effective.origin() : "sets dtkv.enabled=false";
+    LOG.warn("the application has the properties of " + directory + ", although a later source " + setting
+        + "; to apply that to this import, set it in the file of the import, on the command line or in a variable");
   }
 }

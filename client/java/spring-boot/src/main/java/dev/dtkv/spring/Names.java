@@ -5,7 +5,10 @@ import dev.dtkv.Keys;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
 import java.util.SortedMap;
+import java.util.TreeSet;
 
 /** Gives keys the names that Spring would have read from the file that {@code dtkv import} has stored. */
 final class Names {
@@ -21,6 +24,14 @@ final class Names {
       }
     });
     return Collections.unmodifiableMap(properties);
+  }
+
+  /** The properties that were added, changed or removed. */
+  static Set<String> differences(Map<String, String> before, Map<String, String> after) {
+    var names = new TreeSet<>(before.keySet());
+    names.addAll(after.keySet());
+    names.removeIf(name -> Objects.equals(before.get(name), after.get(name)));
+    return Collections.unmodifiableSet(names);
   }
 
   private static String name(String prefix, String key, SortedMap<String, ByteString> values) {
