@@ -5,13 +5,20 @@ use dtkv_crds::{DtKvNode, names};
 use dtkv_operator_decide::observed::{AddedFor, Addition};
 use kube::ResourceExt;
 
-const REASONS: [AddedFor; 5] =
-    [AddedFor::Specification, AddedFor::Replacement, AddedFor::Zone, AddedFor::Headroom, AddedFor::Restore];
+const REASONS: [AddedFor; 6] = [
+    AddedFor::Specification,
+    AddedFor::Replacement,
+    AddedFor::StorageClass,
+    AddedFor::Zone,
+    AddedFor::Headroom,
+    AddedFor::Restore,
+];
 
 fn name(reason: AddedFor) -> &'static str {
     match reason {
         AddedFor::Specification => "Specification",
         AddedFor::Replacement => "Replacement",
+        AddedFor::StorageClass => "StorageClass",
         AddedFor::Zone => "Zone",
         AddedFor::Headroom => "Headroom",
         AddedFor::Restore => "Restore",

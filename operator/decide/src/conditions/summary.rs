@@ -7,6 +7,7 @@ use crate::draft::{Draft, list, nodes};
 use crate::facts::Health;
 use crate::observed::{Cause, NodeId};
 use crate::ops::shared::groups::await_restore;
+use crate::ops::shared::nodes::object;
 
 pub(super) const INVALID: &str = "InvalidSpecification";
 const REFUSED: &str = "Refused";
@@ -136,7 +137,7 @@ fn fault(draft: &Draft, counts: &GroupCounts) -> Option<Cause> {
 /// A node whose pod is ready may well serve, although the operator cannot ask it.
 fn down(draft: &Draft) -> Option<Cause> {
     // A node with a tombstone is meant to stop.
-    let faulty = draft.facts.down().filter(|id| !draft.facts.has_tombstone(*id));
+    let faulty = draft.facts.down().filter(|id| !draft.facts.has_tombstone(*id) && !is_starting(draft, *id));
     let (silent, down): (Vec<NodeId>, Vec<NodeId>) =
         faulty.partition(|id| draft.cluster().nodes[id].is_unheard());
     match (down.is_empty(), silent.is_empty()) {
@@ -146,6 +147,11 @@ fn down(draft: &Draft) -> Option<Cause> {
         }
         (true, true) => None,
     }
+}
+
+/// Whether a node that was just added answers, and only its readiness probe has not passed yet.
+fn is_starting(draft: &Draft, id: NodeId) -> bool {
+    draft.facts.nodes[&id].joined && object(draft, id).is_some_and(|object| object.never_served)
 }
 
 fn under_replicated(draft: &Draft) -> String {

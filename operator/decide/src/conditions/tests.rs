@@ -143,6 +143,22 @@ fn silence(cluster: &mut Cluster) {
 }
 
 #[test]
+fn a_node_that_has_just_joined_is_down_only_if_it_does_not_answer() {
+    let start = |cluster: &mut Cluster| {
+        let node = cluster.nodes.get_mut(&1).unwrap();
+        node.object.as_mut().unwrap().never_served = true;
+        pod(cluster, 1).ready_since = None;
+    };
+    assert_eq!(after("Degraded", start).map(|it| it.0), Some(Truth::False));
+    assert_eq!(ready(start).1, "NodesNotReady");
+    let crash = |cluster: &mut Cluster| {
+        start(cluster);
+        cluster.nodes.get_mut(&1).unwrap().store = Reach::Silent;
+    };
+    assert_eq!(after("Degraded", crash).map(|it| it.0), Some(Truth::True));
+}
+
+#[test]
 fn a_refusal_degrades_a_cluster_whatever_else_is_known() {
     let changes: [(fn(&mut Cluster), _, _); 3] = [
         (|cluster| pod(cluster, 1).ready_since = None, "NodeDown", "node 1 down; exceeded quota"),

@@ -16,8 +16,10 @@ pub struct Addition {
 pub enum AddedFor {
     /// `spec.nodes` asked for it.
     Specification,
-    /// It takes the place of another node.
+    /// It takes the place of a node that was lost.
     Replacement,
+    /// It takes the place of a node with another storage class.
+    StorageClass,
     /// A required zone had no node.
     Zone,
     /// The other nodes were getting full.

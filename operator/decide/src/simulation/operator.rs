@@ -52,7 +52,7 @@ impl Operator {
         }
         for step in &decision.steps {
             if let Step::CreateNode { node, addition, .. } = step {
-                world.judge_new_node(*node, addition.reason);
+                world.check_new_node(*node, addition.reason);
             }
         }
         world.execute(&decision.steps, self.epoch, most);

@@ -203,7 +203,7 @@ impl World {
     }
 
     /// The operator creates nodes only if they are needed, and stops if none of them serves.
-    pub fn judge_new_node(&mut self, node: NodeId, reason: AddedFor) {
+    pub fn check_new_node(&mut self, node: NodeId, reason: AddedFor) {
         let is_gone = |node: &&NodeId| !self.objects.contains_key(*node);
         let failed = self.places.tried.iter().filter(is_gone).count();
         self.history

@@ -257,6 +257,18 @@ fn a_mistyped_number_of_nodes_can_be_taken_back() {
 }
 
 #[test]
+fn a_node_that_never_had_a_volume_leaves_no_claim() {
+    let (mut world, mut operator) = crowded(3, None);
+    world.places.disks = Disks::WithPods;
+    for (nodes, claims) in [(9, 9), (3, 3)] {
+        world.policy.nodes = nodes;
+        work(&mut world, &mut operator, 200);
+        assert_eq!(world.volumes.len(), claims);
+    }
+    assert_wanted(&world, &mut operator);
+}
+
+#[test]
 fn nodes_without_a_record_stay() {
     let (mut world, mut operator) = crowded(5, Some(9));
     world.objects.values_mut().for_each(|object| object.addition = None);

@@ -99,7 +99,7 @@ fn add_successor(draft: &mut Draft) -> OperationState {
         return OperationState::NeedsUser(ProblemKind::NodesNeverServed, why);
     }
     let node = draft.cluster().identity.next_node_id;
-    let addition = facts.addition_for(AddedFor::Replacement);
+    let addition = facts.addition_for(AddedFor::StorageClass);
     let step = Step::CreateNode { node, zone: zone_of_successor(draft, old), replaces: Some(old), addition };
     draft.announce("ChangingStorageClass", format!("node {node} is added to replace node {old}"));
     draft.begin(Replace, work(old), step)

@@ -5,12 +5,11 @@
 
 use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::{Draft, list, nodes};
-use crate::observed::{GroupId, Node, NodeId, Volume};
+use crate::observed::{AddedFor, GroupId, Node, NodeId, Store, Volume};
 use crate::ops::OperationState;
 use crate::ops::shared::catalog::unheard;
 use crate::ops::shared::groups;
 use crate::ops::shared::nodes::away;
-use crate::ops::shared::storage::is_mistaken;
 use crate::planted::{Mistake, has};
 use crate::step::{PodDeletion, Step};
 
@@ -126,16 +125,23 @@ fn unaware(draft: &Draft, dead: NodeId) -> Vec<NodeId> {
 /// A node that meets its tombstone hides its replicas, so its report counts only while no node can have one.
 fn disposable_volume<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a Volume> {
     let (cluster, node) = (draft.cluster(), &draft.facts.nodes[&id]);
-    let mut objects = cluster.nodes.values().filter_map(|node| node.object.as_ref());
-    let was_lost = objects.any(|object| object.replaces == Some(id)) && !draft.facts.has_outdated_volume(id);
     let stays_away = |other: &NodeId| away(draft, *other) >= cluster.policy.recovery.node_down;
     let may_hide = draft.facts.has_tombstone(id) || unheard(draft.facts).iter().any(stays_away);
-    let store = cluster.nodes[&id].store.answer().filter(|_| node.joined && !may_hide);
+    let is_ours = |store: &&Store| node.joined || !node.lost && store.cluster_id.is_none();
+    let store = cluster.nodes[&id].store.answer().filter(is_ours).filter(|_| !may_hide);
     let has_nothing = store.is_some_and(|store| store.replicas == 0 && store.states_set_aside == 0);
-    let is_disposable = cluster.policy.delete_scaled_volumes && (node.blank || has_nothing && !was_lost);
+    let is_empty = node.blank || has_nothing && !was_lost(draft, id);
+    let volume = cluster.nodes[&id].volume.as_ref().filter(|volume| !volume.terminating)?;
     // A claim without a volume has nothing to retain, and could still get one or use up a quota.
-    let is_disposable = is_disposable || is_mistaken(draft, id);
-    cluster.nodes[&id].volume.as_ref().filter(|volume| is_disposable && !volume.terminating)
+    let is_unused = node.blank && volume.is_unused;
+    (is_unused || is_empty && cluster.policy.delete_scaled_volumes).then_some(volume)
+}
+
+/// Whether the node has a successor for another reason than its storage class.
+fn was_lost(draft: &Draft, id: NodeId) -> bool {
+    let objects = draft.cluster().nodes.values().filter_map(|node| node.object.as_ref());
+    let mut successors = objects.filter(|object| object.replaces == Some(id));
+    successors.any(|object| object.addition.is_none_or(|addition| addition.reason != AddedFor::StorageClass))
 }
 
 /// What the deletion of a disposable volume waits for. After the first tombstone, it could only be retired.

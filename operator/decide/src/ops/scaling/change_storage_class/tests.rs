@@ -118,3 +118,16 @@ fn a_zone_is_given_up_only_if_the_specification_excludes_it() {
     settle(&mut world, &mut operator);
     assert_eq!((ids(&world), zones(&world)), (vec![5, 6, 7], world.zones.clone()));
 }
+
+#[test]
+fn an_edit_that_is_taken_back_at_any_moment_leaves_no_claim() {
+    for rounds in 1..40 {
+        let (mut world, mut operator) = edited();
+        world.policy.delete_scaled_volumes = true;
+        events(&mut world, &mut operator, rounds);
+        world.change_class("");
+        settle(&mut world, &mut operator);
+        assert_wanted(&world, &mut operator);
+        assert_eq!(Vec::from_iter(world.volumes.keys().copied()), ids(&world), "after {rounds} rounds");
+    }
+}
