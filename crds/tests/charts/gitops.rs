@@ -1,4 +1,4 @@
-//! What GitOps tools make of the status of each kind: Flux and Helm by the rules of kstatus, and Argo CD by the Lua in
+//! What GitOps tools make of the status of each kind: Flux and Helm by the library kstatus, and Argo CD by the Lua in
 //! `gitops.md`.
 
 use super::tools::find;
@@ -8,8 +8,8 @@ use dtkv_crds::definitions;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::io::Write;
-use std::path::Path;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 const GENERATION: i64 = 2;
 const CAUSE: &str = "the cause";
@@ -86,35 +86,42 @@ fn cases() -> Vec<Case> {
         let phases = of_status["properties"]["phase"]["enum"].as_array();
         statuses.extend(phases.into_iter().flatten().filter_map(Value::as_str).map(in_phase));
         for (status, kstatus, argo) in statuses {
-            let object = json!({"kind": kind, "metadata": {"generation": GENERATION}, "status": status});
+            let object = json!({
+                "apiVersion": "dtkv.dev/v1alpha1",
+                "kind": kind,
+                "metadata": {"generation": GENERATION},
+                "status": status,
+            });
             cases.push(Case { object, kstatus, argo });
         }
     }
     cases
 }
 
-/// The rules of kstatus for a custom resource that is not being deleted, in their order.
-fn kstatus(object: &Value) -> &'static str {
-    let status = &object["status"];
-    let conditions = || status["conditions"].as_array().into_iter().flatten();
-    let is = |kind: &str, value: &str| conditions().any(|it| it["type"] == kind && it["status"] == value);
-    let is_outdated =
-        status.get("observedGeneration").is_some_and(|it| *it != object["metadata"]["generation"]);
-    if is_outdated || is("Reconciling", "True") {
-        "InProgress"
-    } else if is(STALLED, "True") {
-        "Failed"
-    } else if is(READY, "False") || is(READY, "Unknown") {
-        "InProgress"
-    } else {
-        "Current"
+/// A program, or None after a line that says why the test is skipped.
+fn find_or_skip(program: &str, test: &str) -> Option<PathBuf> {
+    let path = find(program);
+    if path.is_none() {
+        // The macros would hide this line, because the test passes.
+        writeln!(std::io::stderr(), "skipped: {test}: {program} is not installed").expect("written");
     }
+    path
+}
+
+fn run_kstatus(kstatus: &Path, object: &Value) -> String {
+    let mut command = Command::new(kstatus);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("kstatus runs");
+    write!(child.stdin.take().expect("a pipe"), "{object}").expect("written");
+    let output = child.wait_with_output().expect("kstatus ends");
+    assert!(output.status.success(), "{object}");
+    String::from_utf8(output.stdout).expect("text").trim().to_owned()
 }
 
 #[test]
 fn kstatus_reads_every_kind_as_the_page_says() {
+    let Some(kstatus) = find_or_skip("kstatus", "the status for Flux (e2e/test --all)") else { return };
     for case in cases() {
-        assert_eq!(kstatus(&case.object), case.kstatus, "{}", case.object);
+        assert_eq!(run_kstatus(&kstatus, &case.object), case.kstatus, "{}", case.object);
     }
 }
 
@@ -159,12 +166,7 @@ fn run_check(lua: &Path, check: &str, object: &Value) -> (String, String) {
 #[test]
 fn the_check_for_argo_cd_reads_every_kind_as_the_page_says() {
     let check = health_check();
-    let Some(lua) = find("lua5.1") else {
-        // The macros would hide this line, because the test passes.
-        writeln!(std::io::stderr(), "skipped: the check for Argo CD: lua5.1 is not installed")
-            .expect("written");
-        return;
-    };
+    let Some(lua) = find_or_skip("lua5.1", "the check for Argo CD") else { return };
     for case in cases() {
         let (health, message) = run_check(&lua, &check, &case.object);
         assert_eq!(health, case.argo, "{}", case.object);

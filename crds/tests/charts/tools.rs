@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 /// Where `e2e/kubernetes/install.sh` and `e2e/test` put the programs, in the cache of tools.
-const INSTALLED: [&str; 3] = ["kubernetes/current/bin", "helm/bin", "promtool"];
+const INSTALLED: [&str; 4] = ["kubernetes/current/bin", "helm/bin", "promtool", "kstatus"];
 
 /// A program: in `PATH`, in the `bin` directory of `DTKV_KUBERNETES_CACHE`, or in the cache of tools.
 pub fn find(program: &str) -> Option<PathBuf> {
