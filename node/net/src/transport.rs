@@ -172,6 +172,8 @@ struct Peer {
     sends_snapshot_receipts: AtomicBool,
     /// The newest data format that it knows; 0 before the first contact.
     data_format: AtomicU32,
+    /// The data format that it wrote at its last hello; 0 if it has not said.
+    written_format: AtomicU32,
 }
 
 impl Transport {
@@ -434,6 +436,11 @@ impl Transport {
         self.0.watch(peer).data_format.load(Ordering::Relaxed)
     }
 
+    /// The data format that this peer is known to write; 0 if it has not said.
+    pub fn written_format(&self, peer: NodeId) -> u32 {
+        self.0.peer(peer).map_or(0, |peer| peer.written_format.load(Ordering::Relaxed))
+    }
+
     /// Time since this peer was last heard.
     pub fn last_contact(&self, peer: NodeId) -> Option<Duration> {
         self.0.peer(peer)?.last_contact()
@@ -526,6 +533,7 @@ impl Shared {
             answers_roll_calls: AtomicBool::new(true),
             sends_snapshot_receipts: AtomicBool::new(false),
             data_format: AtomicU32::new(0),
+            written_format: AtomicU32::new(0),
         });
         if !self.stop.is_cancelled() {
             self.spawn(peer.append.clone().run(self.clone()));
@@ -565,7 +573,9 @@ impl Shared {
     /// The hello with which a stream of batches begins.
     fn hello(&self, identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hello {
         let access = Some(self.options.entrance.peers.report());
-        pb::Hello { your_disk: self.disks.remembered(to), access, ..self.introduction(identity, to, lane) }
+        let your_disk = self.disks.remembered(to);
+        let written_format = self.own_format.load(Ordering::Relaxed);
+        pb::Hello { your_disk, access, written_format, ..self.introduction(identity, to, lane) }
     }
 
     /// Checks whether a stream that began with this hello may stay open.
@@ -602,6 +612,7 @@ impl Shared {
             peer.answers_roll_calls.store(theirs.answers_roll_calls, Ordering::Relaxed);
             peer.sends_snapshot_receipts.store(theirs.takes_snapshot_receipts, Ordering::Relaxed);
             peer.data_format.store(theirs.data_format, Ordering::Relaxed);
+            peer.written_format.fetch_max(theirs.written_format, Ordering::Relaxed);
             peer.append.retry();
             peer.control.retry();
             peer.forward_lanes().iter().for_each(|lane| lane.meet(theirs));

@@ -111,7 +111,9 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     // A node that joins while another is down cannot ask that one for its data format, and still takes shards.
     cluster.node_mut(6).kill()?;
     add(&mut cluster, &shell, &[7]).await?;
-    shell.run("dtkv keyspace create late --partition-depth 1 --shards 4; dtkv -K late put key v").await?;
+    shell
+        .run("dtkv keyspace create late --partition-depth 1 --shards 4 --history 1h; dtkv -K late put key v")
+        .await?;
     ensure!(groups(&cluster).await?.iter().any(|group| group.voters.contains(&7)), "n7 has no shard");
     promise!(shell.run("dtkv -K carts get key").await? == "v\n", "the key is lost");
     cluster.finish()

@@ -63,6 +63,7 @@ pub(super) fn hello(identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hell
         run: 0,
         is_probe: false,
         is_fenced: false,
+        written_format: 0,
         your_disk: None,
         access: None,
     }

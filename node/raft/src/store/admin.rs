@@ -189,10 +189,7 @@ impl Store {
         self.check_known(&members)?;
         self.leave_first_format().await?;
         let is_of_keyspaces = shards::is_of_keyspaces(request.group_id, &request.layout_hash);
-        if is_of_keyspaces && request.group_id != CATALOG_GROUP {
-            // All nodes had confirmed the format for the catalog. One that has joined since cannot ask one that is down.
-            self.reach_format(FORMAT_KEYSPACES)?;
-        } else if is_of_keyspaces {
+        if is_of_keyspaces {
             self.reach_format_with_all(FORMAT_KEYSPACES).await?;
         }
         let _changing = self.0.changing.lock().await;

@@ -136,6 +136,8 @@ impl Store {
         // Asks all of them, because the first question connects to a node.
         let known =
             self.other_nodes().map(|node| self.0.transport.data_format(node)).fold(FORMAT_VERSION, u32::min);
-        if self.cluster_id().is_empty() { 0 } else { known }
+        // A node that has joined while another is down cannot ask that one, but a peer that writes a format has.
+        let written = self.other_nodes().map(|node| self.0.transport.written_format(node)).fold(0, u32::max);
+        if self.cluster_id().is_empty() { 0 } else { known.max(written.min(FORMAT_VERSION)) }
     }
 }
