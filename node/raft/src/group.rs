@@ -477,6 +477,7 @@ impl Group {
         !self.is_stopped()
             && !self.is_damaged()
             && !self.has_gone_back()
+            && !self.is_contradicted()
             && self.is_recovered()
             && self.0.contact.is_recent(self.0.options.silence_max())
             && self.no_entries().is_none()

@@ -55,6 +55,8 @@ pub struct RollbackGuard {
     leads_from: Mutex<Option<pb::LogId>>,
     /// Not stored: after a restart, the replica asks its leader again.
     is_contradicted: AtomicBool,
+    /// The last term whose leader has sent other entries than those committed here; 0 if none has.
+    contradicting_term: AtomicU64,
     /// The leader has last said that this replica is no voter.
     is_left_out: AtomicBool,
 }
@@ -147,9 +149,23 @@ impl Group {
         self.has_gone_back() && !self.0.rollback_guard.is_left_out.load(Ordering::SeqCst)
     }
 
-    /// Whether the replica has gone back and committed other entries than its group. It must be replaced.
+    /// Whether the replica has committed other entries than its group, because its disk went back or a loss was accepted
+    /// without it. It must be replaced.
     pub fn is_contradicted(&self) -> bool {
-        self.0.rollback_guard.is_contradicted.load(Ordering::SeqCst)
+        let term = self.0.rollback_guard.contradicting_term.load(Ordering::SeqCst);
+        self.0.rollback_guard.is_contradicted.load(Ordering::SeqCst) || (term != 0 && term >= self.term())
+    }
+
+    /// Whether the sender of this request has contradicted a committed entry in its term. Its heartbeats must then fail too,
+    /// or else the replica would pass for a sound one. Nothing is given up, because the sender may be the one that is wrong.
+    pub(in crate::group) fn check_contradiction(&self, append: &pb::AppendRequest) -> bool {
+        let term = append.vote.map_or(0, |vote| vote.term);
+        let known = &self.0.rollback_guard.contradicting_term;
+        if self.0.log.contradicts(append) {
+            known.fetch_max(term, Ordering::SeqCst);
+            return true;
+        }
+        term != 0 && term == known.load(Ordering::SeqCst)
     }
 
     /// The entry that the group is known to have reached, while this replica's log ends before it.

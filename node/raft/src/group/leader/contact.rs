@@ -39,10 +39,10 @@ impl Role {
     /// The role of the replica that these belong to.
     pub fn of(metrics: &RaftServerMetrics<TypeConfig>, quorum: &QuorumClock, view: &LeaderView) -> Role {
         let (me, term) = (metrics.id, metrics.vote.leader_id.term);
-        // `metrics.vote` is the one on disk. With its term, a replica whose disk hangs would ask about a past leadership.
+        // While the disk hangs, `metrics` stays in an earlier term, whose leader would no longer report on this replica.
         if let Some((leader, leaders_term)) = view.leader()
-            && leader != me
-            && metrics.current_leader == Some(leader)
+            && !metrics.state.is_leader()
+            && (metrics.current_leader == Some(leader) || leaders_term > term)
         {
             return Role::Follows(leader, leaders_term.max(term));
         }

@@ -238,8 +238,12 @@ impl LogStore {
         let Some(committed) = log.committed else { return false };
         let ids =
             append.prev_log_id.into_iter().chain(append.entries.iter().filter_map(|entry| entry.log_id));
-        ids.take_while(|id| id.index <= committed.index())
-            .any(|id| log.window.id_at(id.index).is_some_and(|own| own != log_id_from_pb(&id)))
+        let differs = |id: peer_v1::LogId| match log.window.id_at(id.index) {
+            Some(own) => own != log_id_from_pb(&id),
+            // The entry is purged, but terms never fall along a log.
+            None => id.term > log_id_to_pb(&committed).term,
+        };
+        ids.take_while(|id| id.index <= committed.index()).any(differs)
             && append.vote.map(|vote| vote.term) >= log.vote.map(|vote| vote.leader_id.term)
     }
 

@@ -106,25 +106,32 @@ fn a_vote_that_is_promised_with_a_hanging_disk_is_found() {
 
 #[test]
 fn a_follower_that_cannot_store_the_term_of_its_leader_is_not_ready() {
+    hang_during_elections(&[2, 1]);
+    hang_during_elections(&[2]);
+}
+
+/// The disk of n3 hangs while these nodes lead in turn.
+fn hang_during_elections(leaders: &[u64]) {
+    let last = leaders[leaders.len() - 1];
     let violations = super::play(&Setup::script(), None, async |play: Play| {
         let cluster = &play.cluster;
         cluster.wait_equal(&[1, 2, 3]).await;
         let engine = cluster.store(3).expect("it runs").0.engine.clone();
-        let [leader, follower] = [1, 3].map(|id| cluster.group(id).expect("it runs"));
+        let [leader, follower] = [last, 3].map(|id| cluster.group(id).expect("it runs"));
         engine.hold_syncs(true);
-        cluster.lead(2).await;
-        cluster.lead(1).await;
-        cluster.put_among(&[1], "key", b"1").await;
-        let is_starved = || async {
-            follower.follows() == Some((NodeId(1), leader.term())) && follower.status_now().starved
-        };
+        for id in leaders {
+            cluster.lead(*id).await;
+        }
+        cluster.put_among(&[last], "key", b"1").await;
+        let knows_it =
+            || async { follower.follows() == Some((NodeId(last), leader.term())) && !follower.is_ready() };
         // Not a wait that can fail, because no node can stop while its syncs are held.
-        if tokio::time::timeout(play.patience(), eventually("n3 is starved", is_starved)).await.is_err() {
+        if tokio::time::timeout(play.patience(), eventually("n3 is not ready", knows_it)).await.is_err() {
             play.violation("n3 does not learn that it gets no entries");
         }
-        let (stored_term, is_ready) = (follower.term(), follower.is_ready());
+        let stored_term = follower.term();
         engine.hold_syncs(false);
-        assert!(stored_term < leader.term() && !is_ready);
+        assert!(stored_term < leader.term());
         eventually("n3 is ready again", || async { follower.is_ready() }).await;
     });
     assert_eq!(violations, Vec::<String>::new());

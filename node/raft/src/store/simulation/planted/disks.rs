@@ -8,8 +8,8 @@ use crate::store::simulation::network::{Fate, Flow, Weather};
 use dtkv_checker::wait::eventually;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::ids::NodeId;
-use dtkv_node_base::peer_v1::FateQuery;
 use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_base::peer_v1::{self as pb, FateQuery};
 use dtkv_node_base::planted::Mistake;
 use dtkv_node_engine::crash::copy_unsynced_lost;
 use std::sync::atomic::Ordering;
@@ -393,6 +393,34 @@ fn a_copy_that_has_committed_entries_of_its_own_never_counts_again() {
         }
         wait_counted(cluster, 2).await;
         cluster.wait_equal(&[1, 2, 3]).await;
+    });
+}
+
+#[test]
+fn a_replica_whose_leader_contradicts_it_is_not_ready_during_that_term() {
+    holds(async |play: Play| {
+        let cluster = &play.cluster;
+        cluster.put_somewhere("key", b"kept").await;
+        cluster.lead(1).await;
+        cluster.wait_equal(&[1, 2, 3]).await;
+        let [leader, follower] = [1, 3].map(|id| cluster.group(id).expect("it runs"));
+        let vote = pb::Vote { term: leader.term(), node_id: 1, committed: true };
+        let other_entry = pb::LogId { term: vote.term + 1, index: follower.applied_index() };
+        let append =
+            pb::AppendRequest { vote: Some(vote), prev_log_id: Some(other_entry), ..Default::default() };
+        let (group_id, generation) = (leader.id().0, leader.generation());
+        let message = pb::Message { group_id, generation, call: 0, body: Some(Body::Append(append)) };
+        let transport = cluster.store(1).expect("it runs").0.transport.clone();
+        eventually("n3 is contradicted", || async {
+            let _ = transport
+                .call_within(Duration::from_secs(5), NodeId(3), pb::Lane::Control, message.clone())
+                .await;
+            follower.is_contradicted()
+        })
+        .await;
+        assert!(!follower.is_ready() && follower.status_now().failure.contains("must be replaced"));
+        cluster.lead(2).await;
+        eventually("n3 is ready again", || async { follower.is_ready() }).await;
     });
 }
 
