@@ -34,6 +34,8 @@ struct Merged {
     missing: BTreeMap<u32, bool>,
     /// The shards whose first response is still to be passed on. None once a progress mark has followed the last one.
     unheard: Option<BTreeSet<u32>>,
+    /// The map when the stream began. A cursor may be from before some of its splits.
+    keyspace: v1::Keyspace,
     arrivals: mpsc::Receiver<Arrival>,
     /// For the halves of shards that split.
     sender: mpsc::Sender<Arrival>,
@@ -172,7 +174,9 @@ impl Merged {
         let tasks = watches.into_iter().map(|watch| watch.deliver(sender.clone())).collect();
         let (service, caller, missing) = (router.service.clone(), router.caller, BTreeMap::new());
         let (unheard, sent) = (Some(BTreeSet::new()), clock::now());
-        let mut merged = Merged { service, caller, cursor, missing, unheard, arrivals, sender, sent, tasks };
+        let keyspace = v1::Keyspace::clone(&router.keyspace);
+        let mut merged =
+            Merged { service, caller, cursor, missing, unheard, keyspace, arrivals, sender, sent, tasks };
         for (shard, opening) in shards.into_iter().zip(openings) {
             match opening {
                 Opening::Answered(_) => merged.unheard.get_or_insert_default().extend([shard]),
@@ -222,12 +226,20 @@ impl Merged {
                 *at = Position::new(shard, at.level, cursor);
             }
             // Every shard sends progress marks, and the client needs few of them. The first ones become one.
-            let is_first = self.unheard.as_mut().is_some_and(|shards| shards.remove(&shard));
+            let is_first = self.record_heard(shard);
             let is_due = !is_first && self.sent.elapsed() >= self.progress_interval() / 4;
             if is_due || !events.is_empty() || end.is_some() || self.missing.len() != missing_before {
                 return Ok(WatchKeyspaceResponse { events, end, shard, ..self.progress_mark() });
             }
         }
+    }
+
+    /// Returns whether the stream still waited for this shard. One that has split since counts only through its halves.
+    fn record_heard(&mut self, shard: u32) -> bool {
+        let Some(unheard) = &mut self.unheard else { return false };
+        let level = self.cursor.position(shard).map(|at| at.level);
+        let has_split = shard < self.keyspace.shards && level < Some(self.keyspace.level(shard));
+        if has_split { unheard.contains(&shard) } else { unheard.remove(&shard) }
     }
 
     fn replace(&mut self, shard: u32, halves: Vec<ShardWatch>) {
