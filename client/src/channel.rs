@@ -1,7 +1,10 @@
 //! The HTTP/2 connections: one for each node, created on first use and shared by all calls.
 
 mod dial;
+mod pool;
 mod renewal;
+
+pub(crate) use pool::StreamSlot;
 
 use crate::connection::{ClusterId, Connection, Hooks};
 use crate::credentials::Keyring;
@@ -15,7 +18,9 @@ use dtkv_credentials::{Credentials, Files};
 use dtkv_host::network::lookup_problem;
 use dtkv_host::wire::Transfers;
 use parking_lot::Mutex;
+use pool::Pool;
 use rustc_hash::FxHashMap;
+use std::collections::hash_map::Entry;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,6 +67,7 @@ pub(crate) struct Open {
     since: Instant,
     /// Includes those on connections that this one has replaced.
     transfers: Transfers,
+    pool: Pool,
 }
 
 impl Channels {
@@ -72,10 +78,18 @@ impl Channels {
     /// The connection to an address. It connects with the first request, and again after a failure.
     pub fn get(&self, address: &Address) -> Result<Connection, Error> {
         let mut open = self.open.lock();
-        if let Some(open) = open.get(address) {
-            return Ok(open.connection.clone());
+        Ok(self.main_connection(&mut open, address)?.connection.clone())
+    }
+
+    fn main_connection<'a>(
+        &self,
+        all: &'a mut FxHashMap<Address, Open>,
+        address: &Address,
+    ) -> Result<&'a mut Open, Error> {
+        match all.entry(address.clone()) {
+            Entry::Occupied(known) => Ok(known.into_mut()),
+            Entry::Vacant(place) => Ok(place.insert(self.open_another(address)?)),
         }
-        Ok(open.entry(address.clone()).or_insert(self.open_another(address)?).connection.clone())
     }
 
     /// A connection that no other call uses, unless it is given to [`Channels::replace`].
@@ -165,6 +179,7 @@ impl Channels {
             },
             since: Instant::now(),
             transfers,
+            pool: Pool::default(),
         }
     }
 

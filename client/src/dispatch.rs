@@ -393,6 +393,14 @@ pub(crate) fn ended() -> Error {
     Error::outcome_unknown(Reason::Unspecified, "the Tokio runtime shut down during the call")
 }
 
+/// The task of a cache, a lock or a registration is gone.
+pub(crate) fn task_ended() -> Error {
+    Error::outcome_unknown(
+        Reason::Unspecified,
+        "the background task has panicked, or its Tokio runtime has shut down",
+    )
+}
+
 /// The task that finds nodes for lanes without one.
 async fn find_routes(shared: Arc<Shared>) {
     let mut unresolved = Vec::new();

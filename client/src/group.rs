@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use tracing::debug_span;
 
 /// A tree of keys: a [keyspace](crate::Client::keyspace), or one [numbered group](crate::Client::group).
 ///
@@ -239,6 +240,21 @@ impl Group {
         Ok(self.read(key).await?.node)
     }
 
+    /// Reads a value as text. Returns `None` if the key does not exist or is a directory.
+    ///
+    /// # Errors
+    /// Refused with `InvalidValue` if the value is not UTF-8. See also [`Group::get`].
+    pub async fn get_text(&self, key: impl AsRef<[u8]>) -> Result<Option<String>, Error> {
+        let key = key.as_ref();
+        let Some(value) = self.get(key).await?.and_then(|node| node.value) else { return Ok(None) };
+        let Ok(text) = str::from_utf8(&value) else {
+            let message =
+                format!("the value of {} is not UTF-8; read it with `get`", String::from_utf8_lossy(key));
+            return Err(Error::refused_with(Code::InvalidValue, &message));
+        };
+        Ok(Some(text.to_owned()))
+    }
+
     /// Like [`Group::get`], but also returns the index of the state that was read and, for stale reads, its age.
     ///
     /// # Errors
@@ -373,6 +389,9 @@ impl Group {
         let completed = self.complete(op);
         let op = completed.as_ref().unwrap_or(op);
         check(op)?;
+        // Nothing of a call runs in the caller's task, so the span need not be entered. It closes with the answer.
+        let _span =
+            debug_span!("dtkv", operation = ?op.kind, store = %self, key = %String::from_utf8_lossy(op.key));
         let size = Size::of(op);
         let timeout = self.handle.shared().take_room(size, self.timeout).await?;
         let (caller, answer) = oneshot::channel();

@@ -224,19 +224,23 @@
 pub mod admin;
 mod answer;
 mod batch;
+mod cache;
 mod channel;
 mod check;
 mod client;
 mod connection;
 mod credentials;
 mod dispatch;
+mod election;
 mod group;
 pub mod history;
+mod key_permit;
 mod list;
 mod lock;
 pub mod names;
 pub mod placement;
 pub mod plan;
+mod registration;
 mod retry;
 mod route;
 mod temp;
@@ -260,17 +264,22 @@ pub use answer::{
     BatchRead, BatchWritten, CasOutcome, Expect, ListOptions, Made, MkdirOptions, New, OpAnswer, OpResult,
     Owned, Page, PutOptions, ReadAnswer, RemoveOptions, Removed, Renewed, Written,
 };
+#[cfg(feature = "serde")]
+pub use cache::DeserializeError;
+pub use cache::{Cache, Snapshot};
 #[doc(hidden)]
 pub use client::links::HttpLink;
 pub use client::{Client, ClientBuilder};
 pub use credentials::Secrets;
+pub use election::{Elected, Leader, Observer};
 pub use group::Group;
-pub use lock::{AutoRenewalLock, Leadership, Lock, LockState};
+pub use lock::{AcquireOptions, AutoRenewalLock, Leadership, Lock, LockGuard, LockState};
+pub use registration::Registration;
 pub use temp::keep_alive::{KeepAlive, KeepAliveStatus};
 pub use token::LockToken;
 pub use txn::{Compare, Relation, Txn, TxnDone, TxnOp};
 pub use v1::Consistency;
 pub use watch::{
     Change, Event, EventKind, EventWatch, EventWatchBuilder, Presence, Resync, State, StateWatch,
-    StateWatchOptions,
+    StateWatchOptions, Update, WatchCursor, Write, WriteWatch,
 };

@@ -38,7 +38,17 @@ async fn page(group: &Group, key: Bytes, options: ListOptions) -> Result<Page, E
     group.call_at(&key, |group| read_page(group, key.clone(), options.clone())).await
 }
 
+/// The cursor after every change that is committed now, for a key above the partitions.
+pub(crate) async fn watch_cursor(group: &Group, key: Bytes) -> Result<Bytes, Error> {
+    let options = ListOptions { limit: 1, keys_only: true, ..ListOptions::default() };
+    Ok(call(group, key, options).await?.watch_cursor)
+}
+
 async fn read_page(group: Group, key: Bytes, options: ListOptions) -> Result<Page, Error> {
+    to_page(call(&group, key, options).await?)
+}
+
+async fn call(group: &Group, key: Bytes, options: ListOptions) -> Result<v1::ListResponse, Error> {
     let request = v1::ListRequest {
         group_id: group.id(),
         key,
@@ -48,13 +58,12 @@ async fn read_page(group: Group, key: Bytes, options: ListOptions) -> Result<Pag
         keys_only: options.keys_only,
         recursive: options.recursive,
     };
-    let response = group
+    group
         .unary_read(move |mut kv, attempt| {
             let request = attempt.wrap(request.clone());
             async move { kv.list(request).await }
         })
-        .await?;
-    to_page(response)
+        .await
 }
 
 pub(crate) fn to_page(response: v1::ListResponse) -> Result<Page, Error> {

@@ -1,17 +1,21 @@
 //! Locks: one holder at a time, a queue in the store, a limited hold, and a fencing token for each grant.
 
 mod auto;
+mod guard;
 mod inner;
 mod line;
+mod renewal;
 mod state;
 
 pub use auto::{AutoRenewalLock, Leadership};
+pub use guard::{AcquireOptions, LockGuard};
 pub use state::LockState;
 
 use crate::answer::OpAnswer;
 use crate::check::check;
 use crate::error::Error;
 use crate::group::Group;
+use crate::key_permit::KeyPermit;
 use crate::packed::lock::entry_key;
 use crate::packed::{Kind, Op};
 use crate::temp::ttl_ms;
@@ -26,7 +30,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// A lock in a keyspace or group. Each client has one object for a lock, which is cheap to clone.
+/// A lock in a keyspace or group that the program renews itself; [`Group::acquire`] is simpler. Each client has one object
+/// for a lock, which is cheap to clone.
 ///
 /// The hold starts before the request is sent, by the clock of this machine. While this object reports the lock as
 /// held, the store agrees, provided that both clocks run at nearly the same rate. Still [guard](Group::guarded) the
@@ -47,20 +52,32 @@ impl Group {
     /// - `Refused` with `InvalidKey` or `KeyTooLong`.
     /// - `InvalidRequest`: this client already has an object for the lock. Clone that one.
     pub fn lock(&self, key: impl AsRef<[u8]>) -> Result<Lock, Error> {
-        let key = Bytes::copy_from_slice(key.as_ref());
-        check(&Op::new(Kind::Unlock, &key, b""))?;
-        let Some(line) = Line::take(&self.handle, self.name(), &key) else {
+        let key = checked_key(key.as_ref())?;
+        let Some(permit) = KeyPermit::try_take(self, &key) else {
             let name = String::from_utf8_lossy(&key);
             return Err(Error::invalid(format!(
                 "this client already has an object for lock {name} of {self}; clone it, or close it first"
             )));
         };
-        let entry = entry_key(&key, &self.handle.shared().options.identity.client_id);
-        let mut group = self.clone().with_consistency(Consistency::Linearizable);
+        Ok(Lock::new(self, key, permit))
+    }
+}
+
+fn checked_key(key: &[u8]) -> Result<Bytes, Error> {
+    check(&Op::new(Kind::Unlock, key, b""))?;
+    Ok(Bytes::copy_from_slice(key))
+}
+
+impl Lock {
+    fn new(group: &Group, key: Bytes, permit: KeyPermit) -> Lock {
+        let line = Line::of(&group.handle, group.name(), &key);
+        let entry = entry_key(&key, &group.handle.shared().options.identity.client_id);
+        let mut group = group.clone().with_consistency(Consistency::Linearizable);
         group.guard = None;
         let inner = Inner {
             group,
             line,
+            permit: parking_lot::Mutex::new(Some(permit)),
             key,
             entry: entry.into(),
             state: watch::Sender::default(),
@@ -68,11 +85,9 @@ impl Group {
             busy: tokio::sync::Mutex::default(),
             on_lost: parking_lot::Mutex::default(),
         };
-        Ok(Lock { inner: Arc::new(inner) })
+        Lock { inner: Arc::new(inner) }
     }
-}
 
-impl Lock {
     /// Returns the key of the lock.
     pub fn key(&self) -> &Bytes {
         &self.inner.key
@@ -235,11 +250,15 @@ impl Lock {
     /// # Errors
     /// See [`Lock::unlock`]. The object is closed even then.
     pub async fn close(self) -> Result<(), Error> {
+        self.unlock_and_close().await.map(drop)
+    }
+
+    /// Returns whether this client held the lock.
+    async fn unlock_and_close(&self) -> Result<bool, Error> {
         let unlocked = self.unlock().await;
-        if self.inner.state.send_replace(State::Closed) != State::Closed {
-            self.inner.line.free();
-        }
-        unlocked.map(drop)
+        self.inner.set(State::Closed);
+        self.inner.permit.lock().take();
+        unlocked
     }
 }
 

@@ -82,6 +82,11 @@ pub(crate) fn may_pass(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::DidNotHappen | ErrorKind::OutcomeUnknown) && !is_final(error)
 }
 
+/// Like [`may_pass`], but not if a person has to act first.
+pub(crate) fn is_transient(error: &Error) -> bool {
+    may_pass(error) && decide(error, true, 1) != Next::Fail
+}
+
 /// Whether a request to a shard may be sent to another group, by a newer map: no copy of it was or will be applied.
 pub(crate) fn is_misdirected(error: &Error) -> bool {
     let is_elsewhere =

@@ -25,6 +25,11 @@ pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
     }
 }
 
+/// The part of a TTL that an owner does not rely on. It leaves the program time to stop, and allows for clock drift.
+pub(crate) fn safety_margin(ttl: Duration) -> Duration {
+    ttl / 10
+}
+
 impl Group {
     /// Creates a temporary value, or overwrites it and restarts its TTL. The value belongs to this client
     /// ([`Client::client_id`](crate::Client::client_id)) and expires unless the client renews it with

@@ -3,17 +3,32 @@
 //! All watches of a client on the same node share a stream, and identical watches share a registration. Followers are
 //! preferred, to leave the leaders for writes. If a stream, node or leader fails, or a node sends nothing for two
 //! progress intervals, its watches resume on another replica, and return when the node has recovered.
+//!
+//! The shared stream neither spans partitions nor marks the end of a write. A watch that needs one of these gets a stream of
+//! its own from any node; see [`follower`].
 
 mod cursor;
+mod follower;
 mod inbox;
 mod links;
+mod marks;
 mod order;
+mod position;
 mod registration;
 mod relayed;
 mod resync;
 mod search;
+mod stream;
 mod task;
-mod wide;
+mod writes;
+
+pub(crate) use follower::{Follower, Sink};
+pub use position::WatchCursor;
+#[cfg(test)]
+pub(crate) use stream::Flags;
+pub(crate) use stream::Response;
+pub(crate) use writes::Assembler;
+pub use writes::{Update, Write, WriteWatch};
 
 use crate::answer::Node;
 use crate::error::Error;
@@ -23,6 +38,7 @@ use crate::v1;
 use bytes::Bytes;
 use futures::Stream;
 use inbox::{EventInbox, Inbox, StateInbox, Subscription};
+use position::Scope;
 use registration::Spec;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -154,6 +170,7 @@ pub struct EventWatchBuilder {
     start: Start,
     keys_only: bool,
     kinds: Vec<EventKind>,
+    marks_writes: bool,
 }
 
 /// Where an event watch begins.
@@ -161,7 +178,7 @@ pub struct EventWatchBuilder {
 pub(crate) enum Start {
     Now,
     Index(u64),
-    Cursor(Bytes),
+    Cursor(WatchCursor),
     /// With the current state.
     State,
 }
@@ -223,7 +240,14 @@ impl Group {
     /// ```
     pub fn watch_events(&self, key: impl AsRef<[u8]>) -> EventWatchBuilder {
         let key = Bytes::copy_from_slice(key.as_ref());
-        EventWatchBuilder { group: self.clone(), key, start: Start::Now, keys_only: false, kinds: Vec::new() }
+        EventWatchBuilder {
+            group: self.clone(),
+            key,
+            start: Start::Now,
+            keys_only: false,
+            kinds: Vec::new(),
+            marks_writes: false,
+        }
     }
 
     fn watcher(&self) -> Arc<Watcher> {
@@ -242,7 +266,7 @@ impl EventWatchBuilder {
 
     /// Continues a watch across partitions after its [`EventWatch::cursor`]. Key and kinds must be the same.
     pub fn after(mut self, cursor: impl Into<Bytes>) -> EventWatchBuilder {
-        self.start = Start::Cursor(cursor.into());
+        self.start = Start::Cursor(WatchCursor(Scope::Keyspace(cursor.into())));
         self
     }
 
@@ -265,6 +289,14 @@ impl EventWatchBuilder {
         self
     }
 
+    /// For `dtkv watch`: makes [`EventWatch::has_more`] work, at the cost of a stream. [`EventWatch::begun`] is then 0, and
+    /// there is no [`EventWatch::resume_index`].
+    #[doc(hidden)]
+    pub fn marking_writes(mut self) -> EventWatchBuilder {
+        self.marks_writes = true;
+        self
+    }
+
     /// Starts the watch.
     pub fn start(self) -> EventWatch {
         let watcher = self.group.watcher();
@@ -273,15 +305,32 @@ impl EventWatchBuilder {
         let spec = Spec::new(&self.group, self.key, self.keys_only, kinds);
         match (check_key_or_root(&spec.key), self.start) {
             (Err(code), _) => inbox.fail(Error::refused(code)),
-            (_, Start::Cursor(cursor)) if cursor.is_empty() || !spec.is_of_keyspace() => {
+            (_, Start::Cursor(WatchCursor(Scope::Keyspace(cursor))))
+                if cursor.is_empty() || !spec.is_of_keyspace() =>
+            {
                 inbox.fail(Error::invalid(format!("this is not the cursor of a watch on {}", self.group)));
             }
-            (_, start) if spec.is_of_keyspace() => {
-                wide::start(self.group.clone(), spec, start, inbox.clone())
+            (_, start) if spec.is_of_keyspace() || self.marks_writes => {
+                let watch = follow(self.group.clone(), spec, start, inbox.clone(), self.marks_writes);
+                let runtime = &self.group.handle.shared().runtime;
+                runtime.spawn(inbox.closed.clone().run_until_cancelled_owned(watch));
             }
             (_, start) => watcher.watch_events(spec, start, inbox.clone()),
         }
         EventWatch(Subscription::new(self.group, inbox))
+    }
+}
+
+/// Runs a watch on a stream of its own, unless its key turns out to be within a partition and the shared stream will do.
+async fn follow(group: Group, spec: Spec, start: Start, inbox: Arc<EventInbox>, marks_writes: bool) {
+    let mut follower = Follower::new(group.clone(), spec.clone(), start.clone(), &*inbox);
+    match follower.locate().await {
+        Ok(Some(shard)) if !marks_writes => {
+            let spec = Spec { group: shard.id(), stamp: shard.stamp_value(), ..spec };
+            group.watcher().watch_events(spec, start, inbox.clone());
+        }
+        Ok(_) => inbox.fail(follower.follow().await),
+        Err(error) => inbox.fail(error),
     }
 }
 
@@ -351,7 +400,17 @@ impl EventWatch {
     /// `None` until the watch has [begun](EventWatch::begun) and returned the state that it was to start with. Within one
     /// partition or group, use [`EventWatch::resume_index`].
     pub fn cursor(&self) -> Option<Bytes> {
-        self.0.inbox.cursor()
+        match self.0.inbox.cursor()?.0 {
+            Scope::Keyspace(cursor) => Some(cursor),
+            Scope::Partition(_) => None,
+        }
+    }
+
+    /// Whether further events of the same write follow the last change; see [`EventWatchBuilder::marking_writes`].
+    #[doc(hidden)]
+    pub fn has_more(&self) -> bool {
+        let (_, flags) = self.0.inbox.last_flags();
+        flags.has_more
     }
 
     /// Follows the numbers of the shards whose changes are held up, as the node has last reported them. A watch across

@@ -10,6 +10,7 @@ pub use driver::{Driver, Failed, Object, Pending};
 pub use dtkv_image::BUNDLES_IN_IMAGE;
 pub use process::{PATIENCE, Process};
 
+use crate::cluster::host;
 use anyhow::{Context, Result};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -23,7 +24,7 @@ pub enum Language {
     Go,
     /// With grpc-java.
     Java,
-    /// It has a driver among the programs under test, but no bundle.
+    /// Its driver and examples are among the programs under test, not in a bundle.
     Rust,
 }
 
@@ -36,9 +37,10 @@ impl Language {
     /// # Errors
     /// When there is no such language.
     pub fn selected() -> Result<Vec<Language>> {
-        let Ok(name) = std::env::var("DTKV_LANGUAGE") else { return Ok(Language::ALL.into()) };
-        let named = Language::ALL.into_iter().find(|language| language.to_string() == name);
-        Ok(vec![named.context("DTKV_LANGUAGE must be python, go or java")?])
+        let mut all = Language::ALL.into_iter().chain([Language::Rust]);
+        let Ok(name) = std::env::var("DTKV_LANGUAGE") else { return Ok(all.collect()) };
+        let named = all.find(|language| language.to_string() == name);
+        Ok(vec![named.context("DTKV_LANGUAGE must be python, go, java or rust")?])
     }
 
     /// Starts an example from the [`bundles`] or the [`projects`].
@@ -46,7 +48,12 @@ impl Language {
     /// # Errors
     /// When it has not been built.
     pub fn start(self, from: &Path, example: &str, environment: &[(&str, &str)]) -> Result<Process> {
-        Process::start(&self.command(&from.display().to_string(), example), environment)
+        Process::start(&self.local_command(from, example)?, environment)
+    }
+
+    fn local_command(self, from: &Path, example: &str) -> Result<Vec<String>> {
+        let directory = if self == Language::Rust { host::program_directory()? } else { from.to_owned() };
+        Ok(self.command(&directory.display().to_string(), example))
     }
 
     /// The command for an example with its arguments, like `watch app`. `LANGUAGE` in an argument stands for the name
@@ -57,7 +64,8 @@ impl Language {
         let package = if name == "driver" { name } else { "example" };
         let mut command = match self {
             Language::Python => vec![format!("{home}/bin/python3"), format!("{home}/app/{name}.py")],
-            Language::Rust => vec![format!("{bundles}/dtkv-{name}")],
+            Language::Rust if name == "driver" => vec![format!("{bundles}/dtkv-driver")],
+            Language::Rust => vec![format!("{bundles}/{name}")],
             Language::Go => vec![format!("{home}/{name}")],
             Language::Java => vec![
                 format!("{home}/jre/bin/java"),
@@ -123,5 +131,5 @@ pub fn projects() -> Result<PathBuf> {
 }
 
 fn installed(name: &str) -> Result<PathBuf> {
-    crate::cluster::host::installed(&format!("languages/{name}"), "e2e/tools/languages.sh")
+    host::installed(&format!("languages/{name}"), "e2e/tools/languages.sh")
 }

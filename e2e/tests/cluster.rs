@@ -125,8 +125,10 @@ mod cluster {
         mod grpcurl;
         mod java;
         mod owners;
+        mod proxies;
         mod python;
         mod reach;
+        mod recipes;
         mod scenario;
         mod splits;
         mod watches;

@@ -142,4 +142,7 @@ install_toolchains
 install_grpcurl
 # Lets git apply the .gitignore files even if the checkout is no clone.
 git init --quiet --bare "$cache/empty.git"
-for language in ${DTKV_LANGUAGE:-python go java}; do build "$language"; done
+for language in ${DTKV_LANGUAGE:-python go java}; do
+  # Cargo builds the driver and the examples for Rust.
+  [ "$language" = rust ] || build "$language"
+done

@@ -157,12 +157,19 @@ impl Group {
         self.shard()?.stamp.as_deref()
     }
 
+    /// The span of a call, which is named after its response, like `List` after `ListResponse`.
+    fn span<T>(&self) -> tracing::Span {
+        let operation = || std::any::type_name::<T>().rsplit("::").next()?.strip_suffix("Response");
+        tracing::debug_span!("dtkv", operation = operation().map(tracing::field::display), store = %self)
+    }
+
     /// Sends a unary read until it succeeds, fails permanently, or the deadline passes.
     pub(crate) async fn unary_read<T, F, C>(&self, call: C) -> Result<T, Error>
     where
         C: Fn(Kv, Attempt) -> F,
         F: Future<Output = Result<Response<T>, Status>>,
     {
+        let _span = self.span::<T>();
         let any_replica = self.consistency == Consistency::Stale;
         let deadline = Instant::now() + self.timeout;
         if let metadata @ Some(_) = &self.keyspace_metadata()? {
@@ -193,6 +200,7 @@ impl Group {
         C: Fn(Kv, Attempt) -> F,
         F: Future<Output = Result<Response<T>, Status>>,
     {
+        let _span = self.span::<T>();
         let deadline = Instant::now() + self.timeout;
         let mut number = Number::take(self);
         let is_numbered = number.numbers.is_some();

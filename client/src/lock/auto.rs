@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle};
-use tokio::time::Instant;
 
 /// An event of an [`AutoRenewalLock`]. The two alternate, starting with `Acquired`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -203,25 +202,9 @@ impl<F: FnMut(Leadership) + Send + 'static> Driver<F> {
     }
 
     async fn renew(&self, token: &LockToken) {
-        let mut failures = 0;
-        // The hold may have begun long before this client learned of the grant.
-        let mut next = Instant::now() + self.lock.lease_left().saturating_sub(self.hold * 2 / 3);
-        while self.lock.token().as_ref() == Some(token) {
-            tokio::select! {
-                () = tokio::time::sleep_until(next) => {}
-                () = self.lock.released() => return,
-                () = self.is_stopped() => return,
-            }
-            let sent = Instant::now();
-            let renewed =
-                tokio::time::timeout(self.lock.lease_left(), self.lock.update_lease(self.hold)).await;
-            if matches!(renewed, Ok(Ok(_))) {
-                failures = 0;
-                next = sent + self.hold / 3;
-            } else {
-                failures += 1;
-                next = Instant::now() + retry::delay(failures).min(self.hold / 10);
-            }
+        tokio::select! {
+            () = self.lock.keep_renewing(token, self.hold) => {}
+            () = self.is_stopped() => {}
         }
     }
 }

@@ -5,6 +5,7 @@ use super::state::{Grant, LockState, State};
 use crate::answer::OpAnswer;
 use crate::error::Error;
 use crate::group::Group;
+use crate::key_permit::KeyPermit;
 use crate::packed::lock::LockEntry;
 use crate::temp::ttl_ms;
 use crate::token::LockToken;
@@ -28,6 +29,8 @@ pub(super) type OnLost = Arc<dyn Fn(&LockToken) + Send + Sync>;
 pub(super) struct Inner {
     pub(super) group: Group,
     pub(super) line: Arc<Line>,
+    /// `None` once the object is closed.
+    pub(super) permit: Mutex<Option<KeyPermit>>,
     pub(super) key: Bytes,
     pub(super) entry: Bytes,
     pub(super) state: watch::Sender<State>,
@@ -259,11 +262,10 @@ impl Drop for Inner {
         if state == State::Closed {
             return;
         }
-        // In this order, so that the release precedes all requests of a new object.
+        // The permit is dropped afterwards, so the release precedes all requests of a new object.
         if self.line.has_entry() {
             self.line.leave(&self.group, state.token());
         }
-        self.line.free();
     }
 }
 

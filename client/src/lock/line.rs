@@ -76,8 +76,6 @@ pub(crate) struct Line {
     lines: Arc<Lines>,
     group: Name,
     key: Bytes,
-    /// A [`Lock`](super::Lock) exists.
-    is_taken: AtomicBool,
     /// The store may have an entry of this client.
     has_entry: AtomicBool,
     /// The index of the last answer.
@@ -103,33 +101,24 @@ impl Ticket {
 }
 
 impl Line {
-    /// Takes the line for a new object; `None` if there already is one.
-    pub(super) fn take(handle: &Handle, group: Name, key: &Bytes) -> Option<Arc<Line>> {
+    /// The line of a lock, which may still have requests of an earlier object.
+    pub(super) fn of(handle: &Handle, group: Name, key: &Bytes) -> Arc<Line> {
         let all = handle.part(Lines::default);
-        let line = {
-            let mut lines = all.0.lock();
-            let known = lines.get(&(group.clone(), key.clone())).and_then(Weak::upgrade);
-            known.unwrap_or_else(|| {
-                let line = Arc::new(Line {
-                    shared: handle.shared().clone(),
-                    lines: all.clone(),
-                    group: group.clone(),
-                    key: key.clone(),
-                    is_taken: AtomicBool::new(false),
-                    has_entry: AtomicBool::new(false),
-                    index: AtomicU64::new(0),
-                    last: Mutex::default(),
-                });
-                lines.insert((group, key.clone()), Arc::downgrade(&line));
-                line
-            })
-        };
-        (!line.is_taken.swap(true, Ordering::SeqCst)).then_some(line)
-    }
-
-    /// Allows another object.
-    pub(super) fn free(&self) {
-        self.is_taken.store(false, Ordering::SeqCst);
+        let mut lines = all.0.lock();
+        if let Some(line) = lines.get(&(group.clone(), key.clone())).and_then(Weak::upgrade) {
+            return line;
+        }
+        let line = Arc::new(Line {
+            shared: handle.shared().clone(),
+            lines: all.clone(),
+            group: group.clone(),
+            key: key.clone(),
+            has_entry: AtomicBool::new(false),
+            index: AtomicU64::new(0),
+            last: Mutex::default(),
+        });
+        lines.insert((group, key.clone()), Arc::downgrade(&line));
+        line
     }
 
     /// Whether this client may hold the lock or be in its queue.

@@ -1,12 +1,14 @@
 //! Buffers between the task of the watches and the callers.
 
 use super::cursor::Cursor;
+use super::follower::Sink;
+use super::marks::{Mark, Marks};
+use super::position::WatchCursor;
+use super::stream::{Flags, Response};
 use super::task::Command;
-use super::wide::{Mark, Marks};
-use super::{Change, State};
+use super::{Change, Resync, State};
 use crate::error::Error;
 use crate::group::Group;
-use bytes::Bytes;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -52,9 +54,18 @@ impl<I: Inbox> Subscription<I> {
         if self.is_over {
             return Poll::Ready(None);
         }
+        self.poll(context).map(Some)
+    }
+
+    pub fn poll(&mut self, context: &Context<'_>) -> Poll<Result<I::Item, Error>> {
         let next = self.inbox.poll(context);
         self.is_over = matches!(next, Poll::Ready(Err(_)));
-        next.map(Some)
+        next
+    }
+
+    /// Whether a poll has returned an error.
+    pub fn is_over(&self) -> bool {
+        self.is_over
     }
 }
 
@@ -137,7 +148,7 @@ pub(crate) struct EventInbox {
     waker: AtomicWaker,
     commands: UnboundedSender<Command>,
     pub closed: CancellationToken,
-    /// For a watch across partitions: the caller has made room.
+    /// For a watch with a stream of its own: the caller has made room.
     room: Notify,
     /// The shards that such a watch lacks.
     pub missing: watch::Sender<Vec<u32>>,
@@ -154,7 +165,7 @@ struct Queue {
     /// The watch joined a registration at this index and ignores earlier changes.
     joined_at: u64,
     error: Option<Error>,
-    /// Only for a watch across partitions.
+    /// Only for a watch with a stream of its own.
     marks: Option<Box<Marks>>,
 }
 
@@ -184,25 +195,26 @@ impl EventInbox {
         }
     }
 
-    /// Appends the changes of one response across partitions, which `mark` follows.
-    pub fn put_all(&self, changes: Vec<Change>, mark: Mark) {
+    /// Appends the changes of one response from a stream of its own.
+    fn put_all(&self, changes: Vec<Change>, mark: Mark, missing_shards: Vec<u32>) {
+        if *self.missing.borrow() != missing_shards {
+            self.missing.send_replace(missing_shards);
+        }
         let mut queue = self.queue.lock();
-        queue.marks.get_or_insert_default().push(changes.len(), mark);
+        queue.marks.get_or_insert_default().push(mark);
         queue.bytes += changes.iter().map(bytes).sum::<usize>();
         queue.changes.extend(changes);
         drop(queue);
         self.begun(0);
     }
 
-    /// Waits until there is room for another such response.
-    pub async fn room(&self) {
-        while !self.queue.lock().has_room() {
-            self.room.notified().await;
-        }
+    pub fn cursor(&self) -> Option<WatchCursor> {
+        self.queue.lock().marks.as_ref()?.cursor()
     }
 
-    pub fn cursor(&self) -> Option<Bytes> {
-        self.queue.lock().marks.as_ref()?.cursor()
+    /// The shard and the flags of the last change that the caller has taken.
+    pub fn last_flags(&self) -> (u32, Flags) {
+        self.queue.lock().marks.as_ref().map(|marks| marks.last).unwrap_or_default()
     }
 
     /// Appends a change. False if there is no room: the watch then pauses and resumes from `cursor`.
@@ -259,6 +271,28 @@ impl EventInbox {
     pub fn resume_index(&self) -> Option<u64> {
         self.queue.lock().last_taken
     }
+}
+
+impl Sink for EventInbox {
+    async fn ready(&self) {
+        while !self.queue.lock().has_room() {
+            self.room.notified().await;
+        }
+    }
+
+    fn resync(&self, state: Resync, mark: Response) {
+        let Response { cursor, shard, missing_shards, .. } = mark;
+        let mark = Mark { cursor, shard, flags: vec![Flags::default()] };
+        self.put_all(vec![Change::Resynced(state)], mark, missing_shards);
+    }
+
+    fn deliver(&self, response: Response) {
+        let Response { events, cursor, shard, missing_shards, .. } = response;
+        let (changes, flags) = events.into_iter().map(|(event, flags)| (Change::Event(event), flags)).unzip();
+        self.put_all(changes, Mark { cursor, shard, flags }, missing_shards);
+    }
+
+    fn interrupted(&self, _: &Error) {}
 }
 
 impl Inbox for EventInbox {

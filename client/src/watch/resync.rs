@@ -1,7 +1,7 @@
 //! Reads the current state for an event watch with missing events.
 
+use super::Resync;
 use super::registration::Spec;
-use super::{Change, Resync};
 use crate::answer::{ListOptions, Node};
 use crate::error::Error;
 use crate::group::Group;
@@ -22,7 +22,7 @@ pub(super) fn with_more_time(group: Group, failures: u32) -> Group {
 
 /// Reads the node and everything below it. Changes during these reads follow as events, because the watch continues
 /// from the index of the first read.
-pub(super) async fn read(group: Group, spec: &Spec) -> Result<(u64, Change), Error> {
+pub(super) async fn read(group: Group, spec: &Spec) -> Result<Resync, Error> {
     // With stale reads, the listing could come from a replica that has not reached the index of the first read.
     let group = group.with_consistency(Consistency::Linearizable);
     let answer = group.read(&spec.key).await?;
@@ -41,5 +41,5 @@ pub(super) async fn read(group: Group, spec: &Spec) -> Result<(u64, Change), Err
             Err(error) => return Err(error),
         }
     }
-    Ok((answer.index, Change::Resynced(Resync { index: answer.index, nodes })))
+    Ok(Resync { index: answer.index, nodes })
 }

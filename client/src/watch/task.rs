@@ -9,7 +9,7 @@ use super::cursor::Cursor;
 use super::inbox::{EventInbox, StateInbox};
 use super::links::{Accepted, Incoming, Links};
 use super::registration::{Audience, Delivered, Location, Registration, Spec};
-use super::{Change, Start};
+use super::{Resync, Start};
 use crate::channel::Address;
 use crate::dispatch::{Handle, Shared};
 use crate::error::Error;
@@ -114,7 +114,7 @@ enum Job {
     Discovered(u32, Discovery),
     Located(u64, Result<Shard, Error>),
     /// With the number of earlier attempts.
-    Resynced(u64, u32, Result<(u64, Change), Error>),
+    Resynced(u64, u32, Result<Resync, Error>),
     /// The replicas of a node, if it has answered.
     Visited(Address, Option<Vec<GroupStatus>>),
 }

@@ -14,9 +14,10 @@ const LAYERS: Layers<'static> = Layers(&[
     &["route"],
     &["dispatch"],
     &["group"],
-    &["batch", "list"],
+    &["batch", "key_permit", "list"],
     &["admin", "history", "temp", "watch"],
-    &["lock", "plan", "txn"],
+    &["cache", "lock", "plan", "registration", "txn"],
+    &["election"],
     &["client"],
     &["lib"],
 ]);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// The state of the network between clients and nodes.
@@ -57,7 +57,7 @@ impl Link {
 pub struct Balancer {
     address: String,
     state: Arc<Mutex<State>>,
-    task: JoinHandle<()>,
+    listeners: JoinSet<()>,
 }
 
 impl Balancer {
@@ -77,8 +77,20 @@ impl Balancer {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?.to_string();
         let state = Arc::new(Mutex::new(State { nodes, ..State::default() }));
-        let task = tokio::spawn(accept(listener, Arc::clone(&state)));
-        Ok(Balancer { address, state, task })
+        let mut listeners = JoinSet::new();
+        listeners.spawn(accept(listener, Arc::clone(&state), None));
+        Ok(Balancer { address, state, listeners })
+    }
+
+    /// Returns another address with the same faults, which always leads to this node.
+    ///
+    /// # Errors
+    /// When no port is free.
+    pub async fn add_route(&mut self, node: String) -> Result<String> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?.to_string();
+        self.listeners.spawn(accept(listener, Arc::clone(&self.state), Some(node)));
+        Ok(address)
     }
 
     /// The address for clients.
@@ -123,20 +135,15 @@ impl Balancer {
     }
 }
 
-impl Drop for Balancer {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-async fn accept(listener: TcpListener, state: Arc<Mutex<State>>) {
+async fn accept(listener: TcpListener, shared: Arc<Mutex<State>>, fixed_node: Option<String>) {
     let mut tasks = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
-        let number = tasks.len();
-        state.lock().connections = number + 1;
-        let connection = Connection { number, state: Arc::clone(&state) };
-        let nodes = &state.lock().nodes;
-        tasks.spawn(connection.serve(client, nodes[number % nodes.len()].clone()));
+        let mut state = shared.lock();
+        let connection = Connection { number: state.connections, state: Arc::clone(&shared) };
+        state.connections += 1;
+        let next_node = &state.nodes[tasks.len() % state.nodes.len()];
+        let node = fixed_node.as_ref().unwrap_or(next_node).clone();
+        tasks.spawn(connection.serve(client, node));
     }
 }
 

@@ -16,8 +16,6 @@
 //! | a cache | `cached`; if it was made with `report`, each change is an event that counts its keys and values |
 //! | any object | `close` |
 //!
-//! The driver for Rust has the calls on keys, `lock`, and `state`, which watches the state of a key.
-//!
 //! In requests and expected results, `~` stands for the [directory of the language](Driver::key).
 
 use super::{Language, PATIENCE};
@@ -100,7 +98,7 @@ impl Driver {
             words.extend(["unshare", "--map-root-user", "--mount", "sh", "-c", WITH_NAMES].map(String::from));
             words.push(names.path().display().to_string());
         }
-        words.extend(language.command(&bundles.display().to_string(), "driver"));
+        words.extend(language.local_command(bundles, "driver")?);
         let stderr = NamedTempFile::new()?;
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).env_clear().kill_on_drop(true);

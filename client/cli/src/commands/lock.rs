@@ -8,7 +8,7 @@ use crate::settings::Settings;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::v1::Code;
-use dtkv_client::{Error, Group, Lock, LockToken, MkdirOptions};
+use dtkv_client::{AcquireOptions, LockGuard, LockToken};
 use std::process::Command;
 use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
@@ -35,57 +35,42 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError
     // The store grants a lock again to the client that holds it. With the same client id, two runs of one
     // owner would both get it.
     let alone = context.alone().await?;
-    let lock = alone.group().lock(&args.key)?;
+    let group = alone.group();
+    let options = AcquireOptions { wait: args.wait, create_parents: args.create_parents };
     let granted = tokio::select! {
-        granted = acquire(alone.group(), &lock, &args) => granted?,
+        granted = group.acquire_with(&args.key, args.hold, options) => granted?,
         signal = signals.fatal() => {
-            lock.unlock().await?;
+            // The cancelled call leaves the queue in the background, and this waits for that.
+            group.lock(&args.key)?.unlock().await?;
             return Ok(process::exit_of_signal(signal));
         }
     };
-    let Some(token) = granted else {
+    let Some(lock) = granted else {
         let message = format!("{} was not granted in time: another client holds it", args.key);
         return Err(CommandError { exit: NOT_GRANTED, message });
     };
-    let result = match start(context, &token, &args) {
+    let result = match start(context, lock.token(), &args) {
         Ok(family) => Ok(keep(&lock, family, &args, &mut signals).await),
         Err(error) => Err(error),
     };
-    if let Err(error) = lock.close().await {
+    if let Err(error) = lock.release().await
+        && error.code() != Some(Code::Fenced)
+    {
         log(&format!("could not release {}; it stays locked until it expires: {error}", args.key));
     }
     result
 }
 
-async fn acquire(group: Group, lock: &Lock, args: &LockArgs) -> Result<Option<LockToken>, Error> {
-    let began = tokio::time::Instant::now();
-    let parent = args.key.rsplit_once('.').filter(|_| args.create_parents);
-    let mut result = lock.try_lock(args.hold, args.wait).await;
-    // Each holder may remove the directory again.
-    while let (Err(error), Some((parent, _))) = (&result, parent)
-        && error.code() == Some(Code::ParentDirNotExists)
-    {
-        group.mkdir_with(parent, MkdirOptions { create_parents: true }).await?;
-        let left = args.wait.saturating_sub(began.elapsed());
-        result = lock.try_lock(args.hold, left).await;
-        if left.is_zero() {
-            break;
-        }
-    }
-    result
-}
-
 /// Waits until all processes of the command have ended, and stops them if the lock cannot be kept.
-async fn keep(lock: &Lock, mut family: Family, args: &LockArgs, signals: &mut Signals) -> Exit {
-    let renewals = tokio::spawn(renew(lock.clone(), args.hold));
+async fn keep(lock: &LockGuard, mut family: Family, args: &LockArgs, signals: &mut Signals) -> Exit {
     let mut is_reported = false;
-    let exit = loop {
+    loop {
         tokio::select! {
             exit = finished(&mut family, &mut is_reported) => break exit,
             () = ending(lock, args) => {
                 let message = format!("{} was lost or cannot be renewed in time; stopping the command", args.key);
                 // Killed processes need a moment to end.
-                let left = lock.lease_left() * 3 / 4;
+                let left = lock.time_left() * 3 / 4;
                 let grace = if left.is_zero() { args.grace } else { left.min(args.grace) };
                 tokio::join!(family.stop(grace), log_apart(message));
                 break LOST;
@@ -98,11 +83,7 @@ async fn keep(lock: &Lock, mut family: Family, args: &LockArgs, signals: &mut Si
                 family.forward(signal);
             }
         }
-    };
-    renewals.abort();
-    // No operation of the lock may still run when it is released.
-    let _ = renewals.await;
-    exit
+    }
 }
 
 /// Waits until all processes have ended, and names those that outlast the command once.
@@ -131,11 +112,11 @@ async fn log_apart(message: String) {
 }
 
 /// Waits until the lock is lost, or so close to expiry that the command needs the remaining time to stop.
-async fn ending(lock: &Lock, args: &LockArgs) {
+async fn ending(lock: &LockGuard, args: &LockArgs) {
     let needed = args.grace.min(args.hold / 4);
-    while let Some(time) = lock.lease_left().checked_sub(needed).filter(|time| !time.is_zero()) {
+    while let Some(time) = lock.time_left().checked_sub(needed).filter(|time| !time.is_zero()) {
         tokio::select! {
-            () = lock.released() => return,
+            _ = lock.lost() => return,
             () = tokio::time::sleep(time) => {}
         }
     }
@@ -168,22 +149,6 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
 fn reason_variable(settings: &Settings) -> Option<(&'static str, &str)> {
     let is_needed = !settings.reason.is_empty() || std::env::var_os(REASON).is_some();
     is_needed.then_some((REASON, &settings.reason))
-}
-
-/// Renews the lock while it is held. If that fails for too long, the lock expires.
-async fn renew(lock: Lock, hold: Duration) {
-    // A hold begins before its answer arrives, sometimes long before.
-    let until_due = || lock.lease_left().saturating_sub(hold * 2 / 3);
-    let mut pause = until_due();
-    loop {
-        tokio::time::sleep(pause).await;
-        let renewed = tokio::time::timeout(lock.lease_left(), lock.update_lease(hold)).await;
-        pause = match renewed {
-            Ok(Ok(_)) => until_due(),
-            _ if lock.token().is_none() => return,
-            _ => hold / 10,
-        };
-    }
 }
 
 /// Runs `dtkv lock` as a separate process, for the shell.

@@ -38,6 +38,9 @@ pub async fn run(context: &Context, args: WatchArgs) -> Result<Exit, CommandErro
         if args.keys_only {
             builder = builder.keys_only();
         }
+        if context.settings.layout == Layout::Json {
+            builder = builder.marking_writes();
+        }
         events(context, builder.start(), wanted, args.with_state).await
     } else {
         let options = StateWatchOptions { keys_only: args.keys_only, known_index: args.from };
@@ -79,7 +82,7 @@ async fn events(
         output::write(match (context.settings.layout, &change) {
             (Layout::Table, Change::Event(event)) => event_line(event),
             (Layout::Table, Change::Resynced(resync)) => resync_lines(resync, with_state && line == 0),
-            (Layout::Json, Change::Event(event)) => with_cursor(event_json(event)),
+            (Layout::Json, Change::Event(event)) => with_cursor(event_json(event, watch.has_more())),
             (Layout::Json, Change::Resynced(resync)) => with_cursor(resync_json(resync)),
         })?;
     }
@@ -144,7 +147,7 @@ fn state_json(state: &State) -> Value {
     json!({"index": state.index, "state": what, "value": value})
 }
 
-fn event_json(event: &Event) -> Value {
+fn event_json(event: &Event, has_more: bool) -> Value {
     json!({
         "index": event.index,
         "time_ms": event.time_ms,
@@ -153,6 +156,7 @@ fn event_json(event: &Event) -> Value {
         "value": event.value.as_ref().map(|value| bytes(value)),
         "dir": event.dir,
         "prev_index": event.prev_index,
+        "more": has_more,
     })
 }
 
@@ -189,7 +193,7 @@ mod tests {
 
     #[test]
     fn json_is_one_object_a_line() {
-        let line = event_json(&put()).to_string();
+        let line = event_json(&put(), false).to_string();
         assert!(!line.contains('\n'));
         let read: Value = serde_json::from_str(&line).unwrap();
         assert_eq!(

@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::group::Group;
 use crate::retry;
 use crate::watch::search::Search;
-use crate::watch::{Change, resync};
+use crate::watch::{Change, Resync, resync};
 use tokio::time::Instant;
 
 impl Task {
@@ -57,11 +57,11 @@ impl Task {
         }));
     }
 
-    pub(super) fn resynced(&mut self, id: u64, failures: u32, outcome: Result<(u64, Change), Error>) {
+    pub(super) fn resynced(&mut self, id: u64, failures: u32, outcome: Result<Resync, Error>) {
         let Some(registration) = self.registrations.get_mut(&id) else { return };
         match outcome {
-            Ok((index, change)) => {
-                let full = registration.resynced(index, &change);
+            Ok(state) => {
+                let full = registration.resynced(state.index, &Change::Resynced(state));
                 let group = registration.spec.group;
                 self.set_location(id, Location::Nowhere);
                 self.set_aside(id, full);

@@ -42,6 +42,7 @@ pub const BY_PACKAGE: &[Rule] = &[
     (&["dtkv-node", "dtkv"], &[Tests(CLUSTERS)]),
     (&["dtkv-node", "dtkv", "dtkv-operator", "kubectl-dtkv"], &[RELEASED, RELEASED_OUTPUT, Tests(SMOKE)]),
     (&["dtkv-e2e"], &[Tests(SMOKE)]),
+    (&["dtkv-examples"], &[Tests(LIBRARIES)]),
     // The tests of the charts search these sources for the metrics that alerts name.
     (&["dtkv-node", "dtkv-operator"], &[MANIFESTS]),
     (&["dtkv-simulation"], &[Effect::Check(Check::Simulation)]),
@@ -61,6 +62,7 @@ pub const BY_PATH: &[Rule] = &[
     (&["charts/", "crds/"], &[Tests(KUBERNETES), MANIFESTS, RELEASED]),
     (&["e2e/kubernetes/", "e2e/src/kubernetes/", "e2e/src/kubernetes.rs"], &[Tests(KUBERNETES)]),
     (&["e2e/src/bin/", "e2e/src/programs/", "e2e/src/sample/", "e2e/src/sample.rs"], &[Tests(KUBERNETES)]),
+    (&["e2e/kubernetes/kstatus/"], &[MANIFESTS]),
     (&["e2e/image/"], &[Tests(KUBERNETES), Tests("dtkv-image ")]),
     // The libraries.
     (&["client/go/", "client/java/", "client/python/"], &[Tests(LIBRARIES)]),
@@ -76,6 +78,7 @@ pub const BY_PATH: &[Rule] = &[
     (&["README.md"], &[TOUR, Tests("dtkv-e2e kubernetes::operator_security::")]),
     (&["client/docs/command-line.md", "client/docs/groups.md", "client/docs/http.md"], &[TOUR]),
     (&["client/docs/http.md", "client/docs/nodejs.md", "client/docs/proxies.md"], &[HTTP]),
+    (&["client/docs/proxies.md"], &[Tests("dtkv-e2e cluster::languages::proxies::")]),
     (&["client/examples/nodejs/"], &[HTTP, Effect::Check(Check::Console)]),
     (&["client/docs/git-to-nginx.md", "client/examples/programs/"], &[NGINX]),
     (&["client/docs/run-and-render.md"], &[Tests("dtkv-e2e cluster::commands::following::")]),

@@ -108,8 +108,7 @@ async fn clients_leave_hanging_nodes_and_follow_every_restore() -> Result<()> {
     let options = ClusterOptions::new(1, 1).in_plaintext().with("node.awaits_restore", true);
     let mut cluster = Cluster::start("languages-addresses", "the test destroys its node", options).await?;
     let hosts = ADDRESSES.map(|address| format!("{address} {NAME}\n")).concat();
-    let mut apps = App::start_with_hosts(&cluster, &hosts).await?;
-    apps.push(App::start_rust(&cluster, Some(&hosts)).await?);
+    let apps = App::start_with_hosts(&cluster, &hosts).await?;
     each(&apps, async |app| a_name_with_a_hanging_address(app, &cluster).await).await?;
     each(&apps, async |app| waiters_beside_a_hanging_node(app, &cluster).await).await?;
     two_restores(&apps, &mut cluster).await?;

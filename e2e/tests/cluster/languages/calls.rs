@@ -1,7 +1,7 @@
 //! Every library returns the same results and errors.
 
 use super::scenario::{self, App, PARTS, TREE, each, wait_stored};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -98,6 +98,10 @@ async fn many_items(store: &Object<'_>) -> Result<()> {
 
 /// More than the 4 MiB that a request takes, and that gRPC libraries accept in a response.
 async fn large_values(app: &App, cluster: &Cluster) -> Result<()> {
+    // The Rust client does not compress, and refuses a batch that exceeds one request.
+    if app.is_rust() {
+        return Ok(());
+    }
     let follower = Balancer::start(vec![cluster.node(cluster.follower(1).await?).client_address()]).await?;
     let store = app.connect(json!({ "group": 1, "addresses": [follower.address()], "gzip": true })).await?;
     let (keys, value) = (Vec::from_iter((0..5).map(|key| format!("~.large.{key}"))), "x".repeat(1_000_000));
@@ -169,8 +173,7 @@ async fn lost_responses(app: &App, cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_writes_and_errors_are_the_same_in_every_language() -> Result<()> {
     let cluster = scenario::cluster("calls", 3).await?;
-    let mut apps = App::start_all(&cluster).await?;
-    apps.push(App::start_rust(&cluster, None).await?);
+    let apps = App::start_all(&cluster).await?;
     let dead = format!("127.0.0.1:{}", free_ports(1)?[0]);
     each(&apps, async |app| {
         let names = json!({ "key": "%.nodes.a%2Eb%20c", "path": "/nodes/a.b c" });
@@ -194,8 +197,6 @@ async fn reads_writes_and_errors_are_the_same_in_every_language() -> Result<()> 
         permanent_failures(app).await
     })
     .await?;
-    // The rest needs all calls to pass a balancer.
-    apps.pop().context("no driver for Rust")?.driver.finish().await?;
     each(&apps, async |app| lost_responses(app, &cluster).await).await?;
     each(&apps, async |app| large_values(app, &cluster).await).await?;
     scenario::finish(apps, cluster).await

@@ -65,7 +65,9 @@ async fn fail(language: Language, address: &str) -> Result<()> {
     let endpoints = format!("http://{address}/, ");
     let missing = [("DTKV_ENDPOINTS", endpoints.as_str()), ("DTKV_GROUP", "999")];
     let output = language.start(&bundles()?, "register key web:80", &missing)?.exit().await?;
-    let is_reported = ["GROUP_NOT_FOUND", "did not happen"].iter().all(|it| output.stderr.contains(it));
+    // In Rust, the reason is a method of the error, and not a part of its message.
+    let cause = if language == Language::Rust { "group 999 does not exist" } else { "GROUP_NOT_FOUND" };
+    let is_reported = [cause, "did not happen"].iter().all(|it| output.stderr.contains(it));
     ensure!(output.code == Some(1) && is_reported, "{language}: {output:?}");
     Ok(())
 }

@@ -36,9 +36,9 @@ impl<'a> Clients<'a> {
             }
             app.connect(options).await
         };
-        let outsider = Balancer::start(vec![outsider]).await?;
+        let (node, outsider) = (outsider.clone(), Balancer::start(vec![outsider]).await?);
         let group = connect(json!({})).await?;
-        let forwarded = connect(json!({ "addresses": [outsider.address()] })).await?;
+        let forwarded = connect(app.only_through(&outsider, &node, json!({}))).await?;
         let asynchronous = connect(json!({ "async": true })).await?;
         let parts = app.connect(json!({ "keyspace": PARTS })).await?;
         group.call("mkdir", json!({ "key": "shop.log" })).await?;

@@ -7,34 +7,21 @@ use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::languages::{Balancer, PATIENCE};
 use futures::future::try_join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::{Duration, Instant};
 
 const EMPTY_NODE: u64 = 9;
-/// The node's limit for one connection. A library opens at most 256 watches on each.
+/// The node's limit for one connection.
 const STREAMS: usize = 270;
-
-/// Options with which a library reaches the node only through this balancer.
-fn only_through(app: &App, balancer: &Balancer, cluster: &Cluster, mut options: Value) -> Value {
-    if app.is_rust() {
-        let advertised = cluster.node(1).client_address();
-        options["addresses"] = json!([advertised]);
-        options["address_map"] = json!([[advertised, balancer.address()]]);
-    } else {
-        options["addresses"] = json!([balancer.address()]);
-    }
-    options
-}
-
-/// An operation that opens a watch, and waits for its first answer.
-fn following(app: &App) -> &'static str {
-    if app.is_rust() { "state" } else { "cache" }
-}
 
 /// A new connection takes longer than a call may, so several calls have to wait for the same one.
 async fn short_timeouts(app: &App, cluster: &Cluster) -> Result<()> {
     let balancer = Balancer::start(vec![cluster.node(1).client_address()]).await?;
-    let options = only_through(app, &balancer, cluster, json!({ "group": 1, "timeout_ms": 400 }));
+    let options = app.only_through(
+        &balancer,
+        &cluster.node(1).client_address(),
+        json!({ "group": 1, "timeout_ms": 400 }),
+    );
     let connect = async || app.connect(options.clone()).await.map(Some);
     let store = wait_until("a client", PATIENCE, connect).await?;
     let read = async || store.call("get", json!({ "key": "~" })).await.map(drop);
@@ -50,7 +37,7 @@ async fn an_empty_node(app: &App, cluster: &Cluster) -> Result<()> {
     let mut nodes = vec![cluster.node(1).client_address(); 100];
     nodes[0] = cluster.node(EMPTY_NODE).client_address();
     for mut options in [json!({ "group": 1 }), json!({ "keyspace": TREE })] {
-        for op in ["put", following(app)] {
+        for op in ["put", "cache"] {
             let balancer = Balancer::start(nodes.clone()).await?;
             options["addresses"] = match app.is_rust() {
                 // This client takes an IP address for one node.
@@ -82,7 +69,7 @@ async fn many_watches(app: &App) -> Result<()> {
     store.call("get", json!({ "key": "~" })).await?;
     for number in 0..STREAMS + 5 {
         let began = Instant::now();
-        store.call(following(app), json!({ "key": "~.watched" })).await?;
+        store.call("cache", json!({ "key": "~.watched" })).await?;
         ensure!(began.elapsed() < STALL, "after {number} watches, a call took {:?}", began.elapsed());
     }
     store.close().await
@@ -93,7 +80,9 @@ async fn a_narrow_link(app: &App, cluster: &Cluster) -> Result<()> {
     const VALUES: usize = 24;
     let balancer = Balancer::start(vec![cluster.node(1).client_address()]).await?;
     balancer.narrow_to(4_000_000);
-    let store = app.connect(only_through(app, &balancer, cluster, json!({ "keyspace": PARTS }))).await?;
+    let store = app
+        .connect(app.only_through(&balancer, &cluster.node(1).client_address(), json!({ "keyspace": PARTS })))
+        .await?;
     let value = "x".repeat(1_000_000);
     let items = Vec::from_iter((0..VALUES).map(|partition| (format!("~.narrow-{partition}.a"), &value)));
     // The Rust client refuses a batch that exceeds one request.
@@ -110,8 +99,7 @@ async fn a_narrow_link(app: &App, cluster: &Cluster) -> Result<()> {
 async fn slow_links_empty_nodes_long_keys_and_many_watches_stop_no_call() -> Result<()> {
     let options = ClusterOptions::new(1, 1).with("limits.streams_per_connection_max", STREAMS);
     let mut cluster = scenario::cluster_with("reach", options).await?;
-    let mut apps = App::start_all(&cluster).await?;
-    apps.push(App::start_rust(&cluster, None).await?);
+    let apps = App::start_all(&cluster).await?;
     cluster.start_stranger(EMPTY_NODE).await?;
     each(&apps, async |app| {
         an_empty_node(app, &cluster).await?;

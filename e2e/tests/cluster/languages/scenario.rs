@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use dtkv_client::Group;
 use dtkv_client::admin::NewKeyspace;
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::languages::{Balancer, Driver, Language, Object, PATIENCE, bundles};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
@@ -17,6 +17,9 @@ pub const TREE: &str = "tree";
 pub const PARTS: &str = "parts";
 /// Less than the 3 s after which a library gives up an attempt.
 pub const STALL: Duration = Duration::from_millis(2_900);
+
+/// No test listens on a privileged port.
+const CLOSED_PORT: &str = "127.0.0.1:1";
 
 /// Opens the prefix `shop` to these identities, and all of [`TREE`]. `token` is a line for `[tokens]`.
 pub fn rules(who: &[&str], token: &str) -> String {
@@ -53,6 +56,8 @@ pub async fn cluster_with(part: &str, options: ClusterOptions) -> Result<Cluster
 pub struct App {
     pub driver: Driver,
     pub balancer: Balancer,
+    /// The Rust client discovers the nodes. These addresses keep it behind the balancer.
+    address_map: Vec<(String, String)>,
     credentials: Option<PathBuf>,
 }
 
@@ -74,15 +79,16 @@ impl App {
         try_join_all(Language::selected()?.into_iter().map(start)).await
     }
 
-    /// The Rust client takes part where it has the calls. It goes past a balancer once it knows the nodes.
-    pub async fn start_rust(cluster: &Cluster, hosts: Option<&str>) -> Result<App> {
-        App::new(cluster, Driver::start_with_hosts(Language::Rust, &host::program_directory()?, hosts)?).await
-    }
-
     async fn new(cluster: &Cluster, driver: Driver) -> Result<App> {
-        let balancer = Balancer::start(cluster.endpoints()).await?;
+        let mut balancer = Balancer::start(cluster.endpoints()).await?;
+        let mut address_map = Vec::new();
+        if driver.language() == Language::Rust {
+            for node in cluster.endpoints() {
+                address_map.push((node.clone(), balancer.add_route(node).await?));
+            }
+        }
         let credentials = cluster.credentials().map(|_| cluster.keys().path("shop"));
-        Ok(App { driver, balancer, credentials })
+        Ok(App { driver, balancer, address_map, credentials })
     }
 
     pub fn is_rust(&self) -> bool {
@@ -97,10 +103,25 @@ impl App {
         if let Some(credentials) = &self.credentials {
             all["credentials"] = json!(credentials);
         }
+        if self.is_rust() {
+            all["address_map"] = json!(self.address_map);
+        }
         for (name, value) in options.as_object().into_iter().flatten() {
             all[name] = value.clone();
         }
         all
+    }
+
+    /// Adds to the options that a client reaches the cluster only through a balancer in front of this node.
+    pub fn only_through(&self, balancer: &Balancer, node: &str, mut options: Value) -> Value {
+        options["addresses"] = json!([balancer.address()]);
+        if self.is_rust() {
+            let reachable = |other: &str| if other == node { balancer.address() } else { CLOSED_PORT };
+            let pairs = self.address_map.iter().map(|(other, _)| (other, reachable(other)));
+            options["addresses"] = json!([node]);
+            options["address_map"] = json!(Vec::from_iter(pairs));
+        }
+        options
     }
 
     /// A store with a new client.

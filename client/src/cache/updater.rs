@@ -1,0 +1,160 @@
+//! The task of a cache: feeds its mirror from a watch, reads its goals, and publishes the result.
+
+use super::mirror::Mirror;
+use super::snapshot::Snapshot;
+use crate::error::Error;
+use crate::group::Group;
+use crate::keyspace::cursor::{Cursor, Position};
+use crate::keyspace::partition;
+use crate::list;
+use crate::retry;
+use crate::v1::Consistency;
+use crate::v1::failure::Reason;
+use crate::watch::{Follower, Response, Resync, Sink};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::time::sleep;
+
+/// The pause after an error that does not pass by itself, like a missing right.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+/// One of so many failures in a row is logged as a warning.
+const FAILURES_PER_WARNING: u32 = 60;
+/// Fewer failures in a row are normal while a node restarts.
+const FAILURES_BEFORE_WARNING: u32 = 5;
+
+pub(super) struct Updater {
+    group: Group,
+    key: Bytes,
+    /// The partition depth of the keyspace; 0 for a numbered group.
+    depth: AtomicU32,
+    mirror: Mutex<Mirror>,
+    needs_goal: Notify,
+    /// Failures since the cache was last current.
+    failures: AtomicU32,
+    snapshot: watch::Sender<Snapshot>,
+    behind: watch::Sender<Option<Error>>,
+}
+
+impl Updater {
+    pub fn new(group: Group, key: Bytes) -> Updater {
+        let loading = Error::did_not_happen(Reason::Unspecified, "the cache is loading");
+        Updater {
+            group: group.with_consistency(Consistency::Linearizable),
+            depth: AtomicU32::new(0),
+            mirror: Mutex::new(Mirror::new(key.clone())),
+            needs_goal: Notify::new(),
+            failures: AtomicU32::new(0),
+            snapshot: watch::Sender::new(Snapshot::empty(key.clone())),
+            behind: watch::Sender::new(Some(loading)),
+            key,
+        }
+    }
+
+    pub fn subscribe(&self) -> (watch::Receiver<Snapshot>, watch::Receiver<Option<Error>>) {
+        (self.snapshot.subscribe(), self.behind.subscribe())
+    }
+
+    pub async fn run(self) {
+        loop {
+            // A keyspace that returns may have other indexes, so each round begins with a listing.
+            let Err(error) = self.follow().await;
+            self.interrupted(&error);
+            sleep(REFUSAL_PAUSE).await;
+        }
+    }
+
+    async fn follow(&self) -> Result<Infallible, Error> {
+        let keyspace = self.group.keyspace().await?;
+        self.depth.store(keyspace.map_or(0, |keyspace| keyspace.partition_depth), Ordering::Relaxed);
+        let follower = Follower::with_state(self.group.clone(), self.key.clone(), self);
+        tokio::select! {
+            error = follower.run() => Err(error),
+            never = self.provide_goals() => Ok(never),
+        }
+    }
+
+    async fn provide_goals(&self) -> Infallible {
+        loop {
+            let needed = self.mirror.lock().needs_goal();
+            let Some(epoch) = needed else {
+                self.needs_goal.notified().await;
+                continue;
+            };
+            match self.read_goal().await {
+                Ok(goal) => self.update(|mirror| mirror.set_goal(epoch, goal)),
+                Err(error) => {
+                    let failures = self.report_failure(&error);
+                    sleep(retry::delay(failures)).await;
+                }
+            }
+        }
+    }
+
+    /// The positions after every change of the key that was committed before this call.
+    async fn read_goal(&self) -> Result<Vec<Position>, Error> {
+        if partition::of(&self.key, self.depth.load(Ordering::Relaxed)).is_none() {
+            let cursor = list::watch_cursor(&self.group, self.key.clone()).await?;
+            let missing = || Error::did_not_happen(Reason::Unspecified, "the listing has no cursor");
+            return Cursor::read(&cursor).map(|cursor| cursor.positions).ok_or_else(missing);
+        }
+        let answer = self.group.read(&self.key).await?;
+        // An event reports the last change below the key at once, whereas later indexes come only with a progress mark.
+        let last_change = answer.node.map_or(answer.index, |node| node.update_index);
+        Ok(vec![Position { index: last_change + 1, ..Position::default() }])
+    }
+
+    /// Changes the mirror, and publishes what has followed from that.
+    fn update(&self, change: impl FnOnce(&mut Mirror)) {
+        let mut mirror = self.mirror.lock();
+        change(&mut mirror);
+        let snapshot = mirror.take_changed();
+        // First, so that a reader who is woken by the new snapshot finds the cache current.
+        if mirror.is_current() {
+            self.failures.store(0, Ordering::Relaxed);
+            self.behind.send_if_modified(|behind| behind.take().is_some());
+        }
+        if let Some(snapshot) = snapshot {
+            self.snapshot.send_replace(snapshot);
+        }
+        if mirror.needs_goal().is_some() {
+            self.needs_goal.notify_one();
+        }
+    }
+
+    /// Returns the number of failures in a row.
+    fn report_failure(&self, error: &Error) -> u32 {
+        let failures = self.failures.fetch_add(1, Ordering::Relaxed).saturating_add(1);
+        if failures % FAILURES_PER_WARNING == FAILURES_BEFORE_WARNING {
+            let key = String::from_utf8_lossy(&self.key);
+            tracing::warn!(%key, %error, "a cache is behind; still trying");
+        }
+        self.behind.send_replace(Some(error.clone()));
+        failures
+    }
+}
+
+impl Sink for Updater {
+    async fn ready(&self) {}
+
+    fn resync(&self, state: Resync, mark: Response) {
+        self.mirror.lock().replace(&state.nodes, self.depth.load(Ordering::Relaxed));
+        self.deliver(mark);
+    }
+
+    fn deliver(&self, response: Response) {
+        if !response.missing_shards.is_empty() {
+            let message = format!("the changes of the shards {:?} are held up", response.missing_shards);
+            self.report_failure(&Error::did_not_happen(Reason::GroupNotReady, message));
+        }
+        self.update(|mirror| mirror.apply(response));
+    }
+
+    fn interrupted(&self, cause: &Error) {
+        self.mirror.lock().interrupt();
+        self.report_failure(cause);
+    }
+}
