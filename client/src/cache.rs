@@ -21,7 +21,7 @@ use crate::retry;
 use bytes::Bytes;
 use std::sync::Arc;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use updater::Updater;
 
@@ -91,17 +91,21 @@ impl Cache {
         self.behind.borrow().clone()
     }
 
-    /// Only a failure ends the wait, so a large directory may load for longer than the timeout.
+    /// The deadline counts only after a failure, so a large directory may load for longer.
     async fn loaded(&mut self, deadline: Instant) -> Result<(), Error> {
+        let mut has_failed = false;
         loop {
             tokio::select! {
                 biased;
                 loaded = self.snapshot.changed() => return loaded.map_err(|_| task_ended()),
-                _ = self.behind.changed() => {}
+                _ = self.behind.changed() => has_failed = true,
+                () = sleep_until(deadline), if has_failed => {}
             }
-            if let Some(error) = self.behind()
-                && (!retry::may_pass(&error) || Instant::now() >= deadline)
-            {
+            // The first snapshot is about to follow.
+            let Some(error) = self.behind() else {
+                return self.snapshot.changed().await.map_err(|_| task_ended());
+            };
+            if !retry::may_pass(&error) || Instant::now() >= deadline {
                 return Err(error);
             }
         }

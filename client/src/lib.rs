@@ -20,9 +20,7 @@
 //!     let config = client.keyspace("config");
 //!     config.mkdir("app").await?;
 //!     config.put("app.port", "8080").await?;
-//!     if let Some(value) = config.get("app.port").await?.and_then(|node| node.value) {
-//!         println!("app.port is {}", String::from_utf8_lossy(&value));
-//!     }
+//!     println!("app.port is {:?}", config.get_text("app.port").await?);
 //!     Ok(())
 //! }
 //! ```
@@ -35,6 +33,15 @@
 //! One endpoint is enough. The client finds the other nodes and the leader of each shard, follows leaders when they
 //! change, and reconnects. [`Client`] and [`Group`] are cheap to clone and can be shared between tasks. The client
 //! sends concurrent calls together, so make many calls at once for a high throughput.
+//!
+//! # Services
+//! | need | call |
+//! |---|---|
+//! | configuration that stays current, also as a struct with the feature `serde` | [`Group::cache`] |
+//! | discovery | [`Group::register`], and a cache of the directory |
+//! | mutual exclusion | [`Group::acquire`] |
+//! | one leader, whom others can find | [`Group::elect`], [`Group::observe`] |
+//! | every change, also across restarts | [`Group::watch_writes`] |
 //!
 //! # Errors
 //! Every [`Error`] states whether the request can have taken effect:
@@ -133,26 +140,9 @@
 //! ```
 //!
 //! # Locks
-//! A lock is granted to one client at a time, in the order of their requests, for a limited time: the hold. Each grant
+//! A lock is granted to one holder at a time, in the order of their requests, and expires unless it is renewed. Each grant
 //! has a fencing token. Writes that name the token ([`Group::guarded`]) fail once another client has the lock.
-//! [`AutoRenewalLock`] renews a lock, for leader election.
-//!
-//! ```no_run
-//! # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
-//! use std::time::Duration;
-//!
-//! let (hold, wait) = (Duration::from_secs(30), Duration::from_secs(5));
-//! let lock = config.lock("app.lock")?;
-//! match lock.try_lock(hold, wait).await? {
-//!     Some(token) => {
-//!         config.guarded(&token).put("app.state", "mine").await?;
-//!         lock.unlock().await?;
-//!     }
-//!     None => println!("another client holds the lock"),
-//! }
-//! # Ok(())
-//! # }
-//! ```
+//! [`Group::acquire`] renews a lock in the background; with [`Group::lock`], the program does that itself.
 //!
 //! # Watches
 //! [`Group::watch`] returns the latest state of a key after each change, [`Group::watch_events`] every change at or
@@ -243,6 +233,7 @@ pub mod plan;
 mod registration;
 mod retry;
 mod route;
+pub mod selection;
 mod temp;
 mod token;
 mod txn;

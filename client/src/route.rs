@@ -296,6 +296,13 @@ impl Router {
         self.topology.lock().responsive.first().cloned()
     }
 
+    /// Lets a node with a replica of this group take the next such calls, if one answers.
+    pub fn prefer_replica(&self, group: u32) {
+        let mut topology = self.topology.lock();
+        let replicas = topology.replicas(group);
+        topology.responsive.sort_by_key(|node| !replicas.iter().any(|(replica, _)| replica == node));
+    }
+
     /// Such a call has failed there, so the other nodes come first.
     pub fn pass_over(&self, address: &Address) {
         self.topology.lock().responsive.retain(|other| other != address);

@@ -129,6 +129,7 @@ mod cluster {
         mod python;
         mod reach;
         mod recipes;
+        mod rust;
         mod scenario;
         mod splits;
         mod watches;

@@ -51,6 +51,8 @@ check_crates_alone() {
   for package in $packages; do
     cargo check --locked --all-targets --package "$package" || return
   done
+  # These need the levels of `tracing` that the node turns off.
+  cargo test --locked --package dtkv-client --test library -- --ignored spans::
 }
 
 # Arguments go to the test runner.

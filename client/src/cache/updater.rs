@@ -21,6 +21,8 @@ use tokio::time::sleep;
 
 /// The pause after an error that does not pass by itself, like a missing right.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+/// How long a cache waits for events to reach its goal before it asks for a progress mark.
+const GOAL_WAIT: Duration = Duration::from_millis(100);
 /// One of so many failures in a row is logged as a warning.
 const FAILURES_PER_WARNING: u32 = 60;
 /// Fewer failures in a row are normal while a node restarts.
@@ -33,6 +35,7 @@ pub(super) struct Updater {
     depth: AtomicU32,
     mirror: Mutex<Mirror>,
     needs_goal: Notify,
+    has_goal: Notify,
     /// Failures since the cache was last current.
     failures: AtomicU32,
     snapshot: watch::Sender<Snapshot>,
@@ -47,6 +50,7 @@ impl Updater {
             depth: AtomicU32::new(0),
             mirror: Mutex::new(Mirror::new(key.clone())),
             needs_goal: Notify::new(),
+            has_goal: Notify::new(),
             failures: AtomicU32::new(0),
             snapshot: watch::Sender::new(Snapshot::empty(key.clone())),
             behind: watch::Sender::new(Some(loading)),
@@ -68,16 +72,20 @@ impl Updater {
     }
 
     async fn follow(&self) -> Result<Infallible, Error> {
-        let keyspace = self.group.keyspace().await?;
-        self.depth.store(keyspace.map_or(0, |keyspace| keyspace.partition_depth), Ordering::Relaxed);
+        self.depth.store(self.read_depth().await?, Ordering::Relaxed);
         let follower = Follower::with_state(self.group.clone(), self.key.clone(), self);
         tokio::select! {
             error = follower.run() => Err(error),
-            never = self.provide_goals() => Ok(never),
+            error = self.provide_goals() => Err(error),
         }
     }
 
-    async fn provide_goals(&self) -> Infallible {
+    async fn read_depth(&self) -> Result<u32, Error> {
+        Ok(self.group.keyspace().await?.map_or(0, |keyspace| keyspace.partition_depth))
+    }
+
+    /// Returns only if the cache has to begin again.
+    async fn provide_goals(&self) -> Error {
         loop {
             let needed = self.mirror.lock().needs_goal();
             let Some(epoch) = needed else {
@@ -85,7 +93,14 @@ impl Updater {
                 continue;
             };
             match self.read_goal().await {
-                Ok(goal) => self.update(|mirror| mirror.set_goal(epoch, goal)),
+                Ok(Some(goal)) => {
+                    self.update(|mirror| mirror.set_goal(epoch, goal));
+                    self.has_goal.notify_one();
+                }
+                Ok(None) => {
+                    let message = "the keyspace was created again with another partition depth";
+                    return Error::did_not_happen(Reason::Unspecified, message);
+                }
                 Err(error) => {
                     let failures = self.report_failure(&error);
                     sleep(retry::delay(failures)).await;
@@ -94,17 +109,22 @@ impl Updater {
         }
     }
 
-    /// The positions after every change of the key that was committed before this call.
-    async fn read_goal(&self) -> Result<Vec<Position>, Error> {
-        if partition::of(&self.key, self.depth.load(Ordering::Relaxed)).is_none() {
+    /// The positions after every change of the key that was committed before this call. `None` if the keyspace has another
+    /// depth than the copy was made for.
+    async fn read_goal(&self) -> Result<Option<Vec<Position>>, Error> {
+        let depth = self.read_depth().await?;
+        if depth != self.depth.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        if partition::of(&self.key, depth).is_none() {
             let cursor = list::watch_cursor(&self.group, self.key.clone()).await?;
             let missing = || Error::did_not_happen(Reason::Unspecified, "the listing has no cursor");
-            return Cursor::read(&cursor).map(|cursor| cursor.positions).ok_or_else(missing);
+            return Ok(Some(Cursor::read(&cursor).ok_or_else(missing)?.positions));
         }
         let answer = self.group.read(&self.key).await?;
         // An event reports the last change below the key at once, whereas later indexes come only with a progress mark.
         let last_change = answer.node.map_or(answer.index, |node| node.update_index);
-        Ok(vec![Position { index: last_change + 1, ..Position::default() }])
+        Ok(Some(vec![Position { index: last_change + 1, ..Position::default() }]))
     }
 
     /// Changes the mirror, and publishes what has followed from that.
@@ -139,6 +159,17 @@ impl Updater {
 
 impl Sink for Updater {
     async fn ready(&self) {}
+
+    /// At most once for each goal, because a large response on a narrow link looks like an idle stream.
+    async fn needs_progress_mark(&self) {
+        loop {
+            self.has_goal.notified().await;
+            sleep(GOAL_WAIT).await;
+            if !self.mirror.lock().is_current() {
+                return;
+            }
+        }
+    }
 
     fn resync(&self, state: Resync, mark: Response) {
         self.mirror.lock().replace(&state.nodes, self.depth.load(Ordering::Relaxed));

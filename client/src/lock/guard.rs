@@ -22,11 +22,13 @@ pub struct AcquireOptions {
     pub wait: Duration,
     /// Create missing parents as permanent directories; on by default.
     pub create_parents: bool,
+    /// How long before the lock can expire it counts as [lost](LockGuard::lost); by default a tenth of the TTL.
+    pub margin: Option<Duration>,
 }
 
 impl Default for AcquireOptions {
     fn default() -> AcquireOptions {
-        AcquireOptions { wait: Duration::MAX, create_parents: true }
+        AcquireOptions { wait: Duration::MAX, create_parents: true, margin: None }
     }
 }
 
@@ -39,7 +41,7 @@ impl Default for AcquireOptions {
 pub struct LockGuard {
     lock: Lock,
     token: LockToken,
-    ttl: Duration,
+    margin: Duration,
     loss: watch::Receiver<Option<Error>>,
     /// The task releases the lock when this is dropped.
     hold: oneshot::Sender<()>,
@@ -107,6 +109,12 @@ impl Group {
     ) -> Result<Option<LockGuard>, Error> {
         let key = checked_key(key.as_ref())?;
         ttl_ms(ttl)?;
+        let margin = options.margin.unwrap_or(safety_margin(ttl));
+        if margin > ttl / 3 {
+            return Err(Error::invalid(format!(
+                "the margin is {margin:?}; use at most a third of the TTL of {ttl:?}"
+            )));
+        }
         let began = Instant::now();
         let Some(permit) = KeyPermit::take(self, &key, options.wait).await else { return Ok(None) };
         let lock = Lock::new(self, key, permit);
@@ -127,7 +135,7 @@ impl Group {
             };
             // After a long wait, the client may learn of its grant late.
             if lock.lease_left() > ttl / 2 || lock.update_lease(ttl).await.is_ok() {
-                return Ok(Some(LockGuard::new(lock, token, ttl)));
+                return Ok(Some(LockGuard::new(lock, token, ttl, margin)));
             }
             lock.unlock().await?;
             if wait.is_zero() {
@@ -144,12 +152,12 @@ async fn create_parents(lock: &Lock) -> Result<(), Error> {
 }
 
 impl LockGuard {
-    fn new(lock: Lock, token: LockToken, ttl: Duration) -> LockGuard {
+    fn new(lock: Lock, token: LockToken, ttl: Duration, margin: Duration) -> LockGuard {
         let (hold, released) = oneshot::channel();
         let (report, loss) = watch::channel(None);
         let runtime = &lock.inner.group.handle.shared().runtime;
-        let task = runtime.spawn(keep(lock.clone(), token.clone(), ttl, report, released));
-        LockGuard { lock, token, ttl, loss, hold, task }
+        let task = runtime.spawn(keep(lock.clone(), token.clone(), ttl, margin, report, released));
+        LockGuard { lock, token, margin, loss, hold, task }
     }
 
     /// Returns the grant, for [`Group::guarded`] and for other systems that check fencing tokens.
@@ -159,7 +167,7 @@ impl LockGuard {
 
     /// Returns whether the lock is still held, by the clock of this machine.
     pub fn is_held(&self) -> bool {
-        self.loss.borrow().is_none() && self.time_left() > safety_margin(self.ttl)
+        self.loss.borrow().is_none() && self.time_left() > self.margin
     }
 
     /// Returns how long no other client can get the lock, even if every further renewal fails.
@@ -191,12 +199,13 @@ async fn keep(
     lock: Lock,
     token: LockToken,
     ttl: Duration,
+    margin: Duration,
     report: watch::Sender<Option<Error>>,
     mut released: oneshot::Receiver<()>,
 ) -> Result<(), Error> {
     let loss = tokio::select! {
         biased;
-        () = nearly_expired(&lock, safety_margin(ttl)) => Some(lost(&lock, "no renewal succeeded in time")),
+        () = nearly_expired(&lock, margin) => Some(lost(&lock, "no renewal succeeded in time")),
         () = lock.keep_renewing(&token, ttl) => Some(lost(&lock, "the store no longer has this grant")),
         _ = &mut released => None,
     };

@@ -1,6 +1,6 @@
 //! The task of a registration. It makes all writes of its key one after the other, so that none overtakes a later one.
 
-use crate::answer::PutOptions;
+use crate::answer::{PutOptions, RemoveOptions};
 use crate::error::Error;
 use crate::group::Group;
 use crate::key_permit::KeyPermit;
@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until};
 
 /// One of so many failed puts in a row is logged as a warning.
 const FAILURES_PER_WARNING: u32 = 60;
+const TTL_MIN: Duration = Duration::from_millis(1);
 
 pub(super) type Reply = oneshot::Sender<Result<(), Error>>;
 
@@ -50,8 +51,14 @@ pub(super) struct Keeper {
     status: watch::Sender<Status>,
     /// The store may lack the value, so a renewal would not do.
     needs_put: bool,
+    /// The value has been replaced, so a restore could bring an earlier one back, which renewals would then keep.
+    was_replaced: bool,
     /// A put may have created the key.
     may_exist: bool,
+    /// The update index of the key, if the last put that may have happened is known to have.
+    put_index: Option<u64>,
+    /// The index of the last answer. It falls only in a restore.
+    last_index: u64,
     failures: u32,
     next_attempt: Instant,
     _permit: KeyPermit,
@@ -67,7 +74,10 @@ impl Keeper {
             ttl,
             status: watch::Sender::default(),
             needs_put: true,
+            was_replaced: false,
             may_exist: false,
+            put_index: None,
+            last_index: 0,
             failures: 0,
             next_attempt: Instant::now(),
             _permit: permit,
@@ -121,6 +131,7 @@ impl Keeper {
     }
 
     async fn set(&mut self, value: Bytes) -> Result<(), Error> {
+        self.was_replaced = true;
         let sent = Instant::now();
         let result = self.put(value.clone()).await;
         match &result {
@@ -142,15 +153,28 @@ impl Keeper {
     async fn put(&mut self, value: Bytes) -> Result<(), Error> {
         let options = PutOptions { create_parents: true, expect_index: None };
         let result = self.group.put_temp_with(&self.key, value, self.ttl, options).await;
-        self.may_exist |= !result.as_ref().is_err_and(Error::is_definite);
-        if result.is_ok() {
-            self.needs_put = false;
+        match &result {
+            Ok(written) => {
+                self.may_exist = true;
+                self.needs_put = false;
+                self.put_index = Some(written.index);
+                self.last_index = written.index;
+            }
+            Err(error) if error.is_definite() => {}
+            Err(_) => {
+                self.may_exist = true;
+                self.put_index = None;
+            }
         }
         result.map(drop)
     }
 
-    async fn renew(&self) -> Result<(), Error> {
-        self.group.update_ttl(&self.key, self.ttl).await.map(drop)
+    async fn renew(&mut self) -> Result<(), Error> {
+        let result = self.group.update_ttl(&self.key, self.ttl).await;
+        let may_be_restored = !result.as_ref().is_ok_and(|renewed| renewed.index >= self.last_index);
+        self.needs_put |= self.was_replaced && may_be_restored;
+        self.last_index = result?.index;
+        Ok(())
     }
 
     /// A request that was sent at this time has started the TTL again.
@@ -194,21 +218,27 @@ impl Keeper {
         });
     }
 
+    /// Each request has a condition, because it may arrive late, when another client has put a value there.
     async fn remove(&mut self) -> Result<(), Error> {
         if !self.may_exist {
             return Ok(());
         }
         self.group.guard = None;
-        // A remove would also take a permanent value that another client has put there. A renewal shows that the key is still
-        // ours, and needs no right to read.
-        match self.renew().await {
-            Ok(()) => self.group.remove(&self.key).await.map(drop),
+        if self.put_index.is_some() {
+            let options = RemoveOptions { recursive: false, expect_index: self.put_index };
+            match self.group.remove_with(&self.key, options).await {
+                Err(error) if error.code().is_some() => {}
+                removed => return removed.map(drop),
+            }
+        }
+        // The store lets only the owner shorten a TTL.
+        match self.group.update_ttl(&self.key, TTL_MIN).await {
             Err(error)
                 if matches!(error.code(), Some(Code::NotFound | Code::NotTempNode | Code::NotOwner)) =>
             {
                 Ok(())
             }
-            Err(error) => Err(error),
+            shortened => shortened.map(drop),
         }
     }
 }

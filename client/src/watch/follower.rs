@@ -19,6 +19,8 @@ use tokio::time::{sleep, timeout};
 
 /// A stream whose caller takes no events for so long is closed, because it would fill the window of its connection.
 const FULL_MAX: Duration = Duration::from_millis(100);
+/// After this time, a watch goes through any node instead of looking for a replica.
+const DISCOVERY_MAX: Duration = Duration::from_millis(500);
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Replicas keep event histories of different lengths, so a watch asks this many nodes before it lists.
 const HISTORY_ATTEMPTS: u32 = 3;
@@ -27,6 +29,11 @@ const HISTORY_ATTEMPTS: u32 = 3;
 pub(crate) trait Sink: Send + Sync {
     /// Waits until the sink can take another response.
     fn ready(&self) -> impl Future<Output = ()> + Send;
+
+    /// Resolves if the sink should not wait for the next regular progress mark. A new stream begins with one.
+    fn needs_progress_mark(&self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
 
     /// The state replaces everything before it. The events after the cursor of `mark` follow.
     fn resync(&self, state: Resync, mark: Response);
@@ -43,6 +50,8 @@ pub(crate) struct Follower<'a, S> {
     /// Where the next stream begins.
     start: Start,
     spans_partitions: bool,
+    /// The group that has the key; `None` across partitions.
+    group_id: Option<u32>,
     sink: &'a S,
     failures: u32,
     /// The number of nodes in a row that no longer had the next events.
@@ -60,7 +69,18 @@ impl<'a, S: Sink> Follower<'a, S> {
 
     pub(super) fn new(group: Group, spec: Spec, start: Start, sink: &'a S) -> Follower<'a, S> {
         let spans_partitions = matches!(start, Start::Cursor(WatchCursor(Scope::Keyspace(_))));
-        Follower { group, spec, start, spans_partitions, sink, failures: 0, history_misses: 0, _slot: None }
+        let group_id = (!spec.is_of_keyspace()).then(|| group.id());
+        Follower {
+            group,
+            spec,
+            start,
+            spans_partitions,
+            group_id,
+            sink,
+            failures: 0,
+            history_misses: 0,
+            _slot: None,
+        }
     }
 
     /// Follows the key until an error that does not pass by itself.
@@ -77,7 +97,10 @@ impl<'a, S: Sink> Follower<'a, S> {
             match self.find_shard().await {
                 Err(error) if error.code() == Some(Code::AbovePartition) => self.spans_partitions = true,
                 Err(error) => self.back_off(error).await?,
-                found => return found,
+                Ok(shard) => {
+                    self.group_id = shard.as_ref().map(Shard::id).or(self.group_id);
+                    return Ok(shard);
+                }
             }
         }
         Ok(None)
@@ -142,6 +165,7 @@ impl<'a, S: Sink> Follower<'a, S> {
     async fn read_stream(&mut self) -> Result<(), Error> {
         self.sink.ready().await;
         let origin = self.origin()?;
+        self.prefer_replica().await;
         let open = |way, _| Stream::open(&self.group, &self.spec, origin.clone(), way);
         let (mut stream, first) =
             self.group.handle.shared().ask_any_node(self.attempt().deadline(), open).await?;
@@ -155,6 +179,16 @@ impl<'a, S: Sink> Follower<'a, S> {
         let result = self.read_responses(&mut stream, first).await;
         self._slot = Some(stream.close());
         result
+    }
+
+    /// A node without a replica gets the events from the event history of another, which lacks the largest writes.
+    async fn prefer_replica(&self) {
+        let Some(id) = self.group_id else { return };
+        let shared = self.group.handle.shared();
+        if !shared.router.knows_group(id) {
+            let _ = timeout(DISCOVERY_MAX, shared.router.discover(&shared.channels, &[id])).await;
+        }
+        shared.router.prefer_replica(id);
     }
 
     /// Reads after the cursor of `first` was taken, so every change is in the state or follows as an event.
@@ -192,6 +226,7 @@ impl<'a, S: Sink> Follower<'a, S> {
                 biased;
                 () = replaced.cancelled() => return Ok(()),
                 next = stream.next() => next,
+                () = self.sink.needs_progress_mark() => return Ok(()),
                 () = silence => Err(lost(&address)),
             };
             response = next.inspect_err(|_| shared.router.pass_over(&address))?;

@@ -16,7 +16,7 @@ const LAYERS: Layers<'static> = Layers(&[
     &["group"],
     &["batch", "key_permit", "list"],
     &["admin", "history", "temp", "watch"],
-    &["cache", "lock", "plan", "registration", "txn"],
+    &["cache", "lock", "plan", "registration", "selection", "txn"],
     &["election"],
     &["client"],
     &["lib"],

@@ -10,6 +10,7 @@ mod clusters;
 mod detours;
 mod environment;
 mod faults;
+mod guards;
 mod keyspaces;
 mod layers;
 mod load;
@@ -18,7 +19,9 @@ mod names;
 mod narrow;
 mod once;
 mod owners;
+mod registrations;
 mod silence;
+mod spans;
 mod watches;
 
 use dtkv_checker::wait::eventually;

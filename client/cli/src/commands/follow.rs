@@ -1,22 +1,17 @@
 //! Follows keys for `dtkv run` and `dtkv render`: says when to read them again, and logs what fails.
 //!
-//! Watches only report that something has changed. The keys are then read anew, because the events of several
-//! watches do not show where a log entry ends.
+//! Watches only report that something has changed, and the library then reads the keys anew. A cache would not do: events do
+//! not say whether a node is temporary, and one stream takes fewer keys than a template may read.
 
-mod read;
-mod snapshot;
-
-pub use read::read;
-pub use snapshot::{Reach, Snapshot, Wanted, name_of};
-
-use crate::args::{Freshness, Pace};
+use crate::args::Pace;
 use crate::context::Context;
-use crate::output::log;
+use crate::output::{log, show};
 use crate::settings::Settings;
 use bytes::Bytes;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Group;
+use dtkv_client::selection::{Nodes, Reach, ReadError, Selection};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
@@ -42,11 +37,7 @@ pub struct Follower {
 }
 
 impl Follower {
-    pub fn new(mut settings: Settings, pace: Pace) -> Follower {
-        // A stale read could be older than the change that a watch has reported.
-        if settings.freshness == Freshness::Stale {
-            settings.freshness = Freshness::Linearizable;
-        }
+    pub fn new(settings: Settings, pace: Pace) -> Follower {
         let (watches, changed) = (BTreeMap::new(), Arc::default());
         Follower { settings, pace, group: None, watches, changed, failures: 0, logged: String::new() }
     }
@@ -66,7 +57,7 @@ impl Follower {
     }
 
     /// Watches these keys from now on, and no others.
-    pub fn watch(&mut self, wanted: &Wanted) {
+    pub fn watch(&mut self, wanted: &Selection) {
         let Some(group) = &self.group else { return };
         let mut before = std::mem::take(&mut self.watches);
         for (key, _) in wanted.iter() {
@@ -131,11 +122,32 @@ impl Follower {
         };
         loop {
             sleep(PROBE_INTERVAL).await;
-            if group.get(key).await.is_err() {
+            if group.read_selection(&Selection::one(key, Reach::Node)).await.is_err() {
                 return;
             }
         }
     }
+}
+
+/// Reads the keys, with the errors of a command.
+pub async fn read(group: &Group, wanted: &Selection) -> Result<Nodes, CommandError> {
+    group.read_selection(wanted).await.map_err(read_failure)
+}
+
+pub fn read_failure(error: ReadError) -> CommandError {
+    match error {
+        ReadError::Store { key: Some(key), source } => {
+            CommandError::from(source).at(format!("cannot read {}", name_of(&key)))
+        }
+        ReadError::Store { key: None, source } => CommandError::from(source).at("cannot read the keys"),
+        ReadError::TooLarge => CommandError::refused(error.to_string()),
+        ReadError::Contended => CommandError::failed(error.to_string()),
+    }
+}
+
+/// A key for messages.
+pub fn name_of(key: &[u8]) -> String {
+    if key.is_empty() { "the root".to_owned() } else { show(key) }
 }
 
 /// The time before the next attempt, which doubles with each failure.

@@ -36,7 +36,9 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError
     // owner would both get it.
     let alone = context.alone().await?;
     let group = alone.group();
-    let options = AcquireOptions { wait: args.wait, create_parents: args.create_parents };
+    // `ending` leaves the command the time that it needs to stop.
+    let margin = Some(Duration::ZERO);
+    let options = AcquireOptions { wait: args.wait, create_parents: args.create_parents, margin };
     let granted = tokio::select! {
         granted = group.acquire_with(&args.key, args.hold, options) => granted?,
         signal = signals.fatal() => {

@@ -8,13 +8,14 @@ mod source;
 mod template;
 mod turn;
 
-use super::follow::{Follower, Wanted};
+use super::follow::Follower;
 use super::process::{self, Signals};
 use crate::args::{Layout, RenderArgs};
 use crate::output::{self, log};
 use crate::settings::Settings;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_client::selection::Selection;
 use file::Target;
 use nix::sys::signal::Signal;
 use serde_json::json;
@@ -30,7 +31,7 @@ pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandE
         text = source::read(&args.template, args.follow) => text?,
         signal = signals.fatal() => return Ok(process::exit_of_signal(signal)),
     };
-    let mut job = Job { args, layout: settings.layout, text, wanted: Wanted::default() };
+    let mut job = Job { args, layout: settings.layout, text, wanted: Selection::default() };
     let mut follower = Follower::new(settings, args.pace);
     if let Some(file) = &args.file {
         Target::find(file)?.refuse_template(&args.template)?;
@@ -69,7 +70,7 @@ struct Job<'a> {
     /// The template.
     text: String,
     /// The keys that it has read last.
-    wanted: Wanted,
+    wanted: Selection,
 }
 
 /// What an attempt has done.

@@ -3,13 +3,14 @@
 mod protected;
 mod variables;
 
-use super::follow::{self, Follower, Reach, Wanted};
+use super::follow::{self, Follower};
 use super::process::{self, Family, INTERRUPTED, Signals};
 use crate::args::{OnChange, RunArgs};
 use crate::output::log;
 use crate::settings::Settings;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_client::selection::{Reach, Selection};
 use futures::FutureExt;
 use nix::sys::signal::Signal::{SIGINT, SIGQUIT, SIGTERM};
 use std::convert::Infallible;
@@ -43,7 +44,7 @@ pub async fn run(settings: Settings, args: &RunArgs) -> Result<Exit, CommandErro
 }
 
 async fn read(follower: &mut Follower, args: &RunArgs) -> Result<Variables, CommandError> {
-    let mut wanted = Wanted::default();
+    let mut wanted = Selection::default();
     args.env.iter().for_each(|directory| wanted.add(directory.0.as_bytes(), Reach::Tree));
     args.key.iter().for_each(|(_, key)| wanted.add(key.0.as_bytes(), Reach::Node));
     let group = follower.group().await?;

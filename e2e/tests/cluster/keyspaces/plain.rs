@@ -5,8 +5,9 @@ use crate::cluster::plain_client::{self, failure, with};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::keyspace::CATALOG_GROUP;
+use dtkv_client::keyspace::cursor::Cursor;
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::v1::{GetRequest, WatchEventsRequest};
+use dtkv_client::v1::{GetRequest, WatchEventsRequest, WatchKeyspaceRequest};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -155,5 +156,32 @@ async fn a_quota_counts_the_shards_of_other_nodes_and_keys_are_served_without_th
     let newcomer = Curl::new(&cluster, 4).await?;
     wait_until("a copy on a new node", PATIENCE, async || newcomer.expect("", &bob, 200).await.map(drop))
         .await?;
+    cluster.finish()
+}
+
+/// Caches take the first progress mark after the start as the sign that they have caught up.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_resumed_watch_has_no_progress_mark_before_a_split_that_it_has_missed() -> Result<()> {
+    let options = ClusterOptions::new(1, 1).in_plaintext();
+    let cluster = Cluster::start("missed-split", "the test splits a shard", options).await?;
+    let admin = cluster.client().admin();
+    admin.keyspace_create(&NewKeyspace::new("carts").partition_depth(1).replicas(1)).await?;
+    let open = async |cursor| {
+        let request = WatchKeyspaceRequest { keys: vec!["".into()], cursor, ..Default::default() };
+        let opened = cluster.kv(1).await?.watch_keyspace(with("dtkv-keyspace", "carts", request)).await?;
+        anyhow::Ok(opened.into_inner())
+    };
+    let before = open(Default::default()).await?.message().await?.context("no start")?.cursor;
+    cluster.client().keyspace("carts").with_timeout(PATIENCE).put("a", "1").await?;
+    admin.keyspace_set_shards("carts", 2, |_| ()).await?;
+
+    let mut resumed = open(before).await?;
+    resumed.message().await?.context("no start")?;
+    let mut response = resumed.message().await?.context("no events")?;
+    while !response.events.is_empty() {
+        response = resumed.message().await?.context("no mark")?;
+    }
+    let positions = Cursor::read(&response.cursor).context("no cursor")?.positions;
+    promise!(positions.len() == 2, "a mark came before the split: {positions:?}");
     cluster.finish()
 }

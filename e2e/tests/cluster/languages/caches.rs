@@ -120,7 +120,15 @@ async fn refusals(apps: &[App], stores: &[Object<'_>], cluster: &Cluster, group:
     wait_all(&caches, "second", true).await?;
     admin.keyspace_create(&NewKeyspace::new(PARTS).partition_depth(3).replicas(1)).await?;
     put_all(apps, group, "third").await?;
-    wait_all(&caches, "third", false).await
+    wait_all(&caches, "third", false).await?;
+
+    // The clients miss this replacement, after which `~` is no longer above the partitions.
+    apps.iter().for_each(|app| app.balancer.set(Network::Down));
+    admin.keyspace_destroy(PARTS).await?;
+    admin.keyspace_create(&NewKeyspace::new(PARTS).partition_depth(1).replicas(1)).await?;
+    put_all(apps, group, "fourth").await?;
+    apps.iter().for_each(|app| app.balancer.set(Network::Healthy));
+    wait_all(&caches, "fourth", false).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,10 +1,11 @@
 //! The functions with which a template reads keys.
 
-use crate::commands::follow::{Reach, Snapshot, Wanted, name_of};
+use crate::commands::follow::{name_of, read_failure};
 use dtkv_cli::error::CommandError;
 use dtkv_client::Node;
 use dtkv_client::limits::check_key_or_root;
 use dtkv_client::names::unescape;
+use dtkv_client::selection::{Nodes, Reach, Selection};
 use minijinja::value::Rest;
 use minijinja::{Environment, Error, ErrorKind, Value};
 use parking_lot::Mutex;
@@ -18,17 +19,17 @@ const WANTED_MAX: usize = 10_000;
 const LEVELS_MAX: usize = 64;
 
 /// Asks for keys that the snapshot lacks.
-pub type Request = (Wanted, oneshot::Sender<Result<Snapshot, CommandError>>);
+pub type Request = (Selection, oneshot::Sender<Result<Nodes, CommandError>>);
 
 /// The keys of one pass.
 #[derive(Default)]
 pub struct Keys {
     /// What the snapshot covers.
-    known: Wanted,
-    pub snapshot: Snapshot,
+    known: Selection,
+    pub snapshot: Nodes,
     store: Option<mpsc::UnboundedSender<Request>>,
     /// What the template has asked for.
-    pub wanted: Wanted,
+    pub wanted: Selection,
     /// Whether the snapshot has nodes from several moments.
     pub is_mixed: bool,
     pub has_failed_to_read: bool,
@@ -72,7 +73,7 @@ fn checked(key: &str) -> Result<&[u8], CommandError> {
 }
 
 impl Keys {
-    pub fn new(known: Wanted, snapshot: Snapshot, store: mpsc::UnboundedSender<Request>) -> Keys {
+    pub fn new(known: Selection, snapshot: Nodes, store: mpsc::UnboundedSender<Request>) -> Keys {
         Keys { known, snapshot, store: Some(store), ..Keys::default() }
     }
 
@@ -93,12 +94,12 @@ impl Keys {
         let (answer, nodes) = oneshot::channel();
         if let Some(store) = &self.store {
             // If the command is ending, the request is dropped, and so is `answer`.
-            let _ = store.send((Wanted::one(key, reach), answer));
+            let _ = store.send((Selection::one(key, reach), answer));
         }
         let nodes = nodes.blocking_recv().map_err(|_| CommandError::failed("the command is ending"))??;
         self.is_mixed = true;
         self.known.add(key, reach);
-        self.snapshot.add(nodes.into_nodes())
+        self.snapshot.add(nodes.into_nodes()).map_err(read_failure)
     }
 
     /// Whether the directory exists.
@@ -150,7 +151,7 @@ fn child(node: &Node) -> Value {
     ])
 }
 
-fn nested(snapshot: &Snapshot, key: &[u8], levels: usize) -> Result<Value, CommandError> {
+fn nested(snapshot: &Nodes, key: &[u8], levels: usize) -> Result<Value, CommandError> {
     let Some(levels) = levels.checked_sub(1) else {
         let message =
             format!("{} is more than {LEVELS_MAX} levels deep in the tree; read it with ls", name_of(key));

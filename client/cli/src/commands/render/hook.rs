@@ -1,10 +1,10 @@
 //! Runs the commands of `--check` and `--reload`. They get a path, and nothing from the store.
 
 use super::mask::mask;
-use crate::commands::follow::Snapshot;
 use crate::commands::process::FRONT;
 use crate::output::shell_word;
 use dtkv_cli::error::CommandError;
+use dtkv_client::selection::Nodes;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -25,12 +25,7 @@ const OUTPUT_BYTES_MAX: usize = 4096;
 const OUTPUT_PATIENCE: Duration = Duration::from_millis(200);
 
 /// Shows the output only after a failure, and without the values that it quotes.
-pub async fn check(
-    line: &str,
-    file: &Path,
-    limit: Duration,
-    snapshot: &Snapshot,
-) -> Result<(), CommandError> {
+pub async fn check(line: &str, file: &Path, limit: Duration, snapshot: &Nodes) -> Result<(), CommandError> {
     let (writer, mut reader) = pipe::pipe()?;
     let mut output = Vec::new();
     let result = {

@@ -1,6 +1,7 @@
 //! Keeps values out of the log when another program quotes them.
 
-use crate::commands::follow::{Snapshot, name_of};
+use crate::commands::follow::name_of;
+use dtkv_client::selection::Nodes;
 use std::ops::Range;
 
 /// Shorter texts, like `80` or `on`, are no secrets and occur everywhere.
@@ -9,7 +10,7 @@ const BYTES_MIN: usize = 4;
 const WORD_BYTES_MIN: usize = 8;
 
 /// Replaces each line and each long word of a value by the name of its key.
-pub fn mask(message: &str, snapshot: &Snapshot) -> String {
+pub fn mask(message: &str, snapshot: &Nodes) -> String {
     let mut found: Vec<(Range<usize>, &[u8])> = Vec::new();
     // Many keys can have the same value.
     let mut is_masked = vec![false; message.len()];

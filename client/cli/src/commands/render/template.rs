@@ -6,10 +6,11 @@
 use super::functions::{self, Keys, Request};
 use super::mask::mask;
 use crate::args::RenderArgs;
-use crate::commands::follow::{self, Snapshot, Wanted};
+use crate::commands::follow;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::Group;
+use dtkv_client::selection::{Nodes, Selection};
 use minijinja::syntax::SyntaxConfig;
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior};
 use parking_lot::Mutex;
@@ -28,12 +29,12 @@ pub struct Template {
 
 pub struct Rendered {
     pub text: String,
-    pub snapshot: Snapshot,
+    pub snapshot: Nodes,
 }
 
 pub fn compile(text: &str, args: &RenderArgs) -> Result<Template, CommandError> {
     let name = args.template.display().to_string();
-    let explained = |error: Error| explain(&name, &error, &Snapshot::default());
+    let explained = |error: Error| explain(&name, &error, &Nodes::default());
     let syntax =
         SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).keep_trailing_newline(true).build();
     let mut environment = Environment::new();
@@ -55,7 +56,7 @@ pub fn compile(text: &str, args: &RenderArgs) -> Result<Template, CommandError> 
 pub async fn render(
     template: &Template,
     group: &Group,
-    wanted: &mut Wanted,
+    wanted: &mut Selection,
 ) -> Result<Rendered, CommandError> {
     for _ in 0..PASSES_MAX {
         let (known, snapshot) = match follow::read(group, wanted).await {
@@ -92,8 +93,8 @@ pub async fn render(
 async fn pass(
     template: &Template,
     group: &Group,
-    known: Wanted,
-    snapshot: Snapshot,
+    known: Selection,
+    snapshot: Nodes,
 ) -> Result<(Result<String, Error>, Keys), CommandError> {
     let (store, mut requests) = mpsc::unbounded_channel::<Request>();
     let keys = Arc::new(Mutex::new(Keys::new(known, snapshot, store)));
@@ -118,7 +119,7 @@ fn place(name: &str, error: &Error) -> String {
 }
 
 /// Leaves out the engine's list of variables, and the values that its message may quote.
-fn explain(name: &str, error: &Error, snapshot: &Snapshot) -> CommandError {
+fn explain(name: &str, error: &Error, snapshot: &Nodes) -> CommandError {
     let mut what = match error.kind() {
         ErrorKind::OutOfFuel => format!("the template exceeds the limit of {FUEL} steps; let it do less"),
         kind => kind.to_string(),

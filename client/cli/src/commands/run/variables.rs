@@ -2,9 +2,10 @@
 
 use super::protected::is_protected;
 use crate::args::RunArgs;
-use crate::commands::follow::{Snapshot, name_of};
+use crate::commands::follow::name_of;
 use bytes::Bytes;
 use dtkv_client::names::key_to_path;
+use dtkv_client::selection::Nodes;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Linux refuses to start a program with a longer `NAME=VALUE`. A restart must know before it stops the old one.
@@ -20,7 +21,7 @@ pub type Variables = BTreeMap<String, Bytes>;
 /// Variables with the keys that they come from.
 type Sources<'a> = BTreeMap<String, (&'a Bytes, &'a Bytes)>;
 
-pub fn from(snapshot: &Snapshot, args: &RunArgs) -> Result<Variables, String> {
+pub fn from(snapshot: &Nodes, args: &RunArgs) -> Result<Variables, String> {
     let mut sources = Sources::new();
     for directory in &args.env {
         sources.extend(of_directory(snapshot, directory.0.as_bytes(), args)?);
@@ -48,7 +49,7 @@ pub fn from(snapshot: &Snapshot, args: &RunArgs) -> Result<Variables, String> {
     Ok(sources.into_iter().map(|(name, (_, value))| (name, Bytes::copy_from_slice(value))).collect())
 }
 
-fn of_directory<'a>(snapshot: &'a Snapshot, directory: &[u8], args: &RunArgs) -> Result<Sources<'a>, String> {
+fn of_directory<'a>(snapshot: &'a Nodes, directory: &[u8], args: &RunArgs) -> Result<Sources<'a>, String> {
     let shown = name_of(directory);
     let node = snapshot.get(directory).ok_or(format!("the directory {shown} does not exist; create it"))?;
     if !node.dir {
