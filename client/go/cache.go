@@ -2,7 +2,6 @@ package dtkv
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -31,7 +30,8 @@ type Cache struct {
 
 	mu      sync.RWMutex
 	copy    wholeCopy
-	behind  error
+	reached position      // Of the copy.
+	catchUp *catchUp      // Nil unless an interruption has left the cache behind.
 	changed chan struct{} // Closed and replaced by each change.
 }
 
@@ -122,22 +122,25 @@ func (s *Store) Follow(ctx context.Context, key string) iter.Seq2[*Cache, error]
 func (c *Cache) apply(u update) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	isFirstLoad := c.copy.shown == nil
-	if c.copy.apply(u, c.watcher.position) {
+	c.reached = c.watcher.position
+	if c.copy.apply(u, c.reached) {
 		close(c.changed)
 		c.changed = make(chan struct{})
 	}
-	if c.copy.staged != nil {
-		c.behind = cmp.Or(c.behind, errReloading)
-	} else if isFirstLoad || !u.isEarly {
-		c.behind = nil
+	if u.listing != nil {
+		c.endCatchUp() // A listing has a goal of its own.
 	}
+	if shards := c.MissingShards(); len(shards) > 0 {
+		c.interrupt(fmt.Errorf("dtkv: cache %q: the changes of the shards %v are held up", c.watcher.key, shards))
+		return
+	}
+	c.advanceCatchUp()
 }
 
 func (c *Cache) fallBehind(reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.behind = reason
+	c.interrupt(reason)
 }
 
 // Get returns a copy of the value of a full key, or nil if there is none. An empty value is not nil.
@@ -201,16 +204,21 @@ func (c *Cache) MissingShards() []uint32 {
 	return slices.Clone(shards)
 }
 
-// Behind returns nil while changes arrive. Otherwise it returns the reason, such as an outage, a missing shard or
-// [ErrForbidden]. It takes two progress intervals of the nodes, 10 s by default, to notice a silent connection.
+// Behind returns nil while the cache is current. Otherwise it returns the reason, such as an outage, a missing shard or
+// [ErrForbidden], until the cache has all changes that it has missed. It takes two progress intervals of the nodes,
+// 10 s by default, to notice a silent connection.
 func (c *Cache) Behind() error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	reason := cmp.Or(c.Err(), c.behind)
-	if shards := c.MissingShards(); reason == nil && len(shards) > 0 {
-		return fmt.Errorf("dtkv: cache %q: the changes of the shards %v are held up", c.watcher.key, shards)
+	switch {
+	case c.Err() != nil:
+		return c.Err()
+	case c.catchUp != nil:
+		return c.catchUp.cause
+	case c.copy.staged != nil:
+		return errReloading
 	}
-	return reason
+	return nil
 }
 
 // Err returns nil until the cache or its client is closed, and then [ErrClosed].

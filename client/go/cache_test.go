@@ -116,5 +116,7 @@ func TestRefusedCacheKeepsItsStateUntilItsNewListingIsASnapshot(t *testing.T) {
 	changed := cache.changed
 	is(t, resumed.SendMsg(&pb.WatchEventsResponse{Events: move[1:], Cursor: &pb.WatchCursor{Index: 12}, ProgressIntervalMs: 60_000}), nil)
 	<-changed
-	equal(t, fmt.Sprintf("%s %v", cache.Snapshot(), cache.Behind()), "map[a.z:1] <nil>")
+	equal(t, fmt.Sprintf("%s", cache.Snapshot()), "map[a.z:1]")
+	s.expect("Get", &pb.GetRequest{}).answer(&pb.GetResponse{Index: 11, Code: pb.Code_NOT_FOUND})
+	eventually(t, func() bool { return cache.Behind() == nil })
 }

@@ -3,6 +3,7 @@ package dtkv
 import (
 	"bytes"
 	"context"
+	"errors"
 	"iter"
 	"strconv"
 	"strings"
@@ -48,8 +49,17 @@ func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
 	}
 	ctx, cancel := until(ctx, l.Context())
 	defer cancel()
+	own := bytes.Clone(value)
+	write := func(ctx context.Context) error {
+		result, err := l.owner.store.Guarded(l.Guard()).Put(ctx, l.announced, own, TTL(l.owner.ttl))
+		l.owner.rewriter.recordIndex(result.Index)
+		return err
+	}
 	return l.owner.exclusively(ctx, func(ctx context.Context) error {
-		_, err := l.owner.store.Guarded(l.Guard()).Put(ctx, l.announced, value, TTL(l.owner.ttl))
+		err := write(ctx)
+		if !errors.Is(err, ErrDidNotHappen) {
+			l.owner.rewriter.replaced(write)
+		}
 		return err
 	})
 }

@@ -16,12 +16,14 @@ const hedgeDelay = time.Second
 // It is only for requests that cannot create anything, because a hedge may arrive after the release.
 type hedger struct {
 	isOverloaded atomic.Bool // A node has answered OVERLOADED since the last success.
+	hasFailed    atomic.Bool // The first attempt of a call has failed, or lost to a hedge. The owner resets this.
 }
 
 // reply is the response to one of the requests.
 type reply struct {
 	response proto.Message
 	sent     time.Time
+	isRetry  bool
 }
 
 // call is like [Store.read], but sends a hedge after each second in which an attempt gets no answer. It takes the
@@ -30,9 +32,10 @@ func (h *hedger) call(ctx context.Context, r route, o op, method string, request
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var first atomic.Pointer[reply]
+	var hasSent atomic.Bool
 	responseType := response.ProtoReflect().Type()
 	send := func(attemptCtx context.Context, timeout time.Duration) *Error {
-		own := &reply{response: responseType.New().Interface(), sent: time.Now()}
+		own := &reply{response: responseType.New().Interface(), sent: time.Now(), isRetry: hasSent.Swap(true)}
 		e := r.attempt(attemptCtx, timeout, o, method, request, own.response)
 		if e == nil {
 			first.CompareAndSwap(nil, own)
@@ -49,6 +52,9 @@ func (h *hedger) call(ctx context.Context, r route, o op, method string, request
 		return send(attemptCtx, timeout)
 	})
 	winner := first.Load()
+	if winner == nil || winner.isRetry {
+		h.hasFailed.Store(true)
+	}
 	if winner == nil {
 		return time.Time{}, err
 	}

@@ -25,15 +25,16 @@ const (
 // processes do, and dropping all that the id owns affects nothing else.
 type owner struct {
 	op
-	store   *Store
-	ttl     time.Duration
-	ctx     context.Context // Ends when the owner or the client is closed.
-	end     context.CancelCauseFunc
-	dropped chan struct{}
-	dropErr error
-	writing chan struct{} // Holds an element while a value is written, and for good once the drop has begun.
-	mayOwn  bool          // A write of the acquisition may have created a node.
-	hedger  hedger
+	store    *Store
+	ttl      time.Duration
+	ctx      context.Context // Ends when the owner or the client is closed.
+	end      context.CancelCauseFunc
+	dropped  chan struct{}
+	dropErr  error
+	writing  chan struct{} // Holds an element while a value is written, and for good once the drop has begun.
+	mayOwn   bool          // A write of the acquisition may have created a node.
+	hedger   hedger
+	rewriter rewriter
 
 	isRegistration bool
 }
@@ -130,7 +131,12 @@ func (o *owner) unnumbered() *pb.Session { return &pb.Session{ClientId: o.store.
 // extendNode starts the TTL of one temporary node again, and returns when the successful request was sent.
 func (o *owner) extendNode(ctx context.Context, key string) (time.Time, error) {
 	request := &pb.UpdateTtlRequest{GroupId: o.store.group, Key: []byte(key), TtlMs: millis(o.ttl), Session: o.unnumbered()}
-	return o.hedger.call(ctx, o.store.route, op{"renew", key}, pb.Kv_UpdateTtl_FullMethodName, request, &pb.WriteResponse{})
+	response, highest := &pb.WriteResponse{}, o.rewriter.highestIndex()
+	sent, err := o.hedger.call(ctx, o.store.route, op{"renew", key}, pb.Kv_UpdateTtl_FullMethodName, request, response)
+	if err == nil {
+		o.rewriter.recordRenewal(response.Index, highest, o.hedger.hasFailed.Swap(false))
+	}
+	return sent, err
 }
 
 // exclusively runs one write of a value at a time, and none after the drop, because the id may then have another owner.
@@ -214,6 +220,9 @@ func (t *term) renew(extend func(context.Context) (time.Time, error)) {
 		case t.err() != nil || isTransient(err):
 		case err == nil:
 			t.sent.Store(&sent)
+			if t.owner.rewriter.begin() {
+				go t.rewrite()
+			}
 		case provesLoss(err):
 			t.lose(err.Error())
 		default:

@@ -77,14 +77,19 @@ func (r *Registration) Set(ctx context.Context, value []byte) error {
 		hadTurn = true
 		err := r.write(ctx, own)
 		if !isRefusal(err) {
-			r.value.Store(&own)
+			r.replace(own)
 		}
 		return err
 	})
 	if !hadTurn {
-		r.value.Store(&own)
+		r.replace(own)
 	}
 	return err
+}
+
+func (r *Registration) replace(value []byte) {
+	r.value.Store(&value)
+	r.owner.rewriter.replaced(r.writeLatest)
 }
 
 // isRefusal reports whether the store has refused a value itself, so that waiting would not help.
@@ -96,7 +101,8 @@ func isRefusal(err error) bool {
 func (r *Registration) write(ctx context.Context, value []byte) error {
 	guarded := *r.owner.store
 	guarded.guard = r.guard
-	_, err := guarded.Put(ctx, r.owner.key, value, CreateParents, TTL(r.owner.ttl))
+	result, err := guarded.Put(ctx, r.owner.key, value, CreateParents, TTL(r.owner.ttl))
+	r.owner.rewriter.recordIndex(result.Index)
 	return err
 }
 

@@ -17,10 +17,7 @@ const (
 	entryBytesMax = 512
 )
 
-var (
-	errReloading = errors.New("the state has to be read again")
-	errSplit     = errors.New("a shard has split, and its halves have not answered yet")
-)
+var errReloading = errors.New("the state has to be read again")
 
 // watcher follows a key through failures. Without a position, it begins with a listing.
 type watcher struct {
@@ -41,7 +38,6 @@ type update struct {
 	events  []Event
 	shard   uint32
 	from    position // Before the events.
-	isEarly bool     // The first response of some shard may still be on its way.
 }
 
 // listing is the state of a key. It is no snapshot: its later pages may include changes that the first one lacks.
@@ -175,19 +171,14 @@ func (w *watcher) follow(ctx context.Context, o op, handle func(update, *pb.Watc
 		r.allowsMissing = true
 		request := &pb.WatchKeyspaceRequest{Keys: keys, Cursor: w.position.keyspace}
 		// This stream begins with an empty response, which does not show that the link carries more.
-		skipsFirst, round := w.patience > 0, firstRound{}
+		skipsFirst := w.patience > 0
 		return stream(ctx, r, o, pb.Kv_WatchKeyspace_FullMethodName, request, &w.patience, func(response *pb.WatchKeyspaceResponse) bool {
-			wasOver := round.isOver
-			round.observe(response, time.Now())
-			if wasOver && !round.isOver {
-				w.interrupted(o.wrap(errSplit))
-			}
 			isSkipped := skipsFirst && len(response.Events) == 0 && response.End == nil
 			skipsFirst = false
 			if isSkipped {
 				return true
 			}
-			u := update{events: eventsOf(response.Events), shard: response.Shard, from: w.position, isEarly: !round.isOver}
+			u := update{events: eventsOf(response.Events), shard: response.Shard, from: w.position}
 			w.position = position{keyspace: response.Cursor}
 			w.noteMissing(response.MissingShards)
 			return handle(u, response.End)
