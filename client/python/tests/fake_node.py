@@ -39,6 +39,8 @@ async def until(condition: Callable[[], object]) -> None:
 
 class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
     options: tuple[tuple[str, int], ...] = ()
+    keeps_streams_open = False
+    """Otherwise a stream within a partition ends after its first response."""
 
     async def asyncSetUp(self) -> None:
         asyncio.get_running_loop().set_debug(False)
@@ -49,12 +51,15 @@ class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
         self.answers: list[Any] = []
         self.requests: list[Any] = []
         self.keyspace_answer = Keyspace(partition_depth=2)
-        self.keyspace_failure: pb.Failure | None = None
         self.connections = 0
         self.connections_without_route: set[int] = set()
         self.headers: list[tuple[str, str]] = []
         self.is_silent = asyncio.Event()
-        self.further_responses: asyncio.Queue[pb.WatchKeyspaceResponse] = asyncio.Queue()
+        self.further_responses: asyncio.Queue[Any] = asyncio.Queue()
+        self.has_watched = False
+        self.goals: asyncio.Queue[Any] = asyncio.Queue()
+        """Answers for the reads of resumed watches, which run beside their streams."""
+        self.goal_reads = 0
         unary, stream = grpc.unary_unary_rpc_method_handler, grpc.unary_stream_rpc_method_handler
         names = (
             "Put",
@@ -101,15 +106,19 @@ class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
         return WhoAmIResponse(owner_prefix=b"prefixed").SerializeToString()
 
     async def keyspace(self, _: Any, context: Any) -> bytes:
-        if self.keyspace_failure:
-            await abort(context, self.keyspace_failure)
         return self.keyspace_answer.SerializeToString()
 
     async def answer(self, request: Any, context: Any) -> Any:
+        if self.has_watched and (isinstance(request, pb.GetRequest) or getattr(request, "limit", 0) == 1):
+            self.goal_reads += 1
+            return await self.send(await self.goals.get(), context)
+        self.has_watched |= isinstance(request, pb.WatchEventsRequest | pb.WatchKeyspaceRequest)
         self.requests.append(request)
         self.metadata = dict(context.invocation_metadata())
         self.seconds_left = context.time_remaining()
-        answer = self.answers.pop(0) if self.answers else FORBIDDEN
+        return await self.send(self.answers.pop(0) if self.answers else FORBIDDEN, context)
+
+    async def send(self, answer: Any, context: Any) -> Any:
         if callable(answer):
             answer = await answer()
         if answer is SILENCE:
@@ -123,7 +132,11 @@ class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
         return answer.SerializeToString()
 
     async def watch(self, request: Any, context: Any) -> AsyncIterator[Any]:
-        yield await self.answer(request, context)
+        if self.keeps_streams_open:
+            async for response in self.watch_keyspace(request, context):
+                yield response
+        else:
+            yield await self.answer(request, context)
 
     async def watch_keyspace(self, request: Any, context: Any) -> AsyncIterator[Any]:
         # A stream that is not cancelled yet must not take responses from the queue of the next one.

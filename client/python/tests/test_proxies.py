@@ -130,7 +130,9 @@ class HedgingTest(FakeNodeTest):
         await self.store.put("a", "1")
         self.hedge_early()
         with mock.patch("dtkv._connection.Connection.call", side_effect=answer) as call:
-            await self.store._target.renew("UpdateLease", pb.UpdateLeaseRequest(), pb.LockResponse, 600)
+            await self.store._target.renew(
+                "UpdateLease", pb.UpdateLeaseRequest(), pb.LockResponse, 600, mock.Mock()
+            )
         return call.call_count
 
     async def test_a_refusal_ends_the_hedging_but_not_the_first_attempt(self) -> None:

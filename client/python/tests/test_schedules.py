@@ -229,26 +229,6 @@ class ScheduleTest(FakeNodeTest):
                 self.assertEqual((cache.connected, cache.problem, cache["a.b"]), (True, None, b"new"))
         self.assertEqual((seen, len(logs.output)), ([(False, "FORBIDDEN", b"old")], 1))
 
-    async def test_a_resumed_cache_is_behind_until_all_shards_have_answered(self) -> None:
-        two_shards = bytes.fromhex("0a04 1001 200b 0a06 0801 1001 200b")
-        mark = pb.WatchKeyspaceResponse(cursor=two_shards, progress_interval_ms=60_000)
-        put = pb.WatchedEvent(key=b"a.b", value=b"new", kind=pb.EVENT_PUT)
-        events = pb.WatchKeyspaceResponse(cursor=two_shards, progress_interval_ms=60_000, events=[put])
-        # An old node sends no mark while events keep coming.
-        for last in (mark, events):
-            self.further_responses = asyncio.Queue()
-            self.further_responses.put_nowait(events)
-            self.answers = [
-                pb.ListResponse(watch_cursor=two_shards),
-                pb.Failure(reason="GROUP_NOT_READY"),
-                mark,
-            ]
-            async with asyncio.timeout(60), self.store.cache("a") as cache:
-                await cache._until(lambda: "a.b" in cache)
-                self.assertFalse(cache.connected)
-                self.further_responses.put_nowait(last)
-                await cache._until(lambda: cache.connected)
-
     async def test_a_response_that_takes_longer_than_a_silent_stream_may_arrives(self) -> None:
         async def slowly() -> pb.WatchEventsResponse:
             await asyncio.sleep(0.5)

@@ -23,6 +23,11 @@ class Copy:
     def is_staging(self) -> bool:
         return self._staged is not None
 
+    @property
+    def incomplete(self) -> dict[int, int]:
+        """For each shard, the index of the write that has arrived only in part."""
+        return {shard: held[0].index for shard, held in self._held.items()}
+
     def stage(self, nodes: Iterable[Node], goal: Cursor) -> None:
         """Takes a listing, which replaces the values once its watch has reached the goal."""
         self._staged = {it.key: it.value for it in nodes if it.value is not None and not it.lock}, goal
@@ -38,7 +43,7 @@ class Copy:
         values, goal = self._staged
         _change(values, complete)
         # Under steady large writes, nearly every response ends within one, so later ones must not count.
-        if has_reached(cursor, goal, {shard: held[0].index for shard, held in self._held.items()}):
+        if has_reached(cursor, goal, self.incomplete):
             self.values, self._staged = values, None
             self.version += 1
 

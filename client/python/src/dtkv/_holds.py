@@ -14,6 +14,7 @@ from dtkv import txn
 from dtkv._errors import DidNotHappen, Error, FailedAttempt, Fenced, OutcomeUnknown, Taken, Unexpected, check
 from dtkv._resource import Resource, Scope
 from dtkv._retries import pauses
+from dtkv._rewrite import RewriteCheck
 from dtkv._session import Session
 from dtkv._target import Target
 from dtkv._values import Guard, decode, encode, to_ms
@@ -52,6 +53,8 @@ class Hold(Resource):
         self._renewed = -math.inf
         # A new value must not overtake another write of it, or the release.
         self._writing = asyncio.Lock()
+        self._rewrite_check = RewriteCheck()
+        self._rewriter: asyncio.Task[None] | None = None
         self.losses = 0
         """How often it has been lost."""
 
@@ -75,6 +78,9 @@ class Hold(Resource):
 
         The request names what it renews, because a restore brings back earlier holds.
         """
+
+    async def _write_value(self) -> None:
+        """Writes the current value, if the hold has one. The caller holds `_writing`."""
 
     def _fits(self, spare: Session) -> bool:
         # A late renewal of an earlier hold must not shorten this one.
@@ -132,12 +138,32 @@ class Hold(Resource):
                 if not self.held:
                     raise DidNotHappen("TIMEOUT", "the renewal was confirmed too late", True)
                 self._renewed = sent
+                self._rewrite_if_due()
         except Error as error:
             log.warning("lost %r: %s: %s", self._key, error.name, error.detail)
             self._renewed = -math.inf
             self.losses += 1
             self._notify()
             return error
+        finally:
+            if self._rewriter:
+                self._rewriter.cancel()
+
+    def _rewrite_if_due(self) -> None:
+        """The write runs beside the renewals, because a store that throttles writes still accepts those."""
+        is_running = self._rewriter and not self._rewriter.done()
+        if self._rewrite_check.is_due and not is_running:
+            self._rewriter = asyncio.create_task(self._rewrite())
+
+    async def _rewrite(self) -> None:
+        """After a failure, the next renewal starts it again."""
+        async with self._writing:
+            self._rewrite_check.is_due = False
+            try:
+                await self._supervised(self._write_value())
+            except Error as error:
+                self._rewrite_check.is_due = True
+                log.warning("cannot write the value of %r again: %s: %s", self._key, error.name, error.detail)
 
     async def _renew_in_time(self) -> float:
         """A renewal retries failed calls by itself, but not other exceptions."""
@@ -161,8 +187,11 @@ class Hold(Resource):
 
     async def _extend_node(self, key: str, timeout: float) -> float | None:
         request = pb.UpdateTtlRequest(key=encode(key), ttl_ms=to_ms(self._ttl))
-        response, sent = await self._target.renew("UpdateTtl", request, pb.WriteResponse, timeout)
+        highest_index = self._rewrite_check.highest_index
+        on_failure = self._rewrite_check.record_failure
+        response, sent = await self._target.renew("UpdateTtl", request, pb.WriteResponse, timeout, on_failure)
         check(response.code, f"renew {key!r}", pb.NOT_FOUND, pb.NOT_OWNER, pb.NOT_TEMP_NODE)
+        self._rewrite_check.record_renewal(response.index, highest_index)
         return sent if response.code == pb.SUCCESS else None
 
     async def _drop(self) -> None:
@@ -217,11 +246,13 @@ class Registration(Hold):
             self._check_running()
             previous, self._request = self._request, request
             try:
-                await self._put()
+                await self._write_value()
             except DidNotHappen as error:
                 if not error.transient and not isinstance(error, Taken):
                     self._request = previous
                 raise
+            finally:
+                self._rewrite_check.was_replaced |= self._request is request
 
     def _fits(self, spare: Session) -> bool:
         # After a restore, an earlier value of the same owner at this key would pass for this one.
@@ -230,13 +261,14 @@ class Registration(Hold):
 
     async def _take(self) -> None:
         async with self._writing:
-            await self._put()
+            await self._write_value()
 
-    async def _put(self) -> None:
+    async def _write_value(self) -> None:
         target = replace(self._target, guard=self._guard)
         response = await target.write("Put", self._request, pb.WriteResponse)
         self._is_guard_lost = response.code == pb.FENCED
         check(response.code, f"register {self._key!r}", pb.SUCCESS_OVERWRITE)
+        self._rewrite_check.record_index(response.index)
 
     async def _extend(self, timeout: float) -> float | None:
         return await self._extend_node(self._key, timeout)
@@ -302,7 +334,10 @@ class Lock(Hold):
     async def _extend(self, timeout: float) -> float | None:
         # Without a guard, which would need the right to read.
         request = pb.UpdateLeaseRequest(key=encode(self._key), hold_ms=to_ms(self._ttl))
-        response, sent = await self._target.renew("UpdateLease", request, pb.LockResponse, timeout)
+        on_failure = self._rewrite_check.record_failure
+        response, sent = await self._target.renew(
+            "UpdateLease", request, pb.LockResponse, timeout, on_failure
+        )
         check(response.code, f"renew {self._key!r}", pb.NOT_FOUND, pb.LOCK_BY_OTHER, pb.NOT_LOCK_NODE)
         is_same_grant = response.code == pb.SUCCESS and response.fencing_token == self.token
         return sent if is_same_grant else None
@@ -343,7 +378,14 @@ class Leadership(Lock):
         self._check_leading()
         async with self._writing:
             self._check_leading()
-            await self._announce(encode(value))
+            previous, self._value = self._value, encode(value)
+            try:
+                await self._write_value()
+            except DidNotHappen:
+                self._value = previous
+                raise
+            finally:
+                self._rewrite_check.was_replaced |= self._value != previous
 
     def _check_leading(self) -> None:
         if not self._error:
@@ -359,12 +401,13 @@ class Leadership(Lock):
             removed = await self._target.write("Remove", txn.remove(self._announced).remove, pb.WriteResponse)
             check(removed.code, f"remove {self._announced!r}", pb.NOT_FOUND)
         self._announced = node
-        await self._announce(self._value)
+        await self._write_value()
 
-    async def _announce(self, value: bytes) -> None:
-        request = txn.put(self._announced, value, ttl=self._ttl).put
+    async def _write_value(self) -> None:
+        request = txn.put(self._announced, self._value, ttl=self._ttl).put
         response = await replace(self._target, guard=self.guard).write("Put", request, pb.WriteResponse)
         check(response.code, f"lead {self._election!r}", pb.SUCCESS_OVERWRITE)
+        self._rewrite_check.record_index(response.index)
 
     async def _extend(self, timeout: float) -> float | None:
         deadline = time.monotonic() + timeout

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 
 from dtkv._cursors import Cursor, positions
-from dtkv._errors import check
+from dtkv._errors import DidNotHappen, check
 from dtkv._target import Target
 from dtkv._values import Node, encode, to_node
 from dtkv.v1 import kv_pb2 as pb
@@ -52,11 +52,25 @@ async def read_goal(target: Target, key: str, listing: Listing) -> Cursor:
         # Then the node has read each shard only once.
         if listing.is_one_page and size * len(positions(listing.cursor)) <= PAGE_BYTES:
             return listing.cursor
-        request = pb.ListRequest(key=encode(key), limit=1, keys_only=True)
-        return (await target.read("List", request, pb.ListResponse)).watch_cursor
+        return await read_present(target, key, is_above_partitions=True)
     last = listing.last_index
     if last >= listing.cursor.index:
         # After writes to other keys, only the next progress mark would bring the watch that far.
         present = await target.read("Get", pb.GetRequest(key=encode(key)), pb.GetResponse)
         last = min(last, present.node.update_index or last)
     return pb.WatchCursor(index=last + 1)
+
+
+async def read_present(target: Target, key: str, is_above_partitions: bool) -> Cursor:
+    """The position after every change of the key that was committed before this call."""
+    if is_above_partitions:
+        request = pb.ListRequest(key=encode(key), limit=1, keys_only=True)
+        page = await target.read("List", request, pb.ListResponse)
+        if not page.watch_cursor:
+            raise DidNotHappen("INTERNAL", f"the listing of {key!r} has no cursor")
+        return page.watch_cursor
+    read = await target.read("Get", pb.GetRequest(key=encode(key)), pb.GetResponse)
+    check(read.code, f"watch {key!r}", pb.NOT_FOUND, pb.PARENT_NOT_DIR)
+    # An event reports the last change below the key at once, but only a progress mark reports later indexes.
+    last_change = read.node.update_index if read.HasField("node") else read.index
+    return pb.WatchCursor(index=last_change + 1)

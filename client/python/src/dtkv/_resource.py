@@ -124,7 +124,8 @@ class Resource(ABC):
             raise
         # grpcio and interceptors can raise `CancelledError` although nobody has cancelled this task.
         except (Exception, asyncio.CancelledError) as cause:
-            if not self._is_ready or (self._task and self._task.cancelling()):
+            caller = asyncio.current_task()
+            if not self._is_ready or (caller and caller.cancelling()):
                 raise
             raise self._unexpected(cause) from None
 

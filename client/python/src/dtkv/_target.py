@@ -1,6 +1,7 @@
 """Calls to one keyspace or group, with retries."""
 
 import asyncio
+import itertools
 import random
 import time
 from collections.abc import AsyncGenerator, Callable
@@ -101,15 +102,27 @@ class Target:
             lowest = response.lowest_sequence + random.randrange(1 << 16, 1 << 20)
 
     async def renew(
-        self, method: str, request: Any, kind: type[Answer], timeout: float
+        self, method: str, request: Any, kind: type[Answer], timeout: float, on_failure: Callable[[], None]
     ) -> tuple[Answer, float]:
-        """Also returns when the answered request was sent.
+        """Also returns when the answered request was sent. Reports attempts that fail or lose to a hedge.
 
         A renewal creates nothing and is harmless to repeat, so it needs no number, and can be hedged.
         """
         request.group_id, request.session.client_id = self.group, self.session.id
         retries = replace(self, timeout=timeout)._retries(f"Kv/{method}", request)
-        attempt = partial(self._attempt, retries, kind)
+        attempts = itertools.count()
+
+        async def attempt() -> Answer:
+            is_retry = next(attempts) > 0
+            try:
+                response = await self._attempt(retries, kind)
+            except Exception:
+                on_failure()
+                raise
+            if is_retry:
+                on_failure()
+            return response
+
         return await retries.run(partial(hedged, attempt, retries))
 
     async def describe_keyspace(self) -> Keyspace:

@@ -13,11 +13,11 @@ from functools import cached_property
 from typing import Any, Self, TypeVar
 
 from dtkv import _cursors
+from dtkv._catch_up import CatchUp
 from dtkv._copy import Copy
 from dtkv._cursors import Cursor
 from dtkv._errors import DidNotHappen, Error, FailedAttempt, Unexpected
-from dtkv._first_round import FirstRound, count_shards
-from dtkv._listing import Listing, read_goal, read_listing
+from dtkv._listing import Listing, read_goal, read_listing, read_present
 from dtkv._resource import Resource, Scope
 from dtkv._retries import pauses
 from dtkv._target import Patience, Target
@@ -55,7 +55,7 @@ class Follower(Resource):
         self._backoff, self._misses = pauses(), 0
         self._patience = Patience()
         self._problem: Error | None = _loading()
-        self._awaits_shards = False
+        self._catch_up = CatchUp()
         self.missing_shards: tuple[int, ...] = ()
         """The shards whose changes are held up, while those of the others arrive."""
 
@@ -100,6 +100,7 @@ class Follower(Resource):
                 raise error
             if self.connected and may_pass:
                 log.info("resuming the watch of %r after %s: %s", self._key, error.name, error.detail)
+            self._catch_up.interrupt()
             self._problem = error
             self._notify()
             if not may_pass:
@@ -108,10 +109,15 @@ class Follower(Resource):
                 await self._on_unexpected()
             await asyncio.sleep(next(self._backoff))
 
+    async def _release(self) -> None:
+        self._catch_up.end()
+
     async def _load_and_follow(self) -> None:
         if self._needs_state:
             listing = await read_listing(self._target, self._key, self._keys_only)
-            self._cursor, self.missing_shards, self._awaits_shards = listing.cursor, (), False
+            self._cursor, self.missing_shards = listing.cursor, ()
+            # A listing has a goal of its own.
+            self._catch_up.end()
             await self._on_listing(listing)
             self._needs_state = False
         await self._follow()
@@ -140,13 +146,8 @@ class Follower(Resource):
             responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse, self._patience)
         # Above the partitions, the first response is empty, and does not show that the link carries more.
         skips_first = self._is_ready and isinstance(self._cursor, bytes) and self._patience.factor > 1
-        first_round: FirstRound | None = None
         async with aclosing(responses):
             async for response in responses:
-                if isinstance(response, pb.WatchKeyspaceResponse):
-                    first_round = first_round or await self._begin_round()
-                    first_round.record(response)
-                    self._awaits_shards = first_round.is_open
                 if skips_first:
                     skips_first = False
                     if not response.events and not response.HasField("end"):
@@ -160,16 +161,34 @@ class Follower(Resource):
                 pairs = zip(response.events, cursors, strict=True)
                 events = [to_event(event, self._keys_only, cursor) for event, cursor in pairs]
                 self._cursor = response.cursor
+                if self.missing_shards:
+                    self._catch_up.interrupt()
                 if events or not response.HasField("end"):
                     await self._on_events(shard, events, response.cursor)
                 if response.HasField("end"):
                     return
                 self._backoff, self._misses = pauses(), 0
 
-    async def _begin_round(self) -> FirstRound:
-        # The round decides only when a follower that is behind becomes current again.
-        is_resuming = self._is_ready and self._problem
-        return FirstRound(await count_shards(self._target) if is_resuming else 0)
+    async def _provide_goal(self) -> None:
+        is_above_partitions = isinstance(self._cursor, bytes)
+        backoff = pauses()
+        while not self._catch_up.goal:
+            try:
+                read = read_present(self._target, self._key, is_above_partitions)
+                self._catch_up.goal = await self._supervised(read)
+            except Error as error:
+                self._problem = error
+                self._notify()
+                await asyncio.sleep(next(backoff))
+        self._check_current()
+        self._notify()
+
+    def _has_caught_up(self) -> bool:
+        return self._catch_up.advance(self._cursor, {})
+
+    def _check_current(self) -> None:
+        if self._has_caught_up():
+            self._problem = None
 
     def _note_missing(self, shards: tuple[int, ...]) -> None:
         if shards and shards != self.missing_shards:
@@ -177,11 +196,12 @@ class Follower(Resource):
         self.missing_shards = shards
 
     def _publish(self) -> None:
-        if not (self._is_ready and self._awaits_shards):
-            self._problem = None
         if self.missing_shards:
             detail = f"the shards {list(self.missing_shards)} do not answer"
             self._problem = DidNotHappen("GROUP_NOT_READY", detail, True)
+        else:
+            self._catch_up.resume(self._provide_goal)
+            self._check_current()
         super()._publish()
 
 
@@ -255,6 +275,9 @@ class Mirror(Follower):
         self._problem = _loading()
         if not self._is_ready and time.monotonic() >= self._catch_up_by:
             raise self._problem
+
+    def _has_caught_up(self) -> bool:
+        return not self._copy.is_staging and self._catch_up.advance(self._cursor, self._copy.incomplete)
 
     async def _on_unexpected(self) -> None:
         # The copy may lack events that the cursor has passed.
