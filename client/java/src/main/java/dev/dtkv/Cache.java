@@ -21,18 +21,21 @@ public final class Cache implements Subscription {
   private static final long RETRY_MS = 1_000;
   // A listing may have to wait for a progress report, which a quiet stream sends rarely.
   private static final long PROGRESS_MS = 10_000;
+  private static final String RELOADING = "the cache is loading its keys again";
 
   private final Tracker tracker;
+  private final CatchUp catchUp;
   private final boolean outlivesRefusals;
   private final Copy copy = new Copy();
   private final List<Runnable> listeners = new ArrayList<>();
   private final CompletableFuture<Void> ended;
-  private volatile Optional<String> problem = Optional.empty();
+  private volatile boolean isLoading;
   private Optional<String> lastWarning = Optional.empty();
 
   Cache(Tracker tracker, long timeout, boolean outlivesRefusals) {
     this.tracker = tracker;
     this.outlivesRefusals = outlivesRefusals;
+    catchUp = new CatchUp(tracker);
     load(timeout);
     ended = Tasks.spawn(this::run);
     if (ended.isCompletedExceptionally()) {
@@ -62,9 +65,15 @@ public final class Cache implements Subscription {
     return problem().isEmpty();
   }
 
-  /** Why the cache is behind: a failure, a refusal, a new listing, or a missing shard. Empty while it is current. */
+  /**
+   * Why the cache is behind: a failure, a refusal, a new listing, or a missing shard. Empty once it has all changes
+   * that it has missed.
+   */
   public Optional<String> problem() {
-    return tracker.isClosed() ? Optional.of("the cache or its client is closed") : problem;
+    if (tracker.isClosed()) {
+      return Optional.of("the cache or its client is closed");
+    }
+    return catchUp.problem().or(() -> isLoading ? Optional.of(RELOADING) : Optional.empty());
   }
 
   /** The shards whose changes are held up, while those of the others arrive. */
@@ -96,7 +105,7 @@ public final class Cache implements Subscription {
   }
 
   private void load(long timeout) {
-    copy.apply(tracker.list());
+    take(tracker.list());
     long deadline = Tasks.now() + timeout + PROGRESS_MS;
     while (copy.isLoading()) {
       if (Tasks.now() >= deadline) {
@@ -104,11 +113,12 @@ public final class Cache implements Subscription {
             + " has not caught up with its listing in time; allow more with withTimeout", null);
       }
       try {
-        copy.apply(tracker.next(deadline));
+        take(tracker.next(deadline));
       } catch (DtkvException error) {
         if (tracker.isClosed() || !tracker.mayPass(error)) {
           throw error;
         }
+        catchUp.interrupt(error.problem);
       }
     }
   }
@@ -127,13 +137,8 @@ public final class Cache implements Subscription {
 
   private void take(Update update) {
     boolean hasChanged = copy.apply(update);
-    if (copy.isLoading() || update instanceof Update.Events response && response.cursor().isEmpty()) {
-      problem = Optional.of("the cache is loading its keys again");
-    } else if (!missingShards().isEmpty()) {
-      problem = Optional.of("the changes of the shards " + missingShards() + " are held up");
-    } else if (problem.isPresent() && (update instanceof Update.State || tracker.hasHeardAllShards())) {
-      problem = Optional.empty();
-    }
+    isLoading = copy.isLoading();
+    recordProgress(update);
     if (update instanceof Update.Events && lastWarning.isPresent()) {
       lastWarning = Optional.empty();
       Tasks.LOG.log(Level.INFO, "the cache of {0} follows the store again", tracker.name);
@@ -145,10 +150,24 @@ public final class Cache implements Subscription {
     }
   }
 
+  private void recordProgress(Update update) {
+    if (!(update instanceof Update.Events response)) {
+      // A listing has a goal of its own.
+      catchUp.end();
+    } else if (response.cursor().isEmpty()) {
+      catchUp.interrupt(RELOADING);
+    } else if (!response.missing().isEmpty()) {
+      catchUp.interrupt("the changes of the shards " + response.missing() + " are held up");
+    } else {
+      catchUp.advance(response.cursor().get(), copy.unfinishedShards());
+    }
+  }
+
   private void recover(Throwable error) {
     // If a listener has left the flag set, every wait would fail.
     Thread.interrupted();
-    problem = Optional.of(Tasks.describe(error));
+    var problem = Optional.of(Tasks.describe(error));
+    catchUp.interrupt(problem.get());
     if (tracker.isClosed() || tracker.mayPass(error)) {
       return;
     }

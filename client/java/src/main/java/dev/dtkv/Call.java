@@ -13,6 +13,7 @@ import io.grpc.MethodDescriptor;
 import java.lang.System.Logger.Level;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 
 /** One call of the user: requests that share a deadline, and are retried until then. */
@@ -90,6 +91,7 @@ final class Call {
     private final Kind kind;
     private final Function<Boolean, Q> request;
     private final Hedging hedging = new Hedging(this::isWanted, () -> transmit(Math.min(ATTEMPT_MS_MAX, timeLeft())));
+    private final AtomicBoolean hasSent = new AtomicBoolean();
     private long patience = Math.max(ATTEMPT_MS_MIN, Math.min(ATTEMPT_MS_MAX, timeout / 3));
     private int failures;
     private int misses;
@@ -136,8 +138,9 @@ final class Call {
 
     private Attempt<Q, R> transmit(long limit) {
       long sentAt = Tasks.now();
+      boolean isRetry = hasSent.getAndSet(true);
       var attempt = new Attempt<>(
-          connection, connection.link(), method, response -> result.complete(new Answer<>(response, sentAt)));
+          connection, connection.link(), method, response -> result.complete(new Answer<>(response, sentAt, isRetry)));
       attempt.send(request.apply(isUnknown), headers, CallOptions.DEFAULT.withDeadlineAfter(limit, MILLISECONDS));
       return attempt;
     }

@@ -7,6 +7,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.SortedMap;
 import java.util.TreeMap;
 
@@ -29,6 +30,11 @@ final class Copy {
 
   boolean isLoading() {
     return latest != shown;
+  }
+
+  /** The shards of which a write has arrived only in part. */
+  Set<Integer> unfinishedShards() {
+    return Set.copyOf(held.keySet());
   }
 
   /** Returns whether readers may see something new. */

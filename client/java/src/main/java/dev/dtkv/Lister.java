@@ -1,9 +1,12 @@
 package dev.dtkv;
 
 import dev.dtkv.v1.Code;
+import dev.dtkv.v1.Failure.Reason;
+import dev.dtkv.v1.GetResponse;
 import dev.dtkv.v1.ListResponse;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
 /** Reads the state from which a watch begins, for one key or for several of one partition. */
@@ -25,6 +28,31 @@ final class Lister {
   /** Where the changes from now on begin. */
   Cursor present() {
     return Cursor.after(firstPage(keys.get(0), Listing.of(keys.get(0)).keysOnly().pageSize(1)));
+  }
+
+  /** A cursor of the same kind as {@code reached}, after every change that was committed before this call. */
+  CompletableFuture<Cursor> readGoal(Cursor reached) {
+    if (reached instanceof Cursor.AbovePartitions) {
+      return store.page(Listing.of(keys.get(0)).keysOnly().pageSize(1), Lister::watchCursor);
+    }
+    var latest = CompletableFuture.completedFuture(0L);
+    for (String key : keys) {
+      latest = latest.thenCombine(store.get(key, read -> goalIndex(key, read)), Math::max);
+    }
+    return latest.thenApply(index -> new Cursor.InPartition(index + 1, 0, 0));
+  }
+
+  private static Cursor watchCursor(ListResponse page) {
+    if (page.getWatchCursor().isEmpty()) {
+      throw new DidNotHappenException(Reason.INTERNAL, "the listing has no cursor", null);
+    }
+    return Cursor.after(page);
+  }
+
+  /** An event reports the last change below a key at once, whereas later indexes come only with a progress mark. */
+  private static long goalIndex(String key, GetResponse read) {
+    RefusedException.check(read.getCode(), key, Code.NOT_FOUND, Code.PARENT_NOT_DIR);
+    return read.hasNode() ? read.getNode().getUpdateIndex() : read.getIndex();
   }
 
   Update.State list() {

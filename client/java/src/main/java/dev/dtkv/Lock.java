@@ -138,7 +138,15 @@ public final class Lock implements AutoCloseable {
       throw new RefusedException(Code.FENCED, node);
     }
     var put = Op.put(node, value);
-    Tasks.await(owner.inTurn(() -> owner.replace(put, guard())), true);
+    Tasks.await(owner.inTurn(() -> replace(put)), true);
+  }
+
+  private CompletableFuture<Long> replace(Op.Put put) {
+    return owner.replace(put, guard()).whenComplete((sentAt, error) -> {
+      if (error == null || Tasks.unwrap(error) instanceof UnknownOutcomeException) {
+        owner.recordReplacement(put, guard());
+      }
+    });
   }
 
   /** The key of the lock. */

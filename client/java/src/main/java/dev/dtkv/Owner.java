@@ -42,6 +42,7 @@ final class Owner {
   private final Target target;
   private final Map<String, String> headers;
   private final Sequences sequences;
+  private final Rewriter rewriter = new Rewriter(this);
   private CompletableFuture<?> turn = completedFuture(null);
   private Call claim;
   private Call renewing;
@@ -103,8 +104,14 @@ final class Owner {
         WriteResponse::getCode, WriteResponse::getLowestSequence), settings.timeout());
     return sent.thenApply(response -> {
       RefusedException.check(response.getCode(), Keys.decode(request.getKey()), Code.SUCCESS_OVERWRITE);
+      rewriter.recordIndex(response.getIndex());
       return began;
     });
+  }
+
+  /** Records the value that has replaced the first one, for {@link Rewriter}. */
+  void recordReplacement(Op.Put put, Optional<Guard> guard) {
+    rewriter.recordReplacement(() -> replace(put, guard));
   }
 
   synchronized Renewal renewFrom(long sentAt, Renewal.Step step) {
@@ -127,8 +134,16 @@ final class Owner {
   Renewal.Step nodeRenewal(ByteString node) {
     var request =
         UpdateTtlRequest.newBuilder().setGroupId(target.group).setSession(session).setKey(node).setTtlMs(ttl).build();
-    return timeout ->
-        renew(KvGrpc.getUpdateTtlMethod(), request, timeout, response -> response.getCode() == Code.SUCCESS);
+    return timeout -> {
+      long highestIndex = rewriter.highestIndex();
+      return renew(KvGrpc.getUpdateTtlMethod(), request, timeout, response -> {
+        boolean isKept = response.getCode() == Code.SUCCESS;
+        if (isKept) {
+          rewriter.recordRenewal(response.getIndex(), highestIndex);
+        }
+        return isKept;
+      });
+    };
   }
 
   private synchronized <Q, R> CompletableFuture<Answer<Boolean>> renew(
@@ -139,6 +154,11 @@ final class Owner {
     var call = call(timeout);
     renewing = call;
     return call.renew(method, request)
+        .whenComplete((answer, error) -> {
+          if (error != null || answer.isRetry()) {
+            rewriter.recordFailure();
+          }
+        })
         .thenApply(answer -> new Answer<>(isKept.test(answer.response()), answer.sentAt()));
   }
 

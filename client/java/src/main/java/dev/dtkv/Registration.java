@@ -86,6 +86,7 @@ public final class Registration implements AutoCloseable {
     return owner.replace(next, owner.settings.guard()).whenComplete((sentAt, error) -> {
       if (!isLasting(Tasks.unwrap(error))) {
         put = next;
+        owner.recordReplacement(next, owner.settings.guard());
       }
     });
   }

@@ -13,7 +13,6 @@ import java.util.function.Function;
  * none below another. One thread reads; any can close it.
  */
 final class Tracker implements AutoCloseable {
-  private static final long SPLIT_CHECK_MS = 3_000;
   private static final int PATIENCE_MAX = 8;
 
   /** The keys, for messages. */
@@ -28,7 +27,6 @@ final class Tracker implements AutoCloseable {
   // On a narrow link, a large response looks like silence. So after that, the next stream waits twice as long.
   private int patience = 1;
   private boolean skipsFirst;
-  private FirstRound firstRound;
   private long pause;
   private int failures;
   private int misses;
@@ -60,6 +58,11 @@ final class Tracker implements AutoCloseable {
   /** Where the changes from now on begin. */
   Cursor present() {
     return new Lister(settings, keys, waiter).present();
+  }
+
+  /** See {@link Lister#readGoal}. Any thread may call this. */
+  CompletableFuture<Cursor> readGoal(Cursor reached) {
+    return new Lister(settings, keys, waiter).readGoal(reached);
   }
 
   void resumeAt(Cursor start) {
@@ -103,7 +106,6 @@ final class Tracker implements AutoCloseable {
     var stream = open();
     long until = Math.min(deadline, Tasks.now() + patience * silenceMax);
     var update = stream.poll(until).orElseThrow(() -> abandon(stream, until == deadline));
-    firstRound.record(update);
     if (skipsFirst) {
       skipsFirst = false;
       if (update.events().isEmpty() && update.cursor().isPresent()) {
@@ -144,18 +146,12 @@ final class Tracker implements AutoCloseable {
     return state;
   }
 
-  private Cursor presentOrFailSoon() {
-    var hurried = settings.withCalls(Math.min(settings.timeout(), SPLIT_CHECK_MS), settings.consistency());
-    return new Lister(hurried, keys, waiter).present();
-  }
-
   private synchronized Feed<Update.Events> open() {
     if (isClosed()) {
       throw DidNotHappenException.closed();
     }
     if (feed == null) {
       feed = cursor.orElseThrow().open(target, keys);
-      firstRound = new FirstRound(this::presentOrFailSoon);
       // Above the partitions, a stream begins with an empty response, which does not show that the link carries more.
       skipsFirst = patience > 1 && !(cursor.orElseThrow() instanceof Cursor.InPartition);
     }
@@ -165,11 +161,6 @@ final class Tracker implements AutoCloseable {
   private synchronized void closeFeed() {
     Optional.ofNullable(feed).ifPresent(Feed::close);
     feed = null;
-  }
-
-  /** Whether the stream of the latest response has heard from every shard. See {@link FirstRound}. */
-  boolean hasHeardAllShards() {
-    return firstRound.isComplete();
   }
 
   List<Integer> missingShards() {

@@ -2,7 +2,6 @@ package dev.dtkv;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -23,7 +22,6 @@ import dev.dtkv.v1.WatchKeyspaceRequest;
 import dev.dtkv.v1.WatchKeyspaceResponse;
 import dev.dtkv.v1.WatchedEvent;
 import dev.dtkv.v1.WriteResponse;
-import io.grpc.Status;
 import io.grpc.stub.StreamObserver;
 import java.time.Duration;
 import java.util.List;
@@ -87,25 +85,6 @@ class ScheduleTest extends WithFakeNode {
     codeOfRenewals = Code.NOT_OWNER;
     waitUntil(() -> lastValue != null);
     assertEquals("draining", lastValue);
-  }
-
-  @Test
-  void resumedCacheIsBehindUntilAllShardsHaveAnswered() throws InterruptedException {
-    // An old node sends no mark while events keep coming.
-    for (var last : List.of(MARK, PUT)) {
-      try (var cache = client.group(1).cache("a")) {
-        var seen = new LinkedBlockingQueue<Boolean>();
-        cache.onChange(() -> seen.add(cache.isCurrent()));
-        assertTrue(seen.take());
-        watches.take().onError(Status.UNAVAILABLE.asException());
-        var resumed = watches.take();
-        resumed.onNext(MARK);
-        resumed.onNext(PUT);
-        assertFalse(seen.take());
-        resumed.onNext(last);
-        waitUntil(cache::isCurrent);
-      }
-    }
   }
 
   @Test
