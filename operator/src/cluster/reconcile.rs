@@ -285,7 +285,7 @@ impl Reconcile<'_> {
         let decision = decide(observed);
         let Some(node) = admission::restarting(&decision.steps) else { return Ok(decision) };
         let blueprint = self.blueprint(&objects.cluster, objects);
-        let new_nodes = Facts::of(observed).new_nodes();
+        let new_nodes = Facts::of(observed).yielding_nodes();
         let refusal =
             admission::refusal(&self.api, &self.context.machines, &blueprint, objects, node, &new_nodes)
                 .await?;

@@ -282,7 +282,7 @@ rules:
     verbs: [get, create, patch, delete]
   # A rollout checks that every quota admits the new pod.
   - apiGroups: [""]
-    resources: [resourcequotas]
+    resources: [resourcequotas, limitranges]
     verbs: [list]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]

@@ -149,9 +149,11 @@ fn down(draft: &Draft) -> Option<Cause> {
     }
 }
 
-/// Whether a node that was just added answers, and only its readiness probe has not passed yet.
+/// Whether a node that was just added answers, and is about to join or to pass its readiness probe.
 fn is_starting(draft: &Draft, id: NodeId) -> bool {
-    draft.facts.nodes[&id].joined && object(draft, id).is_some_and(|object| object.never_served)
+    let (node, store) = (&draft.facts.nodes[&id], draft.cluster().nodes[&id].store.answer());
+    let is_joining = !node.lost && store.is_some_and(|store| store.cluster_id.is_none());
+    (node.joined || is_joining) && object(draft, id).is_some_and(|object| object.never_served)
 }
 
 fn under_replicated(draft: &Draft) -> String {

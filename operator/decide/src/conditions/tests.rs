@@ -151,6 +151,16 @@ fn a_node_that_has_just_joined_is_down_only_if_it_does_not_answer() {
     };
     assert_eq!(after("Degraded", start).map(|it| it.0), Some(Truth::False));
     assert_eq!(ready(start).1, "NodesNotReady");
+    let join = |cluster: &mut Cluster| {
+        let mut new = node(4);
+        new.object.as_mut().unwrap().never_served = true;
+        new.pod.as_mut().unwrap().ready_since = None;
+        new.store =
+            Reach::Answered(Store { node_id: 4, incarnation: "disk-4".to_owned(), ..Store::default() });
+        cluster.nodes.insert(4, new);
+        cluster.policy.nodes = 4;
+    };
+    assert_eq!(after("Degraded", join).map(|it| it.0), Some(Truth::False));
     let crash = |cluster: &mut Cluster| {
         start(cluster);
         cluster.nodes.get_mut(&1).unwrap().store = Reach::Silent;

@@ -70,7 +70,9 @@ fn state(facts: &Facts, kind: Option<OperationKind>) -> u64 {
     (identity.bootstrapped, identity.groups).hash(&mut hasher);
     for (id, node) in &cluster.nodes {
         let object = node.object.as_ref().map(|it| (it.offline, it.evict_leaders, &it.recorded.incarnation));
-        let revision = node.pod.as_ref().map(|pod| &pod.revision);
+        // The pod of a new node also comes and goes while it finds no machine.
+        let is_new = facts.nodes.get(id).is_some_and(|node| node.new);
+        let revision = node.pod.as_ref().filter(|_| !is_new).map(|pod| &pod.revision);
         (id, object, revision, node.volume.as_ref().map(|volume| volume.capacity)).hash(&mut hasher);
     }
     let moves_leaders = kind == Some(OperationKind::Leaders);

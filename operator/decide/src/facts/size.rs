@@ -44,6 +44,11 @@ impl Facts<'_> {
         self.staying().filter(|id| self.nodes[id].new).collect()
     }
 
+    /// The nodes whose pods give way to those of voters: the new ones, also while they are being removed.
+    pub fn yielding_nodes(&self) -> Vec<NodeId> {
+        self.nodes.iter().filter(|(_, node)| node.new).map(|(id, _)| *id).collect()
+    }
+
     /// Whether `spec.autoscale` has added a node.
     pub fn is_for_headroom(&self, id: NodeId) -> bool {
         self.addition(id).is_some_and(|addition| addition.reason == AddedFor::Headroom)

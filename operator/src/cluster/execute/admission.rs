@@ -1,10 +1,11 @@
 //! A pod that is deleted for a restart costs a replica until its successor runs. So the operator first creates the
 //! successor in a server-side dry run, which passes validation, webhooks, policies and quotas.
 
+mod defaults;
 mod quota;
 
 use super::pod::for_volume;
-use crate::api::Namespaced;
+use crate::api::{Kind, Namespaced};
 use crate::cluster::build::Blueprint;
 use crate::cluster::objects::Objects;
 use crate::cluster::specification::template::NOT_READ;
@@ -12,7 +13,7 @@ use crate::failure::{Failure, already_exists};
 use crate::machines::Machines;
 use dtkv_operator_decide::observed::NodeId;
 use dtkv_operator_decide::step::{PodDeletion, Step};
-use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
+use k8s_openapi::api::core::v1::{LimitRange, Pod, ResourceQuota};
 use serde_json::Value;
 
 /// Part of the refusal by a webhook with side effects. It says nothing about a real request.
@@ -79,13 +80,19 @@ async fn dry_run(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<
 
 /// The refusal by a quota that the API server has not named, because it stops at the first full one.
 async fn other_quotas(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<Failure>, Failure> {
-    let quotas: Vec<ResourceQuota> = match api.list("").await {
-        // A role that was written for an earlier release must not stop rollouts.
-        Err(failure) if failure.is_denial() => return Ok(None),
-        other => other?,
-    };
-    let shortage = quotas.iter().find_map(|one| quota::shortage(one, &new["spec"], gone));
+    let quotas: Vec<ResourceQuota> = list_if_permitted(api).await?;
+    let ranges: Vec<LimitRange> = list_if_permitted(api).await?;
+    let spec = defaults::with_defaults(new["spec"].clone(), &ranges);
+    let shortage = quotas.iter().find_map(|one| quota::shortage(one, &spec, gone));
     Ok(shortage.map(Failure::OverQuota))
+}
+
+/// A role that was written for an earlier release must not stop rollouts.
+async fn list_if_permitted<K: Kind>(api: &Namespaced) -> Result<Vec<K>, Failure> {
+    match api.list("").await {
+        Err(failure) if failure.is_denial() => Ok(Vec::new()),
+        other => other,
+    }
 }
 
 /// Whether a refusal would remain without the pods that are `gone` by then; `None` if the API server has not checked the new one. It checks
@@ -122,13 +129,21 @@ mod tests {
         (403, "Forbidden", "exceeded quota: all, requested: pods=1, used: pods=3, limited: pods=3");
 
     /// An API server with one answer for pods with requests, and one for those without. It has a second quota
-    /// for so many pods, of which three exist.
-    fn server(with_requests: Answer, without: Answer, second_quota: &'static str) -> Namespaced {
+    /// for so much of a resource, of which 3 are used, and gives each container a limit of 2 processors.
+    fn server(
+        with_requests: Answer,
+        without: Answer,
+        (resource, hard): (&'static str, &'static str),
+    ) -> Namespaced {
         let service = tower::service_fn(move |request: Request<Body>| async move {
-            if request.uri().path().ends_with("/resourcequotas") {
-                let status = json!({"hard": {"pods": second_quota}, "used": {"pods": "3"}});
-                let list =
-                    json!({"metadata": {}, "items": [{"metadata": {"name": "team"}, "status": status}]});
+            if request.method() == http::Method::GET {
+                let item = if request.uri().path().ends_with("/resourcequotas") {
+                    let status = json!({"hard": {resource: hard}, "used": {resource: "3"}});
+                    json!({"metadata": {"name": "team"}, "status": status})
+                } else {
+                    json!({"spec": {"limits": [{"type": "Container", "default": {"cpu": "2"}}]}})
+                };
+                let list = json!({"metadata": {}, "items": [item]});
                 return Ok(Response::new(Body::from(list.to_string().into_bytes())));
             }
             assert!(request.uri().to_string().contains("dryRun=All"), "{}", request.uri());
@@ -159,7 +174,7 @@ mod tests {
             (busy, EXISTS, None),
         ] {
             let new = blueprint.pod(&blueprint.node(1, None, None));
-            let api = server(with_requests, without, "3");
+            let api = server(with_requests, without, ("pods", "3"));
             let answer = refusal_of_both(&api, &blueprint, new, &[&Pod::default()]).await;
             assert_eq!(
                 answer.ok().map(|refusal| refusal.is_some()),
@@ -173,9 +188,13 @@ mod tests {
     async fn a_second_full_quota_keeps_the_old_pod() {
         let cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.1.0"));
         let blueprint = Blueprint::new(&cluster, "dtkv/node");
-        let new = blueprint.pod(&blueprint.node(1, None, None));
-        let answer = refusal_of_both(&server(FULL, FULL, "2"), &blueprint, new, &[&Pod::default()]).await;
-        let refusal = answer.expect("an answer").expect("a refusal");
-        assert_eq!(refusal.to_string(), "the new pod would exceed the quota team, limited: pods=2");
+        for (resource, hard) in [("pods", "2"), ("limits.cpu", "4")] {
+            let new = blueprint.pod(&blueprint.node(1, None, None));
+            let api = server(FULL, FULL, (resource, hard));
+            let answer = refusal_of_both(&api, &blueprint, new, &[&Pod::default()]).await;
+            let refusal = answer.expect("an answer").expect("a refusal");
+            let expected = format!("the new pod would exceed the quota team, limited: {resource}={hard}");
+            assert_eq!(refusal.to_string(), expected);
+        }
     }
 }

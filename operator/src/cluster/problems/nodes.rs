@@ -4,6 +4,7 @@ use super::pod;
 use crate::cluster::objects::Objects;
 use dtkv_crds::{DtKvNode, condition};
 use dtkv_operator_decide::draft;
+use dtkv_operator_decide::memory::Memory;
 use dtkv_operator_decide::observed::Cause;
 use dtkv_operator_decide::observed::{Cluster, Node, NodeId, Process, Seconds};
 use jiff::Timestamp;
@@ -34,7 +35,11 @@ impl NodeProblems {
             let problem = pod
                 .and_then(|pod| pod::of_pod(pod, claim, now))
                 .or_else(|| object.filter(|_| is_moved).and_then(between_places))
-                .or_else(|| claim.filter(|_| pod.is_none() && is_wanted(node)).and_then(pod::of_claim))
+                .or_else(|| {
+                    claim
+                        .filter(|_| pod.is_none() && wants_pod(*id, node, &observed.memory))
+                        .and_then(pod::of_claim)
+                })
                 .or_else(|| silent_machine(pod?, node))
                 .or_else(|| full(node))?;
             let problem = object.map_or(problem.clone(), |object| steady(problem, object, node));
@@ -86,8 +91,10 @@ fn grouped<'a>(all: impl Iterator<Item = (&'a NodeId, &'a Found)>) -> impl Itera
     texts.into_iter()
 }
 
-fn is_wanted(node: &Node) -> bool {
-    node.object.as_ref().is_some_and(|object| !object.offline && !object.deleting)
+/// The claim of any other node may be pending only because it has no pod.
+fn wants_pod(id: NodeId, node: &Node, memory: &Memory) -> bool {
+    let stays = node.object.as_ref().is_some_and(|object| !object.offline && !object.deleting);
+    stays && !memory.withdrawn.contains_key(&id)
 }
 
 /// An empty node that fits on no machine moves from zone to zone. Between two pods, the problem of the last one still
@@ -156,7 +163,8 @@ mod tests {
     use super::*;
     use crate::cluster::tests::at;
     use dtkv_crds::{DtKvNodeSpec, DtKvNodeStatus};
-    use dtkv_operator_decide::observed::{Pod, Reach, Store};
+    use dtkv_operator_decide::memory::Withdrawal;
+    use dtkv_operator_decide::observed::{NodeObject, Pod, Reach, Store};
 
     fn found(reason: &'static str, message: &str, is_lasting: bool) -> Found {
         Found { problem: Cause { reason, message: message.to_owned() }, is_lasting }
@@ -204,6 +212,15 @@ mod tests {
             let new = Cause { reason, message: message.to_owned() };
             assert_eq!(steady(new, &object, &node(uid)).message, expected, "{reason} {message} {uid}");
         }
+    }
+
+    #[test]
+    fn the_claim_of_a_withdrawn_node_may_be_pending() {
+        let node = Node { object: Some(NodeObject::default()), ..Node::default() };
+        let mut memory = Memory::default();
+        memory.withdrawn.insert(4, Withdrawal::NoMachine { until: 1 });
+        assert!(!wants_pod(4, &node, &memory));
+        assert!(wants_pod(5, &node, &memory));
     }
 
     #[test]

@@ -32,7 +32,9 @@ fn note_absences(draft: &mut Draft) {
         let pod = draft.cluster().nodes[&id].pod.as_ref();
         let is_out_of_contact =
             pod.is_some_and(|pod| pod.process == Process::Unknown && pod.unready_since.is_some());
-        let is_absent = node.is_down() || node.lost || (node.blank && is_out_of_contact);
+        // The removal of a new node that was adopted waits for its answer, or for the end of this time.
+        let is_awaited = node.new && node.departing && draft.cluster().nodes[&id].store.answer().is_none();
+        let is_absent = node.is_down() || node.lost || is_awaited || (node.blank && is_out_of_contact);
         if !is_absent {
             draft.memory.down_since.remove(&id);
             continue;
@@ -100,8 +102,10 @@ mod tests {
     use crate::decide::decide;
     use crate::memory::Memory;
     use crate::observed::{Process, Reach};
-    use crate::policy::ReplaceRule;
-    use crate::simulation::{assert_wanted, policy, settle, settled};
+    use crate::policy::{ReplaceRule, ZoneRule};
+    use crate::simulation::{
+        Disks, Event, assert_wanted, events, live_through, policy, settle, settled, with_zones,
+    };
     use crate::step::Step;
 
     #[test]
@@ -134,6 +138,21 @@ mod tests {
             cluster.now += cluster.policy.recovery.node_down;
             assert!(decide(&cluster).steps.contains(&give_up), "{process:?}");
         }
+    }
+
+    #[test]
+    fn an_adopted_node_that_never_ran_is_removed() {
+        let (mut world, mut operator) = with_zones(3, ZoneRule::Preferred, Disks::WithPods);
+        settle(&mut world, &mut operator);
+        world.places.full = u64::MAX;
+        world.policy.nodes = 4;
+        events(&mut world, &mut operator, 5);
+        assert!(world.observe_volume(&world.volumes[&4]).is_unused);
+        world.policy.nodes = 3;
+        live_through(&mut world, &mut operator, &[Event::Recreate]);
+        settle(&mut world, &mut operator);
+        assert_wanted(&world, &mut operator);
+        assert!(!world.objects.contains_key(&4));
     }
 
     #[test]

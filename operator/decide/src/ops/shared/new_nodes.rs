@@ -43,7 +43,7 @@ pub fn withdraw(draft: &mut Draft, id: NodeId, withdrawal: Withdrawal) -> bool {
 pub fn make_way_for(draft: &mut Draft, voter: NodeId) -> bool {
     let withdrawal = Withdrawal::ForVoter { voter, until: draft.cluster().now + HAND_OFF };
     let mut is_clear = true;
-    for id in draft.facts.new_nodes() {
+    for id in draft.facts.yielding_nodes() {
         is_clear &= !withdraw(draft, id, withdrawal);
     }
     is_clear && !draft.steps.iter().any(|step| matches!(step, Step::CreatePod { .. }))

@@ -127,6 +127,7 @@ fn elsewhere(draft: &Draft, id: NodeId, current: &String) -> BTreeMap<String, (u
 
 #[cfg(test)]
 mod tests {
+    use crate::decide::progress::STALLED_AFTER;
     use crate::policy::ZoneRule;
     use crate::simulation::{Disks, assert_wanted, settle, with_zones, zones};
     use crate::step::Step;
@@ -163,6 +164,20 @@ mod tests {
         world.places.full = 0;
         settle(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
+    }
+
+    #[test]
+    fn a_move_to_another_zone_without_a_machine_is_no_progress() {
+        let (mut world, mut operator) = with_zones(3, ZoneRule::Preferred, Disks::WithPods);
+        settle(&mut world, &mut operator);
+        world.policy.nodes = 4;
+        world.places.full = u64::MAX;
+        let deadline = world.now + STALLED_AFTER + 60;
+        while world.now < deadline {
+            operator.reconcile(&mut world, usize::MAX);
+            world.tick(6);
+        }
+        assert!(operator.decide(&mut world).conditions.iter().any(|condition| condition.kind == "Stalled"));
     }
 
     #[test]

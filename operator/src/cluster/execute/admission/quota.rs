@@ -27,13 +27,15 @@ pub fn suffices_without(refusal: &str, gone: &[&Pod]) -> bool {
 
 /// Why a quota would refuse a pod with this specification even after those are gone.
 pub fn shortage(quota: &ResourceQuota, spec: &Value, gone: &[&Pod]) -> Option<String> {
-    if !applies(&json!(quota.spec), spec) {
+    let scopes = json!(quota.spec);
+    if !applies(&scopes, spec) {
         return None;
     }
+    let counted: Vec<&Pod> = gone.iter().copied().filter(|pod| applies(&scopes, &json!(pod.spec))).collect();
     let status = quota.status.as_ref()?;
     for (resource, limit) in status.hard.as_ref()? {
         let used = status.used.as_ref()?.get(resource).and_then(|used| amount(&used.0));
-        let others = used_by_others(used, resource, gone);
+        let others = used_by_others(used, resource, &counted);
         let more = usage(spec, resource);
         if more > 0 && amount(&limit.0).is_some_and(|limit| others + more > limit) {
             let name = quota.metadata.name.as_deref().unwrap_or_default();
@@ -170,6 +172,19 @@ mod tests {
             let quota: ResourceQuota = serde_json::from_value(quota).expect("a quota");
             let found = shortage(&quota, &with_memory(memory), &[&old]);
             assert_eq!(found.is_some(), is_short, "{spec} {memory}");
+        }
+    }
+
+    #[test]
+    fn an_old_pod_frees_nothing_in_a_quota_that_does_not_count_it() {
+        let scope = json!({"scopeName": "PriorityClass", "operator": "In", "values": ["high"]});
+        let status = json!({"hard": {"pods": "1"}, "used": {"pods": "1"}});
+        let quota = json!({"spec": {"scopeSelector": {"matchExpressions": [scope]}}, "status": status});
+        let quota: ResourceQuota = serde_json::from_value(quota).expect("a quota");
+        let of_class = |class: &str| json!({"containers": [], "priorityClassName": class});
+        for (old_class, is_short) in [("high", false), ("low", true)] {
+            let old: Pod = serde_json::from_value(json!({"spec": of_class(old_class)})).expect("a pod");
+            assert_eq!(shortage(&quota, &of_class("high"), &[&old]).is_some(), is_short, "{old_class}");
         }
     }
 }
