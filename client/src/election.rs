@@ -145,6 +145,10 @@ impl Elected {
     /// See [`LockGuard::release`].
     pub async fn release(self) -> Result<(), Error> {
         let withdrawn = self.announcement.release().await;
+        if withdrawn.as_ref().is_err_and(retry::is_transient) {
+            // The timeout has passed, so the lock is released in the background.
+            return withdrawn;
+        }
         self.lock.release().await.and(withdrawn)
     }
 }

@@ -9,11 +9,12 @@ use crate::key_permit::KeyPermit;
 use crate::retry;
 use crate::temp::ttl_ms;
 use crate::v1::Code;
+use crate::v1::failure::Reason;
 use bytes::Bytes;
 use keeper::{Command, Keeper, Status};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// A temporary value that the client keeps in the store. If the value expires or is removed, the client puts it again as soon
 /// as it can. It never takes the key from another owner.
@@ -25,6 +26,7 @@ use tokio::time::{Instant, sleep_until};
 pub struct Registration {
     commands: mpsc::Sender<Command>,
     status: watch::Receiver<Status>,
+    timeout: Duration,
 }
 
 impl Group {
@@ -63,7 +65,7 @@ impl Group {
         };
         let keeper = Keeper::new(self, key, value, ttl, permit);
         let (commands, received) = mpsc::channel(1);
-        let mut registration = Registration { commands, status: keeper.subscribe() };
+        let mut registration = Registration { commands, status: keeper.subscribe(), timeout: self.timeout };
         self.handle.shared().runtime.spawn(keeper.run(received));
         registration.first_put(deadline, ttl).await?;
         Ok(registration)
@@ -99,7 +101,7 @@ impl Registration {
     /// Waits until the value is in the store, for example after [`Registration::lost`]. Cancel safe.
     ///
     /// # Errors
-    /// `Refused` with `Fenced` if the registration was guarded, and has ended with its lock.
+    /// `Refused` with `Fenced` if the registration was released, or was guarded and has ended with its lock.
     pub async fn registered(&self) -> Result<(), Error> {
         let is_registered = self.status.clone().wait_for(Status::is_valid).await.is_ok();
         if is_registered { Ok(()) } else { Err(self.why_ended()) }
@@ -115,13 +117,19 @@ impl Registration {
         self.ask(|reply| Command::Set(value, reply)).await
     }
 
-    /// Removes the value, unless another owner has the key by now.
+    /// Removes the value, unless another owner has the key by now. The registration then counts as lost for good.
     ///
     /// # Errors
     /// `DidNotHappen` or `OutcomeUnknown`: the value is no longer renewed, and expires.
-    pub async fn release(self) -> Result<(), Error> {
-        match self.ask(Command::Release).await {
-            // It has already ended with its lock.
+    pub async fn release(&self) -> Result<(), Error> {
+        let Ok(released) = timeout(self.timeout, self.ask(Command::Release)).await else {
+            return Err(Error::outcome_unknown(
+                Reason::Timeout,
+                "the removal of the value got no answer in time",
+            ));
+        };
+        match released {
+            // It has already ended.
             Err(error) if error.code() == Some(Code::Fenced) => Ok(()),
             result => result,
         }

@@ -90,7 +90,7 @@ impl World {
         Some(NodeAddress { node_id: node, client_address, peer_address: format!("n{node}.invalid:9331") })
     }
 
-    pub(crate) fn with_tree<T>(&self, group: u32, work: impl FnOnce(&mut Tree) -> T) -> T {
+    pub fn with_tree<T>(&self, group: u32, work: impl FnOnce(&mut Tree) -> T) -> T {
         work(self.trees.lock().entry(group).or_default())
     }
 

@@ -15,6 +15,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Keeps the map of a keyspace.
 pub(crate) trait MapKeeper: Send + Sync {
+    fn keyspace_name(&self) -> &str;
+
     /// Checks the map in the background.
     fn doubt(&self);
 

@@ -287,6 +287,10 @@ impl Resolver {
 }
 
 impl MapKeeper for Resolver {
+    fn keyspace_name(&self) -> &str {
+        &self.name
+    }
+
     fn doubt(&self) {
         let mut state = self.state.lock();
         if state.doubted_at.is_none_or(|at| at.elapsed() >= DOUBT_INTERVAL) {

@@ -160,7 +160,11 @@ impl Group {
     /// The span of a call, which is named after its response, like `List` after `ListResponse`.
     fn span<T>(&self) -> tracing::Span {
         let operation = || std::any::type_name::<T>().rsplit("::").next()?.strip_suffix("Response");
-        tracing::debug_span!("dtkv", operation = operation().map(tracing::field::display), store = %self)
+        let store = || match self.stamp().and_then(|stamp| stamp.keeper.upgrade()) {
+            Some(keeper) => format!("keyspace {}", keeper.keyspace_name()),
+            None => self.to_string(),
+        };
+        tracing::debug_span!("dtkv", operation = operation().map(tracing::field::display), store = %store())
     }
 
     /// Sends a unary read until it succeeds, fails permanently, or the deadline passes.

@@ -15,6 +15,8 @@ use tokio::time::{Instant, sleep_until};
 
 /// One of so many failed puts in a row is logged as a warning.
 const FAILURES_PER_WARNING: u32 = 60;
+/// A restore continues the indexes at the time in µs. If writes advance them this far, that costs only one more put.
+const INDEX_LEAP: u64 = 1_000_000;
 const TTL_MIN: Duration = Duration::from_millis(1);
 
 pub(super) type Reply = oneshot::Sender<Result<(), Error>>;
@@ -57,7 +59,7 @@ pub(super) struct Keeper {
     may_exist: bool,
     /// The update index of the key, if the last put that may have happened is known to have.
     put_index: Option<u64>,
-    /// The index of the last answer. It falls only in a restore.
+    /// The index of the last answer. In a restore, it falls or leaps.
     last_index: u64,
     failures: u32,
     next_attempt: Instant,
@@ -90,6 +92,9 @@ impl Keeper {
 
     pub async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
         let reply = self.keep(&mut commands).await;
+        if !self.is_fenced() {
+            self.record_release();
+        }
         let removed = self.remove().await;
         if let Err(error) = &removed {
             tracing::warn!(key = %String::from_utf8_lossy(&self.key), %error, "a registration is left to expire");
@@ -171,7 +176,8 @@ impl Keeper {
 
     async fn renew(&mut self) -> Result<(), Error> {
         let result = self.group.update_ttl(&self.key, self.ttl).await;
-        let may_be_restored = !result.as_ref().is_ok_and(|renewed| renewed.index >= self.last_index);
+        let ordinary = self.last_index..self.last_index.saturating_add(INDEX_LEAP);
+        let may_be_restored = !result.as_ref().is_ok_and(|renewed| ordinary.contains(&renewed.index));
         self.needs_put |= self.was_replaced && may_be_restored;
         self.last_index = result?.index;
         Ok(())
@@ -207,7 +213,7 @@ impl Keeper {
 
     fn record_failure(&mut self, error: Error) {
         let was_registered = self.status.borrow().valid_until.is_some();
-        if was_registered || self.failures.is_multiple_of(FAILURES_PER_WARNING) {
+        if was_registered || self.failures % FAILURES_PER_WARNING == 1 {
             tracing::warn!(key = %String::from_utf8_lossy(&self.key), %error, "not registered");
         }
         self.needs_put = true;
@@ -215,6 +221,13 @@ impl Keeper {
             status.valid_until = None;
             status.losses += u64::from(was_registered);
             status.failure = Some(error);
+        });
+    }
+
+    fn record_release(&self) {
+        self.status.send_modify(|status| {
+            status.valid_until = None;
+            status.failure = Some(Error::refused_with(Code::Fenced, "the registration was released"));
         });
     }
 

@@ -38,3 +38,42 @@ async fn a_replaced_value_is_put_again_after_an_outage_and_removed_only_by_its_i
     let conditions = Vec::from_iter(requests.iter().filter(|(kind, _)| *kind == Kind::Remove));
     assert!(matches!(conditions[..], [(_, Some(_))]), "{requests:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_value_is_put_again_when_the_index_leaps() {
+    let (world, nodes) = World::simulate(1, 1);
+    let group = Client::connect([nodes[0].address.as_str()]).await.unwrap().group(1);
+    let registration = group.register("a", "up", TTL).await.unwrap();
+    registration.set("draining").await.unwrap();
+    let puts = || world.puts.lock()[b"a".as_slice()];
+    tokio::time::sleep(TTL).await;
+    assert_eq!(puts(), 2);
+    world.with_tree(1, |tree| tree.index += 1 << 40);
+    tokio::time::sleep(TTL).await;
+    assert_eq!(puts(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_registration_can_be_released() {
+    let (_world, nodes) = World::simulate(1, 1);
+    let group = Client::connect([nodes[0].address.as_str()]).await.unwrap().group(1);
+    let registration = Arc::new(group.register("a", "up", TTL).await.unwrap());
+    registration.release().await.unwrap();
+    assert!(!registration.is_registered());
+    assert_eq!(registration.lost().await.message(), "the registration was released");
+    assert!(registration.set("again").await.is_err());
+    registration.release().await.unwrap();
+    assert!(group.get("a").await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_cut_off_resigns_within_one_timeout() {
+    let (_world, nodes) = World::simulate(1, 1);
+    let group = Client::connect([nodes[0].address.as_str()]).await.unwrap().group(1).with_timeout(TTL / 4);
+    let elected = group.elect("job", "me", TTL).await.unwrap();
+    nodes[0].script(|_| Act::Swallow);
+    tokio::time::sleep(TTL / 2).await;
+    let began = tokio::time::Instant::now();
+    assert!(elected.release().await.is_err());
+    assert!(began.elapsed() < TTL / 3, "{:?}", began.elapsed());
+}

@@ -39,7 +39,7 @@ pub fn explain(code: Code) -> &'static str {
         Code::IsLockNode => "the key names a lock; use the operations for locks",
         Code::LockBySelf => "this client already holds the lock; renew it instead",
         Code::LockByOther => "another client holds the lock; wait for it or try again later",
-        Code::Fenced => "another client has acquired the lock since; acquire it again before writing",
+        Code::Fenced => "the lock is no longer held with this token; acquire it again before writing",
         Code::SessionExpired => {
             "the store no longer knows whether this write happened; read before you write again"
         }

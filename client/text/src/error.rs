@@ -252,6 +252,11 @@ fn from_bare_status(status: &tonic::Status) -> Error {
         Grpc::Cancelled if status.message() == tonic::TimeoutExpired(()).to_string() => {
             Error::outcome_unknown(Reason::Timeout, message)
         }
+        // Only a status from the local transport has a source.
+        Grpc::Unknown if std::error::Error::source(status).is_some() => Error::outcome_unknown(
+            Reason::Unspecified,
+            format!("the connection was lost: {}", status.message()),
+        ),
         _ => Error::outcome_unknown(Reason::Unspecified, message),
     }
 }
