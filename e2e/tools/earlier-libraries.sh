@@ -99,7 +99,8 @@ breaks_java() {
 </project>
 END
   mvn --batch-mode --quiet --file "$work" "$copy_dependencies" -DoutputDirectory=japicmp >&2
-  java -XX:TieredStopAtLevel=1 -cp "$work/japicmp/*" japicmp.JApiCmp --only-incompatible \
+  # The records in the package-private interface Cursor are public only by the rules of the language.
+  java -XX:TieredStopAtLevel=1 -cp "$work/japicmp/*" japicmp.JApiCmp --only-incompatible --exclude 'dev.dtkv.Cursor*' \
     --old "$home"/libraries/java/lib/dtkv-client-*.jar --old-classpath "$(jars "$home/libraries")" \
     --new "$today"/java/lib/dtkv-client-*.jar --new-classpath "$(jars "$today")"
 }
