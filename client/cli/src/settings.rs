@@ -30,7 +30,11 @@ impl File {
         let Some(path) = named.map(Path::to_path_buf).or(default) else { return Ok(File::default()) };
         match input::read_file(&path) {
             Ok(text) => Ok(File::parse(&text, &path)?.anchored(&path, home)),
-            Err(Unreadable::Io(e)) if e.kind() == ErrorKind::NotFound && named.is_none() => {
+            // After a change of user, HOME may still be a directory that this one cannot enter.
+            Err(Unreadable::Io(e))
+                if named.is_none()
+                    && (e.kind() == ErrorKind::NotFound || path.symlink_metadata().is_err()) =>
+            {
                 Ok(File::default())
             }
             Err(e) => Err(CommandError::usage(format!(

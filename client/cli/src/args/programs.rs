@@ -35,8 +35,9 @@ Templates are Jinja. They cannot read files or run commands, and they read keys 
   exists(KEY)   whether there is a value or a directory
   ls(DIR)       the children, sorted; each has name, key, value, dir and temporary
   tree(DIR)     everything below, as nested maps
-A missing key is an error, unless get, ls or tree has a default as its second argument. The filter
-fromjson reads a value as JSON.
+A missing key is an error, unless get, ls or tree has a default as its second argument. Values are
+text. The filters bool, int, fromjson and b64decode read them; tojson, toyaml, b64encode and nginx
+write them.
 
 FILE is replaced in one step, with its mode and owner, and only after --check has passed. After any
 failure, the last good file stays. A file that is already right causes no reload; a failed reload
@@ -64,12 +65,18 @@ pub struct Pace {
     /// After a change, wait until there has been no other for this long
     #[arg(long, value_parser = parse_duration, default_value = "200ms", value_name = "TIME")]
     pub settle: Duration,
-    /// The longest time to wait for changes to settle
-    #[arg(long, value_parser = parse_duration, default_value = "2s", value_name = "TIME")]
-    pub max_delay: Duration,
+    /// The longest time to wait for changes to settle; by default ten times --settle, and at least 2s
+    #[arg(long, value_parser = parse_duration, value_name = "TIME")]
+    max_delay: Option<Duration>,
     /// Then wait a random time up to this, so that not all instances act at once
     #[arg(long, value_parser = parse_duration, default_value = "0s", value_name = "TIME")]
     pub splay: Duration,
+}
+
+impl Pace {
+    pub fn max_delay(&self) -> Duration {
+        self.max_delay.unwrap_or(self.settle.saturating_mul(10).max(Duration::from_secs(2)))
+    }
 }
 
 #[derive(Args, Debug)]
@@ -195,4 +202,18 @@ fn parse_check(text: &str) -> Result<String, String> {
 fn parse_mode(text: &str) -> Result<u32, String> {
     let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
     mode.ok_or_else(|| "use three octal digits, like 640".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_of_max_delay_never_cuts_settle_short() {
+        for (settle, given, expected) in [(0, None, 2), (6, None, 60), (6, Some(7), 7)] {
+            let (settle, max_delay) = (Duration::from_secs(settle), given.map(Duration::from_secs));
+            let pace = Pace { wait: Duration::ZERO, settle, max_delay, splay: Duration::ZERO };
+            assert_eq!(pace.max_delay().as_secs(), expected);
+        }
+    }
 }

@@ -111,7 +111,7 @@ impl Follower {
             () = self.outage() => return,
         }
         let settled = async { while timeout(self.pace.settle, self.changed.notified()).await.is_ok() {} };
-        let _ = timeout(self.pace.max_delay, settled).await;
+        let _ = timeout(self.pace.max_delay(), settled).await;
         sleep(self.pace.splay.mul_f64(rand::random())).await;
     }
 

@@ -1,12 +1,16 @@
 //! `dtkv render`: writes a file from a template and keys, and keeps it up to date.
 
+mod adapt;
 mod file;
+mod filters;
 mod functions;
 mod hook;
+mod list;
 mod mask;
 mod source;
 mod template;
 mod turn;
+mod typed;
 
 use super::follow::Follower;
 use super::process::{self, Signals};
@@ -22,7 +26,7 @@ use serde_json::json;
 use std::convert::Infallible;
 use std::path::Path;
 use template::Rendered;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 use turn::Turn;
 
 pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandError> {
@@ -31,7 +35,8 @@ pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandE
         text = source::read(&args.template, args.follow) => text?,
         signal = signals.fatal() => return Ok(process::exit_of_signal(signal)),
     };
-    let mut job = Job { args, layout: settings.layout, text, wanted: Selection::default() };
+    let reloading = &Mutex::new(());
+    let mut job = Job { args, layout: settings.layout, text, wanted: Selection::default(), reloading };
     let mut follower = Follower::new(settings, args.pace);
     if let Some(file) = &args.file {
         Target::find(file)?.refuse_template(&args.template)?;
@@ -39,7 +44,7 @@ pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandE
     let Some(file) = args.file.as_deref().filter(|_| args.follow) else {
         return tokio::select! {
             result = follower.first(async |follower| job.once(follower).await) => result,
-            signal = signals.fatal() => Ok(process::exit_of_signal(signal)),
+            exit = until_stopped(&mut signals, None, reloading) => Ok(exit),
         };
     };
     let changes = follower.changes();
@@ -48,18 +53,28 @@ pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandE
     tokio::select! {
         biased;
         never = edits => match never {},
-        exit = until_stopped(&mut signals, &changes) => Ok(exit),
+        exit = until_stopped(&mut signals, Some(&changes), reloading) => Ok(exit),
         never = job.follow(follower, file) => match never {},
     }
 }
 
-/// SIGHUP asks to render now.
-async fn until_stopped(signals: &mut Signals, changes: &Notify) -> Exit {
+/// A reload that is killed halfway could leave its server stopped, so only a second signal ends one.
+async fn until_stopped(signals: &mut Signals, changes: Option<&Notify>, reloading: &Mutex<()>) -> Exit {
+    let exit = next_stop(signals, changes).await;
+    tokio::select! {
+        _ = reloading.lock() => {}
+        _ = next_stop(signals, changes) => {}
+    }
+    exit
+}
+
+/// A command that follows `changes` renders on SIGHUP, and is meant to end by SIGTERM or SIGINT.
+async fn next_stop(signals: &mut Signals, changes: Option<&Notify>) -> Exit {
     loop {
-        match signals.fatal().await {
-            Signal::SIGHUP => changes.notify_one(),
-            Signal::SIGTERM | Signal::SIGINT => return Exit::Done,
-            signal => return process::exit_of_signal(signal),
+        match (signals.fatal().await, changes) {
+            (Signal::SIGHUP, Some(changes)) => changes.notify_one(),
+            (Signal::SIGTERM | Signal::SIGINT, Some(_)) => return Exit::Done,
+            (signal, _) => return process::exit_of_signal(signal),
         }
     }
 }
@@ -71,6 +86,8 @@ struct Job<'a> {
     text: String,
     /// The keys that it has read last.
     wanted: Selection,
+    /// Locked while a reload runs.
+    reloading: &'a Mutex<()>,
 }
 
 /// What an attempt has done.
@@ -149,6 +166,7 @@ impl Job<'_> {
         let Some(reload) = self.args.reload.as_ref().filter(|_| target.needs_reload()) else {
             return Ok(false);
         };
+        let _reloading = self.reloading.lock().await;
         hook::reload(reload, file, self.args.command_timeout).await?;
         target.reloaded()?;
         Ok(true)

@@ -34,7 +34,17 @@ fn templates_read_keys_and_values_stay_text() {
     for name in ["c", "d.e", "f"] {
         put(&user, &format!("hosts.{name}"), b"1");
     }
+    put(&user, "app.debug", b"false");
+    for item in 0..11 {
+        put(&user, &format!("app.list.{item}"), item.to_string().as_bytes());
+    }
     for (template, wanted) in [
+        ("{% if get('app.debug') or get('app.db.port') > 10000 %}a{% else %}b{% endif -%}", "b"),
+        (
+            "{{ ls('app.list') | map(attribute='value') | join }} {{ tree('app.list') | last }}",
+            "012345678910 10\n",
+        ),
+        ("{{ tree('app.db') | toyaml }}", "\"port\": \"5432\"\n"),
         ("{{ get('app.text') }}", "{{ 1 + 1 }} <a> \"b\"\nc\0\n"),
         ("{{ get(get('app.next')) | int + 1 -}}", "5433"),
         ("{{ get('no', 'x') }} {{ get('no', none) is none }} {{ ls('no', []) | length }}", "x True 0\n"),
@@ -61,7 +71,10 @@ fn every_failure_leaves_the_file_and_names_its_cause_without_values() {
     fs::write(user.path("out"), "good").unwrap();
     let password = "{{ get('app.password') }}";
     let nobody = dtkv_checker::ports::free_address().to_string();
-    let cases: [(&str, &[&str], i32, &str); 19] = [
+    let cases: [(&str, &[&str], i32, &str); 22] = [
+        ("\n{{ get('app.word') > 1 }}", &[], 2, "line 2: invalid operation: a text beside > is not a number"),
+        ("{{ ls('.')[0].value == 1 }}", &[], 2, "app is a directory"),
+        ("{{ ls('app') | toyaml }}", &[], 2, "app.binary is not UTF-8"),
         ("{{ get(get('app.word')) }}", &[], 1, "<value of app.word> does not exist"),
         ("{{ get('app.odd') | tojson }}", &["--check", "cat {}; false"], 1, "<value of app.odd>"),
         ("\n{{ get('app.no') }}", &[], 1, "line 2: app.no does not exist"),
@@ -91,6 +104,7 @@ fn every_failure_leaves_the_file_and_names_its_cause_without_values() {
     assert!(!user.path("hit").exists());
     assert!(render(&user, "x", &["t.yaml.j2"]).err.contains("overwrite its template"));
     assert!(render(&user, "x", &["."]).err.contains("not a regular file"));
+    assert!(render(&user, "x", &["no/out"]).err.contains("/no does not exist; create it"));
 }
 
 #[test]
@@ -141,11 +155,29 @@ fn failed_reload_is_due_until_it_succeeds() {
 #[test]
 fn next_render_removes_what_a_killed_one_has_left() {
     let user = User::new();
-    for name in [".out.dtkv-new-a1B2c3", ".other.dtkv-new-a1B2c3"] {
+    for name in [".dtkv-new-a1B2c3.out", ".out.dtkv-new-a1B2c3", ".dtkv-new-a1B2c3.other.out"] {
         fs::write(user.path(name), "secret").unwrap();
     }
     assert_eq!(render(&user, "new", &["out"]).code, 0);
-    assert_eq!(hidden_files(&user), [".other.dtkv-new-a1B2c3"]);
+    assert_eq!(hidden_files(&user), [".dtkv-new-a1B2c3.other.out"]);
+}
+
+#[test]
+fn check_gets_a_file_that_ends_with_the_real_name() {
+    let ran =
+        render(&User::new(), "new", &["a.conf", "--check", "case {} in */.*.a.conf) ;; *) false; esac"]);
+    assert_eq!(ran.code, 0, "{ran:?}");
+}
+
+#[test]
+fn a_signal_lets_the_reload_finish() {
+    let user = User::new();
+    fs::write(user.path("t"), "new").unwrap();
+    // The reload outlasts the signal that it sends.
+    let reload = "kill -TERM $PPID; sleep 0.3; echo finished >reloaded";
+    let mut render = Background::start(&user, &["render", "t", "out", "--follow", "--reload", reload]);
+    assert_eq!((render.code(), read(&user, "reloaded").as_str()), (Some(0), "finished\n"));
+    assert_eq!(hidden_files(&user), [] as [String; 0]);
 }
 
 #[test]

@@ -10,8 +10,9 @@ use tempfile::TempPath;
 
 /// As in Linux.
 const LINKS_MAX: usize = 40;
-/// In the hidden name of a next version, before its random part.
-const NEXT_VERSION: &str = "new-";
+/// The name of a next version has this, a random part and the real name, since checks may go by the extension.
+const NEXT_VERSION: &str = ".dtkv-new-";
+const RANDOM_BYTES: usize = 6;
 
 /// The file that a path leads to. It need not exist.
 pub struct Target {
@@ -61,13 +62,20 @@ impl Target {
 
     /// Writes the next version beside the file. Dropping it removes it.
     pub fn prepare(&self, text: &str, mode: Option<u32>) -> Result<TempPath, CommandError> {
+        if self.directory().try_exists().is_ok_and(|exists| !exists) {
+            let directory = self.directory().display();
+            return Err(CommandError::failed(format!("the directory {directory} does not exist; create it")));
+        }
         let old = self.metadata()?;
         let mode = mode.or(old.as_ref().map(|old| old.mode() & 0o7777));
         // Nobody may open it before it has its owner and mode. Without a mode, the umask decides.
         let first_mode = Permissions::from_mode(if mode.is_some() { 0o600 } else { 0o666 });
-        let prefix = self.hidden_name(NEXT_VERSION);
-        let created =
-            tempfile::Builder::new().prefix(&prefix).permissions(first_mode).tempfile_in(self.directory());
+        let created = tempfile::Builder::new()
+            .prefix(NEXT_VERSION)
+            .rand_bytes(RANDOM_BYTES)
+            .suffix(&self.dotted_name())
+            .permissions(first_mode)
+            .tempfile_in(self.directory());
         // The error would name the random file, and differ each time.
         let created = created.map_err(|e| io::Error::from(e.kind()));
         let (mut file, path) = created.map_err(failure("create a file in", self.directory()))?.into_parts();
@@ -88,12 +96,17 @@ impl Target {
 
     /// Removes the next versions that killed renders have left, which may contain secrets. The caller has the turn.
     pub fn remove_leftovers(&self) {
-        let prefix = self.hidden_name(NEXT_VERSION);
         for entry in fs::read_dir(self.directory()).into_iter().flatten().flatten() {
-            if entry.file_name().as_encoded_bytes().starts_with(prefix.as_encoded_bytes()) {
+            if self.is_next_version(entry.file_name().as_encoded_bytes()) {
                 let _ = fs::remove_file(entry.path());
             }
         }
+    }
+
+    fn is_next_version(&self, name: &[u8]) -> bool {
+        let end = name.strip_prefix(NEXT_VERSION.as_bytes()).and_then(|rest| rest.get(RANDOM_BYTES..));
+        let is_of_0_25 = name.starts_with(self.hidden_name("new-").as_encoded_bytes());
+        end == Some(self.dotted_name().as_encoded_bytes()) || is_of_0_25
     }
 
     /// The note of a due reload comes first, so that no crash leaves a new file without it.
@@ -152,9 +165,14 @@ impl Target {
 
     /// A name that neither `include *` nor `include *.conf` matches.
     fn hidden_name(&self, end: &str) -> OsString {
+        let mut name = self.dotted_name();
+        name.push(format!(".dtkv-{end}"));
+        name
+    }
+
+    fn dotted_name(&self) -> OsString {
         let mut name = OsString::from(".");
         name.push(self.path.file_name().unwrap_or_default());
-        name.push(format!(".dtkv-{end}"));
         name
     }
 }

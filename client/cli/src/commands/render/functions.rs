@@ -1,5 +1,6 @@
 //! The functions with which a template reads keys.
 
+use super::list;
 use crate::commands::follow::{name_of, read_failure};
 use dtkv_cli::error::CommandError;
 use dtkv_client::Node;
@@ -9,7 +10,6 @@ use dtkv_client::selection::{Nodes, Reach, Selection};
 use minijinja::value::Rest;
 use minijinja::{Environment, Error, ErrorKind, Value};
 use parking_lot::Mutex;
-use serde_json::Value as Json;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
@@ -58,7 +58,6 @@ pub fn add(environment: &mut Environment<'static>, keys: &Arc<Mutex<Keys>>) {
             },
         );
     }
-    environment.add_filter("fromjson", from_json);
 }
 
 /// The message does not quote the key, because a value may have been passed by mistake.
@@ -129,7 +128,9 @@ fn ls(keys: &mut Keys, key: &[u8], default: Option<Value>) -> Result<Value, Comm
     if !keys.has_directory(key)? {
         return default.ok_or_else(|| missing(key, "ls(DIR, [])"));
     }
-    Ok(keys.snapshot.children(key).map(child).collect())
+    let mut children: Vec<_> = keys.snapshot.children(key).map(|node| (name(node), child(node))).collect();
+    list::sort(&mut children);
+    Ok(children.into_iter().map(|(_, child)| child).collect())
 }
 
 fn tree(keys: &mut Keys, key: &[u8], default: Option<Value>) -> Result<Value, CommandError> {
@@ -162,7 +163,7 @@ fn nested(snapshot: &Nodes, key: &[u8], levels: usize) -> Result<Value, CommandE
         let value = if node.dir { nested(snapshot, &node.key, levels)? } else { text(node)? };
         entries.push((name(node), value));
     }
-    Ok(Value::from_pairs(entries))
+    Ok(list::map(entries))
 }
 
 /// The last level of the key, as it was before an import or a library escaped it.
@@ -187,24 +188,4 @@ fn missing(key: &[u8], example: &str) -> CommandError {
         "{} does not exist; create it, or give a default as in {example}",
         name_of(key)
     ))
-}
-
-fn from_json(text: &str) -> Result<Value, Error> {
-    // The parser's message has a position, and nothing of the text.
-    let json = serde_json::from_str(text.trim_start_matches('\u{feff}'));
-    json.map(value_of)
-        .map_err(|e| Error::new(ErrorKind::InvalidOperation, format!("the text is not JSON: {e}")))
-}
-
-fn value_of(json: Json) -> Value {
-    match json {
-        Json::Null => ().into(),
-        Json::Bool(is) => is.into(),
-        Json::Number(number) => number.as_i128().map_or_else(|| number.as_f64().into(), Value::from),
-        Json::String(text) => text.into(),
-        Json::Array(items) => items.into_iter().map(value_of).collect(),
-        Json::Object(fields) => {
-            Value::from_pairs(fields.into_iter().map(|(name, json)| (name, value_of(json))))
-        }
-    }
 }

@@ -3,8 +3,10 @@
 //! Only rendering shows which keys a template reads. A pass that meets new keys reads them one by one, so its
 //! result is dropped. The next pass begins with a snapshot of them all.
 
+use super::adapt::adapt;
 use super::functions::{self, Keys, Request};
 use super::mask::mask;
+use super::{filters, typed};
 use crate::args::RenderArgs;
 use crate::commands::follow;
 use dtkv_cli::error::CommandError;
@@ -37,8 +39,9 @@ pub fn compile(text: &str, args: &RenderArgs) -> Result<Template, CommandError> 
     let explained = |error: Error| explain(&name, &error, &Nodes::default());
     let syntax =
         SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).keep_trailing_newline(true).build();
+    let syntax = syntax.map_err(explained)?;
     let mut environment = Environment::new();
-    environment.set_syntax(syntax.map_err(explained)?);
+    environment.set_syntax(syntax.clone());
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     // By default, the extension of the template would decide whether values are quoted.
     environment.set_auto_escape_callback(|_| AutoEscape::None);
@@ -48,7 +51,12 @@ pub fn compile(text: &str, args: &RenderArgs) -> Result<Template, CommandError> 
     for (name, value) in &args.var {
         environment.add_global(name.clone(), value.clone());
     }
-    environment.add_template_owned(name.clone(), text.to_owned()).map_err(explained)?;
+    filters::add(&mut environment);
+    typed::add(&mut environment);
+    // Syntax errors are to describe the text as it was written.
+    environment.template_from_named_str(&name, text).map_err(explained)?;
+    let adapted = adapt(text, syntax).map_err(explained)?;
+    environment.add_template_owned(name.clone(), adapted).map_err(explained)?;
     Ok(Template { name, environment })
 }
 
