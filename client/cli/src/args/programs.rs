@@ -106,6 +106,12 @@ pub struct RunArgs {
     /// Time between that signal and SIGKILL
     #[arg(long, value_parser = parse_duration, default_value = "10s", value_name = "TIME")]
     pub grace: Duration,
+    /// Keep the last good variables in this file, and start from it if the store cannot be reached
+    #[arg(long, value_name = "FILE")]
+    pub fallback_file: Option<PathBuf>,
+    /// Do not start from a fallback file that was last current longer ago
+    #[arg(long, requires = "fallback_file", value_parser = parse_duration, value_name = "TIME")]
+    pub fallback_max_age: Option<Duration>,
     #[command(flatten)]
     pub pace: Pace,
     /// Command to run, with its arguments

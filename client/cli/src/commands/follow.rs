@@ -4,14 +4,15 @@
 //! not say whether a node is temporary, and one stream takes fewer keys than a template may read.
 
 use crate::args::Pace;
-use crate::context::Context;
+use crate::context::{self, Context};
 use crate::output::{log, show};
 use crate::settings::Settings;
 use bytes::Bytes;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_client::Group;
 use dtkv_client::selection::{Nodes, Reach, ReadError, Selection};
+use dtkv_client::v1::failure::Reason;
+use dtkv_client::{Client, Error, ErrorKind, Group};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
@@ -34,12 +35,23 @@ pub struct Follower {
     /// The number of attempts that have failed in a row, and the last message.
     failures: u32,
     logged: String,
+    /// The last attempt to connect or to read could not reach the store.
+    has_met_outage: bool,
 }
 
 impl Follower {
     pub fn new(settings: Settings, pace: Pace) -> Follower {
         let (watches, changed) = (BTreeMap::new(), Arc::default());
-        Follower { settings, pace, group: None, watches, changed, failures: 0, logged: String::new() }
+        Follower {
+            settings,
+            pace,
+            group: None,
+            watches,
+            changed,
+            failures: 0,
+            logged: String::new(),
+            has_met_outage: false,
+        }
     }
 
     /// Connects, unless an earlier call has.
@@ -47,8 +59,22 @@ impl Follower {
         if let Some(group) = &self.group {
             return Ok(group.clone());
         }
-        let context = Context::connect(self.settings.clone(), false).await?;
-        Ok(self.group.insert(context.group()).clone())
+        let settings = self.settings.clone();
+        let connected = context::configured(Client::builder(), &settings).connect(&settings.endpoints).await;
+        self.has_met_outage = connected.as_ref().is_err_and(is_outage);
+        let client = connected.map_err(|error| context::advised(error, &settings))?;
+        Ok(self.group.insert(Context { client, settings }.group()).clone())
+    }
+
+    /// Like [`read`], and records an outage.
+    pub async fn read(&mut self, wanted: &Selection) -> Result<Nodes, CommandError> {
+        let result = self.group().await?.read_selection(wanted).await;
+        self.has_met_outage = matches!(&result, Err(ReadError::Store { source, .. }) if is_outage(source));
+        result.map_err(read_failure)
+    }
+
+    pub fn has_met_outage(&self) -> bool {
+        self.has_met_outage
     }
 
     /// Reports changes of other things than keys.
@@ -105,8 +131,15 @@ impl Follower {
 
     /// Waits until the next attempt is due: changes have settled, or a failure may have passed.
     pub async fn due(&self) {
+        self.due_within(None).await;
+    }
+
+    /// Like [`Follower::due`], but without a change it waits at most this long.
+    pub async fn due_within(&self, limit: Option<Duration>) {
         tokio::select! {
+            biased;
             () = self.changed.notified() => {}
+            () = sleep(limit.unwrap_or_default()), if limit.is_some() && self.failures == 0 => return,
             () = sleep(pause(self.failures)), if self.failures > 0 => {}
             () = self.outage() => return,
         }
@@ -127,6 +160,13 @@ impl Follower {
             }
         }
     }
+}
+
+/// Whether the store gave no answer. Refused credentials and a missing keyspace are answers.
+fn is_outage(error: &Error) -> bool {
+    use Reason::{GroupNotReady, NotLeader, Overloaded, Stopping, Timeout, Unspecified};
+    matches!(error.kind(), ErrorKind::DidNotHappen | ErrorKind::OutcomeUnknown)
+        && matches!(error.reason(), Unspecified | NotLeader | GroupNotReady | Overloaded | Stopping | Timeout)
 }
 
 /// Reads the keys, with the errors of a command.

@@ -1,9 +1,10 @@
 //! `dtkv run`: runs a command with keys as its variables. This is the keeper, which `process::front` starts.
 
+mod fallback;
 mod protected;
 mod variables;
 
-use super::follow::{self, Follower};
+use super::follow::Follower;
 use super::process::{self, Family, INTERRUPTED, Signals};
 use crate::args::{OnChange, RunArgs};
 use crate::output::log;
@@ -11,6 +12,7 @@ use crate::settings::Settings;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::selection::{Reach, Selection};
+use fallback::Fallback;
 use futures::FutureExt;
 use nix::sys::signal::Signal::{SIGINT, SIGQUIT, SIGTERM};
 use std::convert::Infallible;
@@ -27,9 +29,10 @@ const TIME_TO_END: Duration = Duration::from_secs(60);
 
 pub async fn run(settings: Settings, args: &RunArgs) -> Result<Exit, CommandError> {
     let mut signals = Signals::new()?;
+    let mut fallback = Fallback::new(&settings, args);
     let mut follower = Follower::new(settings, args.pace);
     let variables = tokio::select! {
-        first = follower.first(async |follower| read(follower, args).await) => {
+        first = first_variables(&mut follower, fallback.as_mut(), args) => {
             first.map_err(|error| error.at("the command was not run"))?
         }
         signal = signals.fatal() => return Ok(process::exit_of_signal(signal)),
@@ -39,7 +42,30 @@ pub async fn run(settings: Settings, args: &RunArgs) -> Result<Exit, CommandErro
     let (sender, latest) = watch::channel(variables);
     tokio::select! {
         result = keep(family, args, latest, signals) => result,
-        never = follow(follower, args, &sender), if args.on_change != OnChange::Ignore => match never {},
+        never = follow(follower, fallback, args, &sender), if args.on_change != OnChange::Ignore => match never {},
+    }
+}
+
+/// Those of the store, or during an outage those of the fallback file.
+async fn first_variables(
+    follower: &mut Follower,
+    fallback: Option<&mut Fallback>,
+    args: &RunArgs,
+) -> Result<Variables, CommandError> {
+    let result = follower.first(async |follower| read(follower, args).await).await;
+    match (result, fallback) {
+        (Ok(variables), Some(fallback)) => {
+            fallback.save(&variables).await;
+            Ok(variables)
+        }
+        (Err(error), Some(fallback)) if follower.has_met_outage() => match fallback.load() {
+            Ok((variables, news)) => {
+                follower.failed(&error.at(news));
+                Ok(variables)
+            }
+            Err(cause) => Err(error.then(cause)),
+        },
+        (result, _) => result,
     }
 }
 
@@ -47,23 +73,32 @@ async fn read(follower: &mut Follower, args: &RunArgs) -> Result<Variables, Comm
     let mut wanted = Selection::default();
     args.env.iter().for_each(|directory| wanted.add(directory.0.as_bytes(), Reach::Tree));
     args.key.iter().for_each(|(_, key)| wanted.add(key.0.as_bytes(), Reach::Node));
-    let group = follower.group().await?;
+    follower.group().await?;
     if args.on_change != OnChange::Ignore {
         follower.watch(&wanted);
     }
-    variables::from(&follow::read(&group, &wanted).await?, args).map_err(CommandError::refused)
+    variables::from(&follower.read(&wanted).await?, args).map_err(CommandError::refused)
 }
 
 /// Sends the variables after each change, if they are valid.
-async fn follow(mut follower: Follower, args: &RunArgs, latest: &watch::Sender<Variables>) -> Infallible {
+async fn follow(
+    mut follower: Follower,
+    mut fallback: Option<Fallback>,
+    args: &RunArgs,
+    latest: &watch::Sender<Variables>,
+) -> Infallible {
+    let confirm_interval = fallback.as_ref().map(Fallback::confirm_interval);
     loop {
-        follower.due().await;
+        follower.due_within(confirm_interval).await;
         match read(&mut follower, args).await {
             Ok(variables) => {
                 if follower.succeeded() {
                     log("the variables follow the keys again");
                 }
-                latest.send_replace(variables);
+                latest.send_replace(variables.clone());
+                if let Some(fallback) = &mut fallback {
+                    fallback.save(&variables).await;
+                }
             }
             Err(error) => follower.failed(&error.at("the command keeps its variables")),
         }

@@ -7,6 +7,7 @@ mod bench;
 mod certificates;
 mod credentials;
 mod destroy;
+mod fallback;
 mod integrity;
 mod keys;
 mod lock;

@@ -67,11 +67,16 @@ fn every_failure_leaves_the_file_and_names_its_cause_without_values() {
     put(&user, "app.password", b"first hunter2hunter2\nsecond-line");
     put(&user, "app.binary", b"\xff");
     put(&user, "app.word", b"hunter2");
+    put(&user, "app.encoded", b"aHVudGVyMg==");
     put(&user, "app.odd", b"hunter2<\\&");
     fs::write(user.path("out"), "good").unwrap();
     let password = "{{ get('app.password') }}";
     let nobody = dtkv_checker::ports::free_address().to_string();
-    let cases: [(&str, &[&str], i32, &str); 22] = [
+    let cases: [(&str, &[&str], i32, &str); 26] = [
+        ("{{ get('app.odd') | toyaml }}", &["--check", "cat {}; false"], 1, "<value of app.odd>"),
+        ("{{ get('app.odd') | nginx }}", &["--check", "cat {}; false"], 1, "<value of app.odd>"),
+        ("{{ get('app.odd') | b64encode }}", &["--check", "cat {}; false"], 1, "<value of app.odd>"),
+        ("{{ get(get('app.encoded') | b64decode) }}", &[], 1, "<value of app.encoded> does not exist"),
         ("\n{{ get('app.word') > 1 }}", &[], 2, "line 2: invalid operation: a text beside > is not a number"),
         ("{{ ls('.')[0].value == 1 }}", &[], 2, "app is a directory"),
         ("{{ ls('app') | toyaml }}", &[], 2, "app.binary is not UTF-8"),

@@ -72,7 +72,9 @@ impl Editor<'_> {
                 Token::Ident("else") | Token::Comma | Token::Colon | Token::Assign => false,
                 _ => continue,
             };
-            self.operand(&tokens[start..at], is_condition || follows_if || follows_not);
+            // Not so before `or`, which also gives a default for an empty text.
+            let precedes_and = matches!(tokens[at].0, Token::Ident("and"));
+            self.operand(&tokens[start..at], is_condition || follows_if || follows_not || precedes_and);
             (start, follows_if, follows_not) = (at + 1, next_follows_if, false);
         }
         self.operand(&tokens[start..], is_condition || follows_if || follows_not);
@@ -84,20 +86,17 @@ impl Editor<'_> {
         if matches!(first, Token::ParenOpen) && outer.len() == 2 {
             return self.expressions(&tokens[1..tokens.len() - 1], is_condition);
         }
-        // `in` can be part of a chain of comparisons, which then stays as it is.
-        let has_in = outer.iter().skip(1).any(|at| is_in(tokens, *at));
-        let is_comparison = !has_in && outer.iter().any(|at| compares(&tokens[*at].0));
+        let is_comparison = outer.iter().any(|at| operator_ending_at(tokens, *at).is_some());
         let function = if is_comparison { Some(COMPARE) } else { is_condition.then_some(CONDITION) };
         if let Some(function) = function {
             self.insert(begin.start_offset, &format!(" {function}("));
         }
         for (&at, next) in outer.iter().zip(outer.iter().skip(1)) {
-            let (token, span) = &tokens[at];
-            if opens(token) {
+            if opens(&tokens[at].0) {
                 self.expressions(&tokens[at + 1..*next], false);
-            } else if is_comparison && compares(token) {
-                self.insert(span.start_offset, ", '");
-                self.insert(span.end_offset, "', ");
+            } else if let Some(start) = operator_ending_at(tokens, at) {
+                self.insert(tokens[start].1.start_offset, ", '");
+                self.insert(tokens[at].1.end_offset, "', ");
             }
         }
         if function.is_some() {
@@ -121,16 +120,22 @@ fn outside_brackets(tokens: &Tokens) -> Vec<usize> {
     positions
 }
 
-fn is_in(tokens: &Tokens, at: usize) -> bool {
-    matches!(tokens[at].0, Token::Ident("in")) && !matches!(tokens[at - 1].0, Token::Dot)
+/// If a comparison operator ends at this token, the position of its first one.
+fn operator_ending_at(tokens: &Tokens, at: usize) -> Option<usize> {
+    match &tokens[..=at] {
+        [.., (Token::Eq | Token::Ne | Token::Lt | Token::Lte | Token::Gt | Token::Gte, _)] => Some(at),
+        // An attribute, a test and a variable can have these names too.
+        [] | [_] | [.., (Token::Dot | Token::Ident("is"), _), _] => None,
+        [.., (Token::Ident("is"), _), (Token::Ident("not"), _), _] => None,
+        [.., (Token::Dot, _), (Token::Ident("not"), _), (Token::Ident("in"), _)] => Some(at),
+        [.., (Token::Ident("not"), _), (Token::Ident("in"), _)] => Some(at - 1),
+        [.., (Token::Ident("in"), _)] => Some(at),
+        _ => None,
+    }
 }
 
 fn opens(token: &Token) -> bool {
     matches!(token, Token::ParenOpen | Token::BracketOpen | Token::BraceOpen)
-}
-
-fn compares(token: &Token) -> bool {
-    matches!(token, Token::Eq | Token::Ne | Token::Lt | Token::Lte | Token::Gt | Token::Gte)
 }
 
 #[cfg(test)]
@@ -161,7 +166,10 @@ mod tests {
             "(port ~ '0') >= n * (200 + 1)",
             "not off",
             "not (name and off) and (off or port)",
-            "off == false and name == false and port != true",
+            "off == false and name != false and port != true",
+            "port in [80, 443] and port not\n in range(1, 80) and port is in([80]) and '8' in port",
+            "(off and 'a' or 'b') == 'b'",
+            "' 80\\n' | int == 80",
             "[port > 1024, {'a': port < 100}] == [false, {'a': true}]",
             "port is lt(1024) and [port] | select('>', 100) | list == []",
             "(off or 'other') == 'false'",
@@ -181,6 +189,7 @@ mod tests {
         for source in [
             "a < b {# if a < b #} {% raw %}{{ a < b }}{% endraw %} é{{ 'é<' }}{{ 'é' < 'ü' }}",
             "{{-n==3-}} {%if'a'%}b{%endif%} {%if(n)%}c{%endif%} {{ () }} {{ (n,) }}",
+            "{{ '' and 1 }} {{ 0 and 1 }} {{ 'a' in {'a': 1} }} {{ n is not in([1]) }}",
             "{{ off or 'other' }} {{ off if name else 1 }} {{ port < '1024' }} {{ port[0:1] }}",
             "{% set a, b = n > 1, n < 1 %}{{ a }} {{ b }} {% set c %}x{% endset %}{{ c }}",
             "{% macro m(a, b=n > 2) %}{{ a }}{{ b }}{% endmacro %}{{ m(a=n == 3) }}",
@@ -204,6 +213,8 @@ mod tests {
             ("\n{% if missing %}{% endif %}", "missing"),
             ("\n{{ port | bool }}", "true or false"),
             ("\n{{ 'nan' | int }}", "is not a number"),
+            ("\n{{ '1e40' | int }}", "is not a number"),
+            ("\n{{ name | int }}", "is not a number"),
         ] {
             let error = adapted(source).unwrap_err();
             assert_eq!(error.line(), Some(2), "{source}");

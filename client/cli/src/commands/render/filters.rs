@@ -8,13 +8,15 @@ use serde_json::Value as Json;
 
 /// Bounds the recursion of `toyaml`.
 const LEVELS_MAX: usize = 128;
+/// YAML needs a `?` before a name of more than 1,024 characters.
+const SIMPLE_NAME_BYTES_MAX: usize = 1_000;
 
 pub fn add(environment: &mut Environment<'static>) {
     environment.add_filter("fromjson", from_json);
     environment.add_filter("toyaml", |value: &Value| yaml(value, 0));
     environment.add_filter("b64encode", |text: &str| BASE64_STANDARD.encode(text));
     environment.add_filter("b64decode", from_base64);
-    environment.add_filter("nginx", nginx);
+    environment.add_filter("nginx", |text: String, dollar: Option<&str>| nginx(&text, dollar));
 }
 
 fn from_json(text: &str) -> Result<Value, Error> {
@@ -36,7 +38,7 @@ fn value_of(json: Json) -> Value {
     }
 }
 
-fn from_base64(text: &str) -> Result<String, Error> {
+pub fn from_base64(text: &str) -> Result<String, Error> {
     let bytes = BASE64_STANDARD.decode(text.split_whitespace().collect::<String>());
     let bytes = bytes.map_err(|_| invalid("the text for b64decode is not Base64; correct the value"))?;
     String::from_utf8(bytes)
@@ -44,7 +46,7 @@ fn from_base64(text: &str) -> Result<String, Error> {
 }
 
 /// A quoted parameter. nginx has no escape for `$`, so that needs a variable which contains it.
-fn nginx(text: &str, dollar: Option<&str>) -> Result<String, Error> {
+pub fn nginx(text: &str, dollar: Option<&str>) -> Result<String, Error> {
     let mut quoted = String::from('"');
     for c in text.chars() {
         match (c, dollar) {
@@ -81,7 +83,11 @@ fn yaml(value: &Value, level: usize) -> Result<String, Error> {
                 let is_block =
                     item.as_str().is_none() && item.try_iter().is_ok_and(|mut it| it.next().is_some());
                 let gap = if is_block { "\n  " } else { " " };
-                lines.push(format!("{}:{gap}{}", yaml_text(&name.to_string()), yaml_item(&item, level)?));
+                let mut name = yaml_text(&name.to_string());
+                if name.len() > SIMPLE_NAME_BYTES_MAX {
+                    name = format!("? {name}\n");
+                }
+                lines.push(format!("{name}:{gap}{}", yaml_item(&item, level)?));
             }
         }
         ValueKind::Seq | ValueKind::Iterable => {
@@ -101,7 +107,7 @@ fn yaml_item(item: &Value, level: usize) -> Result<String, Error> {
 }
 
 /// As in JSON, but YAML also forbids further characters, or takes them for line ends.
-fn yaml_text(text: &str) -> String {
+pub fn yaml_text(text: &str) -> String {
     let escape = |c: char| match c {
         '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
             format!("\\u{:04x}", u32::from(c))
@@ -127,6 +133,7 @@ mod tests {
             ("'é?' | b64encode", "w6k/"),
             (r"'w6\nk/' | b64decode", "é?"),
             (r#"'a "b" \\n & c;\n' | nginx"#, r#""a \"b\" \\n & c;\n""#),
+            ("80 | nginx", r#""80""#),
             ("'$5' | nginx('dollar')", r#""${dollar}5""#),
             (r"'no\n\u0085' | toyaml", r#""no\n\u0085""#),
             (

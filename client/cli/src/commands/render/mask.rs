@@ -1,7 +1,10 @@
 //! Keeps values out of the log when another program quotes them.
 
+use super::filters::{from_base64, nginx, yaml_text};
 use crate::commands::follow::name_of;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use dtkv_client::selection::Nodes;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Shorter texts, like `80` or `on`, are no secrets and occur everywhere.
@@ -16,10 +19,7 @@ pub fn mask(message: &str, snapshot: &Nodes) -> String {
     let mut is_masked = vec![false; message.len()];
     for node in snapshot.nodes() {
         let value = String::from_utf8_lossy(node.value.as_deref().unwrap_or_default());
-        let lines = value.lines().map(str::trim).filter(|line| line.len() >= BYTES_MIN);
-        let words = value.split(|c: char| c.is_whitespace() || "\"';,{}".contains(c));
-        let parts = lines.chain(words.filter(|word| word.len() >= WORD_BYTES_MIN));
-        for part in parts.flat_map(|part| [part.to_owned(), as_in_json(part)]) {
+        for part in parts(&value) {
             for (start, _) in message.match_indices(&part) {
                 let range = start..start + part.len();
                 if is_masked[range.clone()].contains(&false) {
@@ -38,6 +38,29 @@ pub fn mask(message: &str, snapshot: &Nodes) -> String {
         }
     }
     masked + &message[done..]
+}
+
+/// The texts by which a value is recognized, also after the filters for other formats.
+fn parts(value: &str) -> BTreeSet<String> {
+    let mut parts = BTreeSet::new();
+    if matches!(value, "true" | "false") {
+        return parts;
+    }
+    if value.len() >= BYTES_MIN {
+        parts.insert(BASE64_STANDARD.encode(value));
+    }
+    for text in [value.to_owned()].into_iter().chain(from_base64(value)) {
+        // The filter `nginx` puts a variable in place of each `$`.
+        let lines = text.lines().chain(text.split(['\n', '$'])).map(str::trim);
+        let words = text.split(|c: char| c.is_whitespace() || "\"';,{}".contains(c));
+        let lines = lines.filter(|line| line.len() >= BYTES_MIN);
+        for part in lines.chain(words.filter(|word| word.len() >= WORD_BYTES_MIN)) {
+            let quoted = [yaml_text(part)].into_iter().chain(nginx(part, None));
+            parts.extend(quoted.map(|quoted| quoted[1..quoted.len() - 1].to_owned()));
+            parts.extend([part.to_owned(), as_in_json(part)]);
+        }
+    }
+    parts
 }
 
 /// As the filter `tojson` writes it, without the quotes.

@@ -1,11 +1,13 @@
 //! Values are text. This reads them as numbers and booleans where a template uses them so, or fails.
 
 use minijinja::value::{Kwargs, Rest, ValueKind};
-use minijinja::{Environment, Error, ErrorKind, State, Value, filters};
+use minijinja::{Environment, Error, ErrorKind, State, Value, filters, tests};
 
 /// The functions that [`adapt`](super::adapt) puts into a template.
 pub const COMPARE: &str = "_compare";
 pub const CONDITION: &str = "_condition";
+
+const INT_MAX: f64 = i128::MAX as f64;
 
 /// Each operator, and the other names of its test.
 const OPERATORS: [&[&str]; 6] = [
@@ -22,6 +24,7 @@ pub fn add(environment: &mut Environment<'static>) {
     environment.add_function(CONDITION, condition);
     environment.add_filter("bool", to_bool);
     environment.add_filter("int", to_int);
+    environment.add_test("in", is_in);
     for names in OPERATORS {
         for name in names {
             environment.add_test(*name, |left: &Value, right: &Value| compare(left, names[0], right));
@@ -35,11 +38,32 @@ fn compare_chain(state: &State, Rest(chain): Rest<Value>) -> Result<bool, Error>
         // This fails for an undefined value, as the operators do.
         filters::bool(state, &link[0])?;
         filters::bool(state, &link[2])?;
-        if !compare(&link[0], link[1].as_str().unwrap_or_default(), &link[2])? {
+        let holds = match link[1].as_str().unwrap_or_default() {
+            "in" => is_in(state, &link[0], &link[2])?,
+            operator if operator.starts_with("not") => !is_in(state, &link[0], &link[2])?,
+            operator => compare(&link[0], operator, &link[2])?,
+        };
+        if !holds {
             return Ok(false);
         }
     }
     Ok(true)
+}
+
+fn is_in(state: &State, value: &Value, container: &Value) -> Result<bool, Error> {
+    // Unlike the engine's test, its operator refuses what has no items.
+    let items = container.try_iter()?;
+    // The test also counts the steps against the limit.
+    let is_found = tests::is_in(state, value, container)?;
+    if is_found || !matches!(container.kind(), ValueKind::Seq | ValueKind::Iterable) {
+        return Ok(is_found);
+    }
+    for item in items {
+        if compare(value, "==", &item)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn compare(left: &Value, operator: &str, right: &Value) -> Result<bool, Error> {
@@ -66,15 +90,14 @@ fn compare(left: &Value, operator: &str, right: &Value) -> Result<bool, Error> {
 fn read_like(value: &Value, other: &Value) -> Option<Value> {
     match (value.as_str(), other.kind()) {
         (Some(text), ValueKind::Number) => number(text),
-        (Some(text), ValueKind::Bool) => boolean(text).map(Value::from),
+        (Some(text), ValueKind::Bool) => strict_boolean(text).map(Value::from),
         _ => Some(value.clone()),
     }
 }
 
-/// Other words than `false` stay true, because a template may ask whether a text like `no` or `0` is empty.
-fn condition(state: &State, value: &Value) -> Result<bool, Error> {
-    let is_false = value.as_str().is_some_and(|text| text.trim().eq_ignore_ascii_case("false"));
-    Ok(filters::bool(state, value)? && !is_false)
+/// Turns the text `false` into the boolean, and leaves all else.
+fn condition(value: Value) -> Value {
+    if value.as_str().and_then(strict_boolean) == Some(false) { false.into() } else { value }
 }
 
 fn to_bool(state: &State, value: &Value) -> Result<bool, Error> {
@@ -92,20 +115,28 @@ fn to_int(
     base: Option<u32>,
     named: Kwargs,
 ) -> Result<Value, Error> {
-    // The engine would make 0 of nan.
-    if value.as_str().and_then(|text| text.parse::<f64>().ok()).is_some_and(|float| !float.is_finite())
-        && base.is_none()
-    {
-        let default = default.or(named.get("default")?);
-        return default.ok_or_else(|| invalid("the text for int is not a number; correct the value"));
+    let base = base.or(named.get("base")?);
+    let Some(text) = value.as_str().filter(|_| base.is_none()) else {
+        return filters::int(state, value, default, base, named);
+    };
+    let default = default.or(named.get("default")?);
+    // The engine would make 0 of nan, and its largest integer of 1e40.
+    let fits = text.trim().parse::<f64>().is_ok_and(|float| float.abs() < INT_MAX);
+    if fits {
+        return filters::int(state, &text.trim().into(), default, base, named);
     }
-    filters::int(state, value, default, base, named)
+    default.ok_or_else(|| invalid("the text for int is not a number, or is too large; correct the value"))
 }
 
 fn number(text: &str) -> Option<Value> {
     let text = text.trim();
     let float = || text.parse::<f64>().ok().filter(|float| float.is_finite()).map(Value::from);
     text.parse::<i128>().ok().map(Value::from).or_else(float)
+}
+
+/// Without `bool`, words like `off` stay text, because they may be meant for the file.
+fn strict_boolean(text: &str) -> Option<bool> {
+    text.trim().to_ascii_lowercase().parse().ok()
 }
 
 fn boolean(text: &str) -> Option<bool> {
