@@ -11,8 +11,6 @@ import org.junit.jupiter.api.Test;
 import org.springframework.boot.SpringApplication;
 import org.springframework.context.annotation.Bean;
 import org.springframework.core.env.Environment;
-import org.springframework.util.ClassUtils;
-import org.springframework.util.ReflectionUtils;
 
 /** The client, the health indicator, and the switch for the whole module. */
 class BeansTest extends WithApplication {
@@ -61,12 +59,5 @@ class BeansTest extends WithApplication {
     waitUntil(() -> health().startsWith("UP"));
     node.forbid(key -> true);
     waitUntil(() -> health().startsWith("DOWN {dtkv:app=FORBIDDEN"));
-  }
-
-  /** By reflection, because the two versions of Spring Boot have the interface in different packages. */
-  private String health() {
-    Object indicator = context.getBean("dtkvHealthIndicator");
-    var method = ClassUtils.getMethod(indicator.getClass().getInterfaces()[0], "health", new Class<?>[0]);
-    return ReflectionUtils.invokeMethod(method, indicator).toString();
   }
 }

@@ -39,6 +39,7 @@ final class FakeNode implements AutoCloseable {
   private final List<Write> log = new ArrayList<>();
   private final Map<StreamObserver<WatchEventsResponse>, WatchEventsRequest> watches = new HashMap<>();
   private Predicate<String> isForbidden = key -> false;
+  private Failure.Reason reason = Failure.Reason.FORBIDDEN;
 
   private record Write(int group, Map<String, String> values) {}
 
@@ -58,7 +59,13 @@ final class FakeNode implements AutoCloseable {
   }
 
   /** Refuses to read the directories that match, and ends their watches. */
-  synchronized void forbid(Predicate<String> directories) {
+  void forbid(Predicate<String> directories) {
+    fail(directories, Failure.Reason.FORBIDDEN);
+  }
+
+  /** Like {@link #forbid}, with any reason. */
+  synchronized void fail(Predicate<String> directories, Failure.Reason cause) {
+    reason = cause;
     isForbidden = directories;
     watches.entrySet().removeIf(watch -> refuses(watch.getValue().getKeysList(), watch.getKey()));
   }
@@ -67,9 +74,10 @@ final class FakeNode implements AutoCloseable {
     if (keys.stream().map(ByteString::toStringUtf8).noneMatch(isForbidden)) {
       return false;
     }
-    var failure = Failure.newBuilder().setReason(Failure.Reason.FORBIDDEN).build();
+    var failure = Failure.newBuilder().setReason(reason).build();
+    var code = reason == Failure.Reason.FORBIDDEN ? Status.Code.PERMISSION_DENIED : Status.Code.UNAVAILABLE;
     caller.onError(StatusProto.toStatusException(com.google.rpc.Status.newBuilder()
-        .setCode(Status.Code.PERMISSION_DENIED.value()).addDetails(Any.pack(failure)).build()));
+        .setCode(code.value()).addDetails(Any.pack(failure)).build()));
     return true;
   }
 

@@ -27,6 +27,8 @@ import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.PayloadApplicationEvent;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
 
 /** Gives each test a node, and starts an application with Spring Cloud and Actuator on the files that it writes. */
 @Timeout(60)
@@ -91,6 +93,13 @@ abstract class WithApplication {
 
   DtkvPropertySource source(String name) {
     return (DtkvPropertySource) context.getEnvironment().getPropertySources().get(name);
+  }
+
+  /** By reflection, because the two versions of Spring Boot have the interface in different packages. */
+  String health() {
+    Object indicator = context.getBean("dtkvHealthIndicator");
+    var method = ClassUtils.getMethod(indicator.getClass().getInterfaces()[0], "health", new Class<?>[0]);
+    return ReflectionUtils.invokeMethod(method, indicator).toString();
   }
 
   boolean hasWarned(String text) {

@@ -41,6 +41,10 @@ final class Announcer {
         isolate(source.getName(), () -> context.publishEvent(new DtkvChangeEvent(source, names))));
   }
 
+  void announceReturn(DtkvPropertySource source) {
+    LOG.info(source.getName() + " has left the fallback file, and follows the store again");
+  }
+
   /** A value that one bean refuses must not keep the change from the others. */
   private void isolate(String imports, Runnable step) {
     try {

@@ -23,6 +23,11 @@ final class Directory extends ConfigDataResource {
     return PREFIX + key;
   }
 
+  /** Names this import in a fallback file. */
+  String identity() {
+    return options.origin().identity() + " " + location();
+  }
+
   @Override
   public boolean equals(Object other) {
     return other instanceof Directory directory && key.equals(directory.key)

@@ -12,10 +12,10 @@ import org.springframework.core.env.EnumerablePropertySource;
  */
 public final class DtkvPropertySource extends EnumerablePropertySource<String> {
   final Directory directory;
-  private final Map<String, String> loaded;
+  private volatile Loaded loaded;
   private volatile Optional<Follower> follower = Optional.empty();
 
-  DtkvPropertySource(String name, Directory directory, Map<String, String> loaded) {
+  DtkvPropertySource(String name, Directory directory, Loaded loaded) {
     super(name, directory.key);
     this.directory = directory;
     this.loaded = loaded;
@@ -28,7 +28,7 @@ public final class DtkvPropertySource extends EnumerablePropertySource<String> {
 
   /** All properties at one moment, whereas a write may come between two calls of {@link #getProperty}. */
   public Map<String, String> snapshot() {
-    return follower.flatMap(own -> own.values(this)).orElse(loaded);
+    return followed().orElse(loaded.values());
   }
 
   /** Whether the properties follow the store now. If not, they keep their last values. */
@@ -38,7 +38,10 @@ public final class DtkvPropertySource extends EnumerablePropertySource<String> {
 
   /** Why the properties do not follow the store now. Empty while they do. */
   public Optional<String> problem() {
-    return follower.map(own -> own.problem(this)).orElse(Optional.of(Follower.NOT_FOLLOWED));
+    var problem = follower.map(own -> own.problem(this)).orElse(Optional.of(Follower.NOT_FOLLOWED));
+    return problem.map(cause -> fallback()
+        .map(snapshot -> "the values are from the fallback file, " + snapshot.describeAge() + ": " + cause)
+        .orElse(cause));
   }
 
   @Override
@@ -54,6 +57,32 @@ public final class DtkvPropertySource extends EnumerablePropertySource<String> {
   @Override
   public String[] getPropertyNames() {
     return snapshot().keySet().toArray(String[]::new);
+  }
+
+  Loaded loaded() {
+    return loaded;
+  }
+
+  /** Only before the application starts. */
+  void replace(Loaded other) {
+    loaded = other;
+  }
+
+  /** The present values, for a source that succeeds this one. */
+  Loaded keep() {
+    return followed().map(Loaded::unconfirmed).orElse(loaded);
+  }
+
+  boolean isFromFile() {
+    return fallback().isPresent();
+  }
+
+  private Optional<Snapshot> fallback() {
+    return loaded.fallback().filter(snapshot -> followed().isEmpty());
+  }
+
+  private Optional<Map<String, String>> followed() {
+    return follower.flatMap(own -> own.values(this));
   }
 
   /** Returns false if it stays with another follower, as the imports of a parent context do. */

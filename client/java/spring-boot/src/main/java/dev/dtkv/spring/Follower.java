@@ -2,6 +2,8 @@ package dev.dtkv.spring;
 
 import com.google.protobuf.ByteString;
 import dev.dtkv.Cache;
+import java.nio.file.Path;
+import java.time.Instant;
 import java.util.Comparator;
 import java.util.HashMap;
 import java.util.IdentityHashMap;
@@ -33,6 +35,7 @@ final class Follower implements SmartLifecycle, ApplicationListener<ApplicationE
   private volatile Map<DtkvPropertySource, Mirror> mirrors = Map.of();
   // Replaced as a whole, so that readers never see a write in only one import.
   private volatile Map<DtkvPropertySource, State> states = Map.of();
+  private Optional<Saver> saver = Optional.empty();
 
   private record State(Map<String, String> values, Cache cache) {}
 
@@ -51,6 +54,11 @@ final class Follower implements SmartLifecycle, ApplicationListener<ApplicationE
         .findFirst();
   }
 
+  /** Whether the calling thread is refreshing a context that has imports. */
+  static boolean isRefreshing() {
+    return RUNNING.stream().anyMatch(follower -> follower.cloud.isRefreshingOnThisThread());
+  }
+
   @Override
   public synchronized void start() {
     cloud.findRefresher();
@@ -59,9 +67,23 @@ final class Follower implements SmartLifecycle, ApplicationListener<ApplicationE
   }
 
   @Override
-  public synchronized void stop() {
+  public void stop() {
+    // Without the lock, because the last write waits for a change under way, which may need it.
+    beginStop().ifPresent(Saver::close);
+    finishStop();
+  }
+
+  private synchronized Optional<Saver> beginStop() {
     RUNNING.remove(this);
-    replaceMirrors(Map.of());
+    var last = saver;
+    saver = Optional.empty();
+    return last;
+  }
+
+  private synchronized void finishStop() {
+    if (!isRunning()) {
+      replaceMirrors(Map.of());
+    }
   }
 
   @Override
@@ -101,6 +123,35 @@ final class Follower implements SmartLifecycle, ApplicationListener<ApplicationE
     if (!isUnchanged) {
       replaceMirrors(mirrorsFor(sources));
     }
+    if (saver.isEmpty() && !importsByFile().isEmpty()) {
+      saver = Optional.of(new Saver(this::snapshots));
+      saver.get().start();
+    }
+  }
+
+  private Map<Path, List<DtkvPropertySource>> importsByFile() {
+    return DtkvPropertySource.allIn(context.getEnvironment()).stream()
+        .filter(source -> source.directory.options.fallbackFile().isPresent())
+        .collect(Collectors.groupingBy(source -> source.directory.options.fallbackFile().orElseThrow()));
+  }
+
+  private Map<Path, Snapshot> snapshots(boolean isLast) {
+    // The lock keeps writes whole. It also confirms nothing while a listener hangs, and so holds up changes.
+    synchronized (updateLock) {
+      var snapshots = new HashMap<Path, Snapshot>();
+      importsByFile().forEach((path, sources) -> Snapshot.of(sources, source -> confirmedAt(source, isLast))
+          .ifPresent(snapshot -> snapshots.put(path, snapshot)));
+      return snapshots;
+    }
+  }
+
+  private Optional<Instant> confirmedAt(DtkvPropertySource source, boolean isLast) {
+    // A short job may end before its caches are open.
+    boolean wasNeverFollowed = isLast && states.isEmpty() && mirrors.containsKey(source);
+    if (!source.directory.options.follow() || wasNeverFollowed) {
+      return source.loaded().readAt();
+    }
+    return problem(source).isEmpty() ? Optional.of(Instant.now()) : Optional.empty();
   }
 
   private Map<DtkvPropertySource, Mirror> mirrorsFor(List<DtkvPropertySource> sources) {
@@ -110,7 +161,8 @@ final class Follower implements SmartLifecycle, ApplicationListener<ApplicationE
     for (var group : byClient.values()) {
       var keys = group.stream().map(source -> source.directory.key).toList();
       var options = group.stream().map(source -> source.directory.options).max(Comparator.comparing(Options::timeout));
-      var mirror = new Mirror(options.orElseThrow(), keys, this::update);
+      boolean isFromFile = group.stream().anyMatch(DtkvPropertySource::isFromFile);
+      var mirror = new Mirror(options.orElseThrow(), keys, isFromFile, this::update);
       group.forEach(source -> created.put(source, mirror));
     }
     return created;
@@ -133,6 +185,7 @@ final class Follower implements SmartLifecycle, ApplicationListener<ApplicationE
         }
       }
       changes.values().removeIf(Set::isEmpty);
+      latest.keySet().stream().filter(DtkvPropertySource::isFromFile).forEach(announcer::announceReturn);
       // An import whose cache is not open keeps its last values.
       var next = new IdentityHashMap<>(states);
       next.putAll(latest);

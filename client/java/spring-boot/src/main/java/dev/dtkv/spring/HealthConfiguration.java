@@ -20,11 +20,11 @@ import org.springframework.core.env.ConfigurableEnvironment;
 final class HealthConfiguration {
   private static final String BEAN = "dtkvHealthIndicator";
 
-  /** The problems of the imports that should follow the store, by their names. */
+  /** The problems of the imports that should follow the store or are from the fallback file, by their names. */
   private static Map<String, String> problems(ConfigurableEnvironment environment) {
     var problems = new LinkedHashMap<String, String>();
     for (var source : DtkvPropertySource.allIn(environment)) {
-      if (source.directory.options.follow()) {
+      if (source.directory.options.follow() || source.isFromFile()) {
         source.problem().ifPresent(problem -> problems.put(source.getName(), problem));
       }
     }

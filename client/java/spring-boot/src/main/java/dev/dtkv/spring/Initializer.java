@@ -18,7 +18,16 @@ final class Initializer implements ApplicationContextInitializer<ConfigurableApp
     }
     var effective = Options.bind(Binder.get(context.getEnvironment()));
     sources.forEach(source -> warnIfOverruled(source.directory, effective));
+    sources.forEach(source -> warnIfWithoutFile(source.directory, effective));
+    Fallback.rejectForOtherImports(sources, LOG);
     context.getBeanFactory().registerSingleton(Follower.class.getName(), new Follower(context));
+  }
+
+  private static void warnIfWithoutFile(Directory directory, Options effective) {
+    if (effective.fallbackFile().isPresent() && directory.options.fallbackFile().isEmpty()) {
+      LOG.warn(directory + " has no fallback file, because only a later source sets dtkv.fallback-file"
+          + "; set it in the file of the import, on the command line or in a variable");
+    }
   }
 
   /** Spring loads the imports of a file before it reads the files of profiles, whose settings thus come too late. */

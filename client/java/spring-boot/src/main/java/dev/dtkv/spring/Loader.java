@@ -1,9 +1,10 @@
 package dev.dtkv.spring;
 
 import dev.dtkv.DtkvException;
+import java.io.IOException;
+import java.time.Instant;
 import java.util.HashSet;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import org.apache.commons.logging.Log;
@@ -15,11 +16,13 @@ import org.springframework.boot.logging.DeferredLogFactory;
 /** Reads a directory once. It keeps no connection, because Spring also loads for contexts that it never starts. */
 final class Loader implements ConfigDataLoader<Directory> {
   private final Log log;
+  private final Fallback fallback;
   // Spring makes a loader for each start and each refresh.
   private final Set<String> locations = new HashSet<>();
 
   Loader(DeferredLogFactory logs) {
     log = logs.getLog(Loader.class);
+    fallback = new Fallback(log);
   }
 
   @Override
@@ -42,24 +45,52 @@ final class Loader implements ConfigDataLoader<Directory> {
     if (followed.isPresent() && directory.options.follow()) {
       return followed.get();
     }
-    return new DtkvPropertySource(name, directory, readOrKeep(directory, previous));
+    var source = new DtkvPropertySource(name, directory, readOrFallBack(directory, previous));
+    fallback.remember(source);
+    return source;
   }
 
-  private Map<String, String> readOrKeep(Directory directory, Optional<DtkvPropertySource> previous) {
+  private Loaded readOrFallBack(Directory directory, Optional<DtkvPropertySource> previous) {
+    if (fallback.isInUseFor(directory)) {
+      return restore(directory, "the store could not be reached for another import", null);
+    }
+    var outage = new Outage();
     try {
-      return read(directory);
+      return read(directory, outage);
     } catch (DtkvException error) {
-      if (!directory.mayBeMissing) {
-        throw new IllegalStateException("cannot read " + directory + ": " + error.getMessage(), error);
+      // A running application has newer values than the file.
+      if (directory.options.fallbackFile().isEmpty() || Follower.isRefreshing()) {
+        return giveUp(directory, previous, error.getMessage(), error);
       }
-      String action = previous.isPresent() ? "keeping the last values of " : "starting without ";
-      log.warn(action + directory + ": " + error.getMessage());
-      return previous.map(DtkvPropertySource::snapshot).orElse(Map.of());
+      if (outage.explains(error, directory.options.origin())) {
+        return restore(directory, error.getMessage(), error);
+      }
+      return giveUp(directory, previous,
+          error.getMessage() + "; the fallback file is not used, because this is a refusal and no outage", error);
     }
   }
 
-  private Map<String, String> read(Directory directory) {
-    try (var client = directory.options.connect()) {
+  private Loaded restore(Directory directory, String problem, DtkvException cause) {
+    try {
+      return fallback.restore(directory, problem);
+    } catch (IOException error) {
+      String unusable = Fallback.unusable(directory, PrivateFile.describe(error));
+      return giveUp(directory, Optional.empty(), problem + "; " + unusable, cause);
+    }
+  }
+
+  private Loaded giveUp(
+      Directory directory, Optional<DtkvPropertySource> previous, String problem, DtkvException cause) {
+    if (!directory.mayBeMissing) {
+      throw new IllegalStateException("cannot read " + directory + ": " + problem, cause);
+    }
+    String action = previous.isPresent() ? "keeping the last values of " : "starting without ";
+    log.warn(action + directory + ": " + problem);
+    return previous.map(DtkvPropertySource::keep).orElse(Loaded.NOTHING);
+  }
+
+  private Loaded read(Directory directory, Outage outage) {
+    try (var client = directory.options.connect(outage)) {
       var cache = directory.options.origin().store(client).cache(directory.key);
       var values = Names.properties(directory.key, cache.snapshot());
       if (values.isEmpty() && !directory.mayBeMissing) {
@@ -67,7 +98,7 @@ final class Loader implements ConfigDataLoader<Directory> {
             "there are no values below " + directory + "; put some there, or import optional:" + directory.location());
       }
       log.info("properties from " + directory + ": " + values.size());
-      return values;
+      return Loaded.fromStore(values, Instant.now());
     }
   }
 }

@@ -19,6 +19,7 @@ final class Mirror implements AutoCloseable {
 
   private final Options options;
   private final List<String> keys;
+  private final boolean startsFromFile;
   private final Runnable onChange;
   private final Thread thread = new Thread(this::run, "dtkv-imports");
   // Why a key has no cache.
@@ -28,9 +29,10 @@ final class Mirror implements AutoCloseable {
   private volatile boolean isClosed;
   private Client client;
 
-  Mirror(Options options, List<String> keys, Runnable onChange) {
+  Mirror(Options options, List<String> keys, boolean startsFromFile, Runnable onChange) {
     this.options = options;
     this.keys = keys;
+    this.startsFromFile = startsFromFile;
     this.onChange = onChange;
   }
 
@@ -86,6 +88,10 @@ final class Mirror implements AutoCloseable {
       store.watchChanges(key).close();
       return true;
     } catch (DtkvException error) {
+      // If the store returns between two keys, their imports must still leave the fallback file together.
+      if (startsFromFile && caches.isEmpty() && Outage.mayExplain(error, options.origin())) {
+        throw error;
+      }
       recordProblem(key, error);
       return false;
     }

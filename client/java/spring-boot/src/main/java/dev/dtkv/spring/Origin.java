@@ -3,6 +3,7 @@ package dev.dtkv.spring;
 import dev.dtkv.Client;
 import dev.dtkv.Store;
 import java.util.List;
+import java.util.Objects;
 
 /** The keyspace or numbered group that an import reads. Without endpoints, the library chooses them. */
 record Origin(List<String> endpoints, String keyspace, int group) {
@@ -12,6 +13,17 @@ record Origin(List<String> endpoints, String keyspace, int group) {
 
   Store store(Client client) {
     return keyspace.isEmpty() ? client.group(group) : client.keyspace(keyspace);
+  }
+
+  /** The same for any order of the endpoints. Without any, it has the variables from which the library takes them. */
+  String identity() {
+    var addresses = endpoints.isEmpty() ? List.of(variable("DTKV_ADDRESS"), variable("DTKV_ENDPOINTS"))
+        : endpoints.stream().map(String::strip).sorted().toList();
+    return String.join(",", addresses) + " " + keyspace + "/" + group;
+  }
+
+  private static String variable(String name) {
+    return Objects.requireNonNullElse(System.getenv(name), "");
   }
 
   @Override

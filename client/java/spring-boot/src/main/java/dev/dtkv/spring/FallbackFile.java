@@ -1,0 +1,129 @@
+package dev.dtkv.spring;
+
+import com.google.protobuf.CodedInputStream;
+import com.google.protobuf.CodedOutputStream;
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.nio.ByteBuffer;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.attribute.FileTime;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
+import java.time.Instant;
+import java.util.Arrays;
+import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.Map;
+
+/**
+ * Stores a snapshot. Later confirmations go to a small second file, which names the contents by their digest. The time
+ * of modification would not do for that, because a copy has a new one.
+ *
+ * <p>Both files have a format number, a time in milliseconds, a payload, and the SHA-256 of all that.
+ */
+final class FallbackFile {
+  private static final int FORMAT = 1;
+  private static final int HEADER_BYTES = Integer.BYTES + Long.BYTES;
+  private static final int DIGEST_BYTES = 32;
+
+  private final Path path;
+  private final Path confirmation;
+  // What this object has written last.
+  private Map<String, Map<String, String>> written;
+  private byte[] writtenDigest;
+  private FileTime modifiedAt;
+
+  private record Stamped(Instant time, byte[] payload) {}
+
+  FallbackFile(Path path) {
+    this.path = path;
+    confirmation = Path.of(path + ".confirmed");
+  }
+
+  Snapshot read() throws IOException {
+    var contents = readStamped(path);
+    return new Snapshot(decode(contents.payload), confirmedAt(contents));
+  }
+
+  /** Writes the contents only if they have changed, or if the file has been removed or modified. */
+  void write(Snapshot snapshot) throws IOException {
+    if (!snapshot.imports().equals(written) || !Files.exists(path)
+        || !Files.getLastModifiedTime(path).equals(modifiedAt)) {
+      written = null;
+      byte[] payload = encode(snapshot.imports());
+      writeStamped(path, snapshot.confirmedAt(), payload);
+      modifiedAt = Files.getLastModifiedTime(path);
+      writtenDigest = digest(payload, payload.length);
+      written = snapshot.imports();
+    }
+    writeStamped(confirmation, snapshot.confirmedAt(), writtenDigest);
+  }
+
+  private Instant confirmedAt(Stamped contents) {
+    try {
+      var latest = readStamped(confirmation);
+      boolean matches = Arrays.equals(latest.payload, digest(contents.payload, contents.payload.length));
+      return matches ? latest.time : contents.time;
+    } catch (IOException unusable) {
+      // The contents only seem older than they are.
+      return contents.time;
+    }
+  }
+
+  private static void writeStamped(Path file, Instant time, byte[] payload) throws IOException {
+    var buffer = ByteBuffer.allocate(HEADER_BYTES + payload.length + DIGEST_BYTES);
+    buffer.putInt(FORMAT).putLong(time.toEpochMilli()).put(payload);
+    PrivateFile.write(file, buffer.put(digest(buffer.array(), buffer.position())).array());
+  }
+
+  private static Stamped readStamped(Path file) throws IOException {
+    byte[] bytes = PrivateFile.read(file);
+    int end = bytes.length - DIGEST_BYTES;
+    if (end < HEADER_BYTES || !Arrays.equals(digest(bytes, end), Arrays.copyOfRange(bytes, end, bytes.length))) {
+      throw new IOException("it is damaged");
+    }
+    var header = ByteBuffer.wrap(bytes);
+    if (header.getInt() != FORMAT) {
+      throw new IOException("it has the format of another version of this module");
+    }
+    return new Stamped(Instant.ofEpochMilli(header.getLong()), Arrays.copyOfRange(bytes, HEADER_BYTES, end));
+  }
+
+  private static byte[] encode(Map<String, Map<String, String>> imports) throws IOException {
+    var bytes = new ByteArrayOutputStream();
+    var output = CodedOutputStream.newInstance(bytes);
+    for (var entry : imports.entrySet()) {
+      output.writeStringNoTag(entry.getKey());
+      output.writeUInt32NoTag(entry.getValue().size());
+      for (var property : entry.getValue().entrySet()) {
+        output.writeStringNoTag(property.getKey());
+        output.writeStringNoTag(property.getValue());
+      }
+    }
+    output.flush();
+    return bytes.toByteArray();
+  }
+
+  private static Map<String, Map<String, String>> decode(byte[] payload) throws IOException {
+    var imports = new LinkedHashMap<String, Map<String, String>>();
+    for (var input = CodedInputStream.newInstance(payload); !input.isAtEnd(); ) {
+      var properties = new LinkedHashMap<String, String>();
+      imports.put(input.readString(), Collections.unmodifiableMap(properties));
+      for (int left = input.readUInt32(); left > 0; left--) {
+        properties.put(input.readString(), input.readString());
+      }
+    }
+    return imports;
+  }
+
+  private static byte[] digest(byte[] bytes, int length) {
+    try {
+      var digest = MessageDigest.getInstance("SHA-256");
+      digest.update(bytes, 0, length);
+      return digest.digest();
+    } catch (NoSuchAlgorithmException error) {
+      throw new IllegalStateException("this Java runtime lacks SHA-256", error);
+    }
+  }
+}
