@@ -390,6 +390,10 @@ impl Shared {
             attempt += 1;
             let pause = retry::delay(attempt);
             if Instant::now() + pause >= deadline {
+                // Nodes that are away must not make refused credentials look like an outage.
+                if let Some(refusal) = self.router.last_refusal() {
+                    return Err(refusal);
+                }
                 let message = format!("no endpoint answers: {failure}");
                 return Err(Error::did_not_happen(Reason::Unspecified, message));
             }

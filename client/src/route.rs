@@ -228,8 +228,6 @@ impl Discovery {
 
     /// The error if all known nodes refuse the credentials.
     pub fn refusal(&self) -> Option<Error> {
-        let is_refusal =
-            |error: &Error| matches!(error.reason(), Reason::Unauthenticated | Reason::Forbidden);
         let is_all = !self.is_partial && self.answered == 0 && self.failures.iter().all(is_refusal);
         self.failures.first().filter(|_| is_all).cloned()
     }
@@ -242,6 +240,10 @@ impl Discovery {
     }
 }
 
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.reason(), Reason::Unauthenticated | Reason::Forbidden)
+}
+
 /// Finds the nodes for requests.
 pub(crate) struct Router {
     topology: Mutex<Topology>,
@@ -252,12 +254,15 @@ pub(crate) struct Router {
     /// A group needs a [review](Router::review).
     pub troubled: Notify,
     search: Search,
+    /// The last refusal of the credentials by any node. It outlasts a discovery that the deadline ends.
+    refusal: Mutex<Option<Error>>,
 }
 
 impl Router {
     pub fn new(endpoints: Vec<Address>) -> Router {
         let topology = Topology { endpoints, ..Topology::default() };
         Router {
+            refusal: Mutex::default(),
             topology: Mutex::new(topology),
             asking: tokio::sync::Mutex::default(),
             asked_others: tokio::sync::Mutex::default(),
@@ -268,6 +273,10 @@ impl Router {
 
     pub fn endpoints(&self) -> Vec<Address> {
         self.topology.lock().endpoints.clone()
+    }
+
+    pub fn last_refusal(&self) -> Option<Error> {
+        self.refusal.lock().clone()
     }
 
     pub fn addresses(&self) -> Vec<Address> {
@@ -368,7 +377,12 @@ impl Router {
                         self.end_search();
                     }
                 }
-                Err(error) => discovery.failed(address, error),
+                Err(error) => {
+                    if is_refusal(&error) {
+                        *self.refusal.lock() = Some(error.clone());
+                    }
+                    discovery.failed(address, error);
+                }
             }
             if !wanted.is_empty() && self.all_settled(wanted) {
                 discovery.is_partial = true;

@@ -85,6 +85,7 @@ pub struct Settings {
     pub change_delay: Duration,
     /// It refuses calls on keys, as on a connection beyond its limit.
     pub is_at_connection_limit: bool,
+    pub refuses_credentials: bool,
 }
 
 #[derive(Default)]
@@ -257,6 +258,9 @@ impl Node {
     }
 
     pub fn check_cluster(&self, request: Request<()>) -> Result<Request<()>, Status> {
+        if self.settings.lock().refuses_credentials {
+            return Err(status(crate::failure(Reason::Unauthenticated)));
+        }
         let own = self.cluster_id();
         let Some(wanted) = request.metadata().get(METADATA).filter(|_| !own.is_empty()) else {
             return Ok(request);

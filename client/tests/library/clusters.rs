@@ -153,3 +153,19 @@ async fn an_interceptor_changes_the_metadata_of_calls_on_the_configured_channel(
     let error = builder.connect([&nodes[0].address]).await.unwrap_err();
     assert_eq!((error.reason(), is_configured.load(Ordering::Relaxed)), (Reason::ClusterMismatch, true));
 }
+
+#[tokio::test(start_paused = true)]
+async fn refused_credentials_are_named_although_a_node_is_away() {
+    for is_killed in [true, false] {
+        let (_world, mut nodes) = World::simulate(2, 1);
+        nodes[0].settings().refuses_credentials = true;
+        if is_killed {
+            nodes[1].kill();
+        } else {
+            nodes[1].hang();
+        }
+        let builder = Client::builder().connect_timeout(Duration::from_millis(500));
+        let error = builder.connect(nodes.iter().map(|node| node.address.as_str())).await.unwrap_err();
+        assert_eq!(error.reason(), Reason::Unauthenticated, "{error}");
+    }
+}

@@ -6,7 +6,7 @@ use dtkv_checker::wait::eventually_blocking;
 use dtkv_client::v1::failure::Reason;
 use dtkv_fake_node::{Act, failure};
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
 const RUN: &str = "run --timeout 1s --fallback-file last --env app";
 
@@ -77,6 +77,14 @@ fn a_file_that_does_not_fit_is_reported_and_not_used() {
 
 #[test]
 fn a_file_that_cannot_be_written_stops_no_command() {
-    let ran = prepared().run("run --fallback-file no/last --env app -- printenv A");
-    assert!(ran.out == "first\n" && ran.err.contains("cannot write the fallback file no/last"), "{ran:?}");
+    let user = prepared();
+    fs::write(user.path("other"), "precious").unwrap();
+    symlink("last", user.path("link")).unwrap();
+    for (path, cause) in
+        [("no/last", "No such file"), ("other", "it has other content"), ("link", "not a regular file")]
+    {
+        let ran = user.run(&format!("run --fallback-file {path} --env app -- printenv A"));
+        assert!(ran.out == "first\n" && ran.err.contains(cause), "{ran:?}");
+    }
+    assert!(read(&user, "other") == "precious" && user.path("link").is_symlink());
 }

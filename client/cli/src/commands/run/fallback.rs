@@ -1,6 +1,6 @@
 //! The fallback file: the last good variables, from which the command starts while the store cannot be reached.
 //!
-//! Its first line is the CRC-32C of the JSON that follows.
+//! Its first line has a marker, and the CRC-32C of the JSON that follows.
 
 use super::variables::Variables;
 use crate::args::RunArgs;
@@ -26,6 +26,7 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const BYTES_MAX: u64 = 8 << 20;
 /// Clocks are adjusted by this much without being wrong.
 const CLOCK_TOLERANCE_MS: i64 = 60_000;
+const MARKER: &str = "dtkv-fallback ";
 const DAMAGED: &str = "it is damaged, or no fallback file";
 
 pub struct Fallback {
@@ -95,13 +96,13 @@ impl Fallback {
             variables: variables.collect(),
         };
         let text = json!(content).to_string();
-        format!("{}\n{text}", checksum(&text))
+        format!("{}\n{text}", first_line(&text))
     }
 
     /// Also describes the age.
     fn decode(&self, bytes: &[u8], now: Timestamp) -> Result<(Variables, String), String> {
         let lines = str::from_utf8(bytes).ok().and_then(|text| text.split_once('\n'));
-        let (_, text) = lines.filter(|(sum, text)| *sum == checksum(text)).ok_or(DAMAGED)?;
+        let (_, text) = lines.filter(|(first, text)| *first == first_line(text)).ok_or(DAMAGED)?;
         let content: Content = serde_json::from_str(text).map_err(|_| DAMAGED)?;
         if content.source != self.source {
             return Err("it is for other endpoints, another keyspace, or other keys or names".to_owned());
@@ -133,18 +134,33 @@ impl Fallback {
     }
 }
 
-fn checksum(text: &str) -> String {
-    format!("{:08x}", crc32c::crc32c(text.as_bytes()))
+fn first_line(text: &str) -> String {
+    format!("{MARKER}{:08x}", crc32c::crc32c(text.as_bytes()))
 }
 
 /// The new file has the mode 600.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
+    check_replaceable(path)?;
     let path = std::path::absolute(path)?;
     let directory = path.parent().unwrap_or(Path::new("/"));
     let mut file = tempfile::Builder::new().prefix(".dtkv-fallback-").tempfile_in(directory)?;
     file.write_all(text.as_bytes())?;
     file.as_file().sync_all()?;
     file.persist(&path)?;
+    Ok(())
+}
+
+/// A mistyped path must not cost another file.
+fn check_replaceable(path: &Path) -> io::Result<()> {
+    let Ok(metadata) = path.symlink_metadata() else { return Ok(()) };
+    if !metadata.is_file() {
+        return Err(io::Error::other("it is not a regular file; choose another path"));
+    }
+    let mut start = Vec::new();
+    File::open(path)?.take(MARKER.len() as u64).read_to_end(&mut start)?;
+    if !MARKER.as_bytes().starts_with(&start) {
+        return Err(io::Error::other("it has other content; remove it, or choose another path"));
+    }
     Ok(())
 }
 
