@@ -4,12 +4,23 @@ use crate::until;
 use dtkv_client::Client;
 use dtkv_client::packed::{self, Kind};
 use dtkv_client::v1::failure::Reason;
-use dtkv_fake_node::{Act, World};
+use dtkv_fake_node::{Act, FakeNode, World};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(10);
+
+/// Counts the requests of a kind from now on.
+fn count(node: &FakeNode, kind: Kind) -> Arc<Mutex<usize>> {
+    let total = Arc::new(Mutex::new(0));
+    let counted = total.clone();
+    node.script(move |frame| {
+        *counted.lock() += packed::ops(&frame.ops).flatten().filter(|op| op.kind == kind).count();
+        Act::Serve
+    });
+    total
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_replaced_value_is_put_again_after_an_outage_and_removed_only_by_its_index() {
@@ -45,12 +56,12 @@ async fn a_replaced_value_is_put_again_when_the_index_leaps() {
     let group = Client::connect([nodes[0].address.as_str()]).await.unwrap().group(1);
     let registration = group.register("a", "up", TTL).await.unwrap();
     registration.set("draining").await.unwrap();
-    let puts = || world.puts.lock()[b"a".as_slice()];
+    let puts = count(&nodes[0], Kind::Put);
     tokio::time::sleep(TTL).await;
-    assert_eq!(puts(), 2);
+    assert_eq!(*puts.lock(), 0);
     world.with_tree(1, |tree| tree.index += 1 << 40);
     tokio::time::sleep(TTL).await;
-    assert_eq!(puts(), 3);
+    assert_eq!(*puts.lock(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,12 +69,13 @@ async fn a_shared_registration_can_be_released() {
     let (_world, nodes) = World::simulate(1, 1);
     let group = Client::connect([nodes[0].address.as_str()]).await.unwrap().group(1);
     let registration = Arc::new(group.register("a", "up", TTL).await.unwrap());
+    let removes = count(&nodes[0], Kind::Remove);
     registration.release().await.unwrap();
     assert!(!registration.is_registered());
-    assert_eq!(registration.lost().await.message(), "the registration was released");
+    assert_eq!(registration.lost().await.message(), "FENCED: the registration was released");
     assert!(registration.set("again").await.is_err());
     registration.release().await.unwrap();
-    assert!(group.get("a").await.unwrap().is_none());
+    assert_eq!(*removes.lock(), 1);
 }
 
 #[tokio::test(start_paused = true)]
