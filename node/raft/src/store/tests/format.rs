@@ -8,21 +8,14 @@ use dtkv_node_base::disk_format::{FORMAT_SEPARATE_OWNER, FORMAT_VERSION};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_follows_the_format_of_an_entry_before_it_stores_it() {
-    let mut cluster = Cluster::start(2, Options::no_elections()).await;
-    // n2 waits for a node that never says which formats it knows.
-    let silent = v1::NodeAddress { node_id: 9, ..cluster.address(2) };
-    let nodes = vec![cluster.address(1), cluster.address(2), silent];
-    cluster
-        .store(2)
-        .join_cluster(v1::JoinClusterRequest { epoch: 0, cluster_id: "c".into(), nodes })
-        .await
-        .unwrap();
+    // Nodes compare their formats at the interval of roll calls, so only an entry can move n2 on.
+    let mut cluster = Cluster::start(2, Options::no_elections().and_no_roll_calls()).await;
     let format = |cluster: &Cluster, id| cluster.store(id).identity().disk_format_version;
-    eventually("n1 has the newest format", || async { format(&cluster, 1) == FORMAT_VERSION }).await;
+    cluster.bootstrap(1, &[1, 2]).await;
+    assert_eq!((cluster.leader(1).await, format(&cluster, 1)), (1, FORMAT_VERSION));
     cluster.kill(2).await;
     cluster.set_format(2, FORMAT_SEPARATE_OWNER);
     cluster.revive(2).await;
-    cluster.bootstrap(1, &[1, 2]).await;
     assert_eq!((cluster.leader(1).await, format(&cluster, 2)), (1, FORMAT_SEPARATE_OWNER));
     let mut empty = Vec::new();
     Op::new(Kind::Put, b"k", b"").allow_empty(true).pack(&mut empty);

@@ -145,7 +145,11 @@ impl Options {
 
     /// The loops that run at every roll call do not come round during a test.
     pub fn no_roll_calls() -> Options {
-        Options::of(GroupOptions { heartbeat_interval_ms: 3_600_000, ..Options::default().group })
+        Options::default().and_no_roll_calls()
+    }
+
+    pub fn and_no_roll_calls(self) -> Options {
+        Options::of(GroupOptions { heartbeat_interval_ms: 3_600_000, ..self.group })
     }
 
     /// Parks groups soon.
