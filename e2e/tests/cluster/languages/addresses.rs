@@ -6,6 +6,7 @@ use crate::cluster::backups::command::Shell;
 use crate::cluster::backups::restore::lose_everything;
 use anyhow::{Context, Result, ensure};
 use dtkv_checker::ports::free_ports;
+use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::languages::{Balancer, Network, Object, PATIENCE};
 use futures::future::try_join_all;
@@ -19,6 +20,8 @@ const ADDRESSES: [&str; 3] = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
 const WAITERS: usize = 150;
 /// A waiter renews its place, and may watch again, three times in this time.
 const WAITER_TTL: Duration = Duration::from_secs(6);
+/// Outlasts a restore, so that only a rewrite can replace the value of the backup.
+const REGISTRATION_TTL_MS: u64 = 12_000;
 
 async fn put(store: &Object<'_>) -> Result<()> {
     store.call("put", json!({ "key": "~.reached", "value": "1" })).await.map(drop)
@@ -84,13 +87,19 @@ async fn waiters_beside_a_hanging_node(app: &App, cluster: &Cluster) -> Result<(
     store.close().await
 }
 
-/// Each restore gives the cluster another id.
+/// Each restore gives the cluster another id, and brings back the earlier value of a registration.
 async fn two_restores(apps: &[App], cluster: &mut Cluster) -> Result<()> {
     let shell = Shell::new(cluster)?;
     let stores = each(apps, async |app| app.connect(json!({ "group": 1 })).await).await?;
     try_join_all(stores.iter().map(put)).await?;
+    let request = json!({ "key": "~.service", "value": "0", "ttl_ms": REGISTRATION_TTL_MS });
+    let registrations =
+        try_join_all(stores.iter().map(|store| store.call("register", request.clone()))).await?;
     for restore in 1..=2 {
         shell.run("dtkv backup create backups").await?;
+        let value = json!({ "value": restore.to_string() });
+        try_join_all(registrations.iter().map(|registration| registration.call("set", value.clone())))
+            .await?;
         lose_everything(cluster).await?;
         shell.run("dtkv backup restore backups/latest").await?;
         for (app, store) in apps.iter().zip(&stores) {
@@ -98,6 +107,10 @@ async fn two_restores(apps: &[App], cluster: &mut Cluster) -> Result<()> {
             let describe = || format!("after restore {restore} {}", app.driver.describe());
             read.await.with_context(describe)?;
             put(store).await.with_context(describe)?;
+            let has_value = async || {
+                store.check("get", json!({ "key": "~.service" }), json!({ "node": value })).await.map(Some)
+            };
+            wait_until("the replaced value", PATIENCE, has_value).await.with_context(describe)?;
         }
     }
     try_join_all(stores.iter().map(Object::close)).await.map(drop)
