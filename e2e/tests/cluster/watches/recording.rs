@@ -112,8 +112,12 @@ pub async fn all_states(mut watch: StateWatch) -> Result<Vec<(u64, String)>> {
     }
 }
 
-/// The node that serves the watches. Fails unless all watches are on the same node.
+/// Waits until all watches are on the same node, and returns it. After a kill, they are briefly on none.
 pub async fn serving(cluster: &Cluster) -> Result<u64> {
+    wait_until("the watches on one node", PATIENCE, async || serving_now(cluster).await.map(Some)).await
+}
+
+async fn serving_now(cluster: &Cluster) -> Result<u64> {
     let mut serving = Vec::new();
     for node in cluster.running().collect::<Vec<_>>() {
         if cluster.metric(node, "dtkv_watch_watches ").await? > 0.0 {
