@@ -67,7 +67,7 @@ impl LeaderView {
     }
 
     /// The replica has received a message of this leader, and has stored no later term.
-    pub fn note_leader(&self, leader: NodeId, term: u64) {
+    pub fn record_leader(&self, leader: NodeId, term: u64) {
         let mut state = self.state.lock();
         state.last_heard = Some(clock::now());
         if self.peers.is_lost(leader) {
@@ -166,14 +166,14 @@ mod tests {
         let peers = Arc::new(PeerLiveness::default());
         let (view, leader) = (LeaderView::new(peers.clone()), NodeId(1));
         peers.watch(leader);
-        view.note_leader(leader, 1);
+        view.record_leader(leader, 1);
         assert_eq!(view.leader(), Some((leader, 1)));
         peers.note_lost(leader);
         assert!(view.forget_leader(leader));
-        view.note_leader(leader, 1);
+        view.record_leader(leader, 1);
         assert_eq!(view.leader(), None);
         peers.note_call(leader);
-        view.note_leader(leader, 1);
+        view.record_leader(leader, 1);
         assert_eq!(view.leader(), Some((leader, 1)));
     }
 
@@ -181,7 +181,7 @@ mod tests {
     fn the_leader_with_the_highest_term_is_followed() {
         let view = LeaderView::default();
         for (node, term, followed) in [(1, 1, (1, 1)), (1, 3, (1, 3)), (2, 2, (1, 3)), (2, 4, (2, 4))] {
-            view.note_leader(NodeId(node), term);
+            view.record_leader(NodeId(node), term);
             assert_eq!(view.leader(), Some((NodeId(followed.0), followed.1)));
         }
     }
