@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 pub const MANAGER: &str = "dtkv-kubectl";
 
 const NOT_INSTALLED: &str = "The definitions (CRDs) of DtKV are not installed, or have another version. Install the operator's chart: \
-     helm install dtkv-operator charts/dtkv-operator";
+     helm install dtkv-operator dtkv-operator-VERSION.tgz";
 
 /// A client of the API server, and a namespace. Cheap to clone.
 #[derive(Clone)]

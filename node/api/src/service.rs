@@ -37,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 pub struct ServiceOptions {
     /// Maximum size of a request.
     pub request_bytes_max: usize,
-    /// Maximum bytes of requests and responses in flight on the whole node.
+    /// Sizes three separate pools of the node: arriving requests, admitted requests, and unsent responses.
     pub inflight_bytes_max: usize,
     /// Maximum groups that are streamed to backups at the same time.
     pub backups_max: usize,

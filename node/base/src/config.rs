@@ -262,8 +262,9 @@ settings! {
         backups_max: u32 = 2,
         /// Has no effect. To slow a busy keyspace, give it a rate limit with `dtkv keyspace set`.
         pace_keyspaces: bool = true,
-        /// Maximum bytes of requests and responses in flight on this node. Beyond that, requests are refused
-        /// as OVERLOADED, with a time to wait before a retry.
+        /// Maximum bytes of admitted requests and their answers on this node. Beyond that, requests are refused
+        /// as OVERLOADED, with a time to wait before a retry. Requests that are still arriving, and responses that
+        /// clients have not read, each have a separate pool, whose size follows from this setting.
         inflight_bytes_max: ByteSize = ByteSize::mib(256),
         /// Maximum frames in flight on one stream. The node stops reading a stream that has more.
         frames_per_stream_max: u32 = 4_096,
