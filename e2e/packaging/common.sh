@@ -8,6 +8,7 @@ architecture=$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
 # The archive, the directory in it, and its bill of materials have this name.
 archive=dtkv-$version-linux-$architecture
 package=dtkv_${version}_$architecture.deb
+manual=dtkv-$version-manual
 in_archive=(dtkv-node dtkv kubectl-dtkv)
 
 # Arguments: a directory, and a path that may be relative to it.
@@ -61,3 +62,9 @@ use_maven() {
 
 # Copies these paths to `scratch`, without what `make` may have left in them.
 copy_sources() { tar -c --exclude={target,dist,.venv,__pycache__} "$@" | tar -x --no-same-owner -C "$scratch"; }
+
+# Arguments: a directory, and a folder in it. Prints the folder as a compressed archive that depends only on its contents.
+pack() {
+  tar -c -C "$1" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u+w,go=rX "$2" |
+    gzip --no-name
+}

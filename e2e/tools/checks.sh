@@ -31,6 +31,20 @@ check_compose() { compose --file node/docs/compose.yaml config --quiet; }
 # Advisories are left out: their database changes daily, and is not in a package registry.
 check_dependencies() { run_linter cargo-deny 0.19.0 --locked --log-level error check bans licenses sources; }
 
+lychee() { run_linter lychee 0.23.0 "$@"; }
+
+# The tests of pages check links as GitHub follows them. mdBook changes paths and anchors, so the site has its own check.
+check_site() {
+  local site result=0
+  lychee --version || return
+  site=$(mktemp -d)
+  bash e2e/site "$site" &&
+    lychee --offline --include-fragments --no-progress --hidden --index-files index.html --root-dir "$site" \
+      --exclude-path '/404\.html$' "$site/**/*.html" || result=$?
+  rm -rf "$site"
+  return "$result"
+}
+
 check_console() {
   if ! command -v npm >/dev/null; then
     echo "Node.js is missing: install it, or run e2e/tools/console.sh"

@@ -55,6 +55,7 @@ pub const BY_PATH: &[Rule] = &[
     // The checks that every run has cover these, or else only `--long` does.
     (&["*.md", "client/docs/", "node/docs/", "operator/docs/"], &[]),
     (&[".github/", ".deny.toml", "e2e/measure/", "e2e/packaging/"], &[]),
+    (&["e2e/site", "e2e/docs/site/", "e2e/tools/mdbook.sh"], &[]),
     (&["e2e/generate", "e2e/packages", "e2e/release", "e2e/simulate", "e2e/up", "e2e/upgrades"], &[]),
     // Kubernetes.
     (&["operator/src/", "operator/decide/src/", "client/kubectl/src/"], &[Tests(KUBERNETES)]),
