@@ -70,6 +70,9 @@ pub const FORMAT_CLOCK_PERIODS: u32 = 10;
 /// Since this format, a parent sheds as many keys with each entry at any depth. Earlier releases would shed fewer.
 pub const FORMAT_DEEP_SHEDDING: u32 = 10;
 
+/// Since this format, the machine's record has the expiry delays that entries have named. Earlier releases cannot load it.
+pub const FORMAT_STORED_DELAYS: u32 = 10;
+
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.
 #[inline]

@@ -27,7 +27,7 @@ use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Malformed, Op, Ops, pack_refusal};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::disk_format::{self, StateKey};
-use dtkv_node_base::peer_v1::{CopiedHistory, JournalStep, ShardNote, SplitState, journal_step};
+use dtkv_node_base::peer_v1::{CopiedHistory, ExpiryDelay, JournalStep, ShardNote, SplitState, journal_step};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::Tally;
 use record::MachineRecord;
@@ -119,6 +119,7 @@ pub struct Machine {
     /// The machine's own record when the changes were frozen, or as it was loaded.
     frozen: Vec<u8>,
     split: SplitState,
+    expiry_delays: Vec<ExpiryDelay>,
     /// The level that the current entry assumes, if the shard has another one.
     wrong_level: Option<u32>,
     /// The events of the last piece, until the hub takes them.
@@ -140,6 +141,7 @@ impl Machine {
             displaced: DisplacedOwners::default(),
             frozen: Vec::new(),
             split: SplitState::default(),
+            expiry_delays: Vec::new(),
             wrong_level: None,
             inherited: None,
         }
@@ -208,6 +210,25 @@ impl Machine {
     #[inline]
     pub fn set_term(&mut self, term: u64) {
         self.tree.journal.set_term(term);
+    }
+
+    /// Keeps the expiry delays that an entry names, for a replica that gets this entry only as part of a checkpoint or a
+    /// snapshot. An entry names all delays of its leader, so they replace the earlier ones.
+    #[inline]
+    pub fn record_expiry_delays(&mut self, at: ApplyContext, delays: &[ExpiryDelay]) {
+        if at.format < disk_format::FORMAT_STORED_DELAYS {
+            return;
+        }
+        if delays.is_empty() {
+            self.expiry_delays.retain(|delay| at.clock_ms < delay.until_ms);
+        } else {
+            delays.clone_into(&mut self.expiry_delays);
+        }
+    }
+
+    /// The expiry delays that were in force at the last entry.
+    pub fn expiry_delays(&self) -> &[ExpiryDelay] {
+        &self.expiry_delays
     }
 
     /// Applies what an entry does to the journal. [`Machine::apply`] follows, and trims it.
@@ -386,6 +407,7 @@ impl Machine {
                     self.tree.hide_foreign();
                 }
                 self.split = record.split;
+                self.expiry_delays = record.expiry_delays;
                 Ok(())
             }
         }
@@ -397,6 +419,7 @@ impl Machine {
             suspect_until_ms: self.sessions.suspect_until_ms(),
             shard: self.tree.shard().cloned(),
             split: self.split.clone(),
+            expiry_delays: self.expiry_delays.clone(),
         }
     }
 }

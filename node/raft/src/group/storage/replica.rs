@@ -265,6 +265,7 @@ impl Replica {
             tasks: Arc::default(),
         };
         replica.known_shard.update(&replica.state.read().machine);
+        replica.adopt_stored_delays(&replica.state.read().machine);
         if let Some(wrong) = wrong {
             replica.mark_damaged(epoch, Remedy::Peers(Vec::new()), &wrong.0);
         }
@@ -415,6 +416,16 @@ impl Replica {
         match self.engine.format() >= disk_format::FORMAT_DELAY_IN_ENTRY {
             true => self.outages.delays_for_entry(&self.clock, clock::now()),
             false => Vec::new(),
+        }
+    }
+
+    /// Delays expiries as if this replica had applied the entries that a loaded machine contains.
+    fn adopt_stored_delays(&self, machine: &Machine) {
+        if machine.next_deadline().is_none() {
+            return;
+        }
+        for delay in machine.expiry_delays() {
+            self.outages.adopt(*delay, machine.tree.counters().clock_ms, &self.clock, clock::now());
         }
     }
 
@@ -706,6 +717,7 @@ fn apply_commands(
         return outcome.results.push(applied.is_some().into());
     }
     machine.note_shard(commands.shard.as_ref());
+    machine.record_expiry_delays(at, &commands.expiry_delays);
     if let Some(step) = commands.shard.as_ref().map(|note| &note.journal_step).filter(|step| !step.is_empty())
     {
         machine.apply_journal_step(at, JournalStep::decode(&step[..]).unwrap_or_default());

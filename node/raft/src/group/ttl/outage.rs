@@ -4,8 +4,8 @@
 //! sets its group clock back to that time; so a leader that loses its quorum resigns (`leader/progress`). Within a term
 //! the clock must not go back, because followers would stay ahead and expire TTLs early once they lead. So after disks
 //! have hung or processes were paused, a leader that stays only delays expiries by the outage, for as long as owners need
-//! to renew. Its entries name that delay, because the next leader may not have seen the outage. Either way TTLs
-//! expire later, never sooner, and the time with a quorum still counts.
+//! to renew. Its entries name that delay and the machine stores it, because the next leader may not have seen the outage.
+//! Either way TTLs expire later, never sooner, and the time with a quorum still counts.
 
 use super::group_clock::GroupClock;
 use dtkv_node_base::peer_v1::ExpiryDelay;

@@ -114,6 +114,47 @@ async fn the_successor_of_a_leader_knows_a_backlog_that_no_entry_names() {
     cluster.stop().await;
 }
 
+/// Far longer than any delay that a slow machine causes.
+const LONG_DELAY: Duration = Duration::from_secs(1_000);
+
+/// Makes node 1 write one entry that names [`LONG_DELAY`], and a checkpoint after it.
+async fn checkpoint_long_delay(cluster: &Cluster) {
+    let group = cluster.store(1).group(1.into()).unwrap();
+    group.note_backlog(LONG_DELAY);
+    cluster.put(1, 1, "k", "v").await.unwrap();
+    group.digest_of_disk().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_keeps_a_delay_that_only_the_checkpoint_has() {
+    let mut cluster = Cluster::start(1, Options::default()).await;
+    cluster.bootstrap(1, &[1]).await;
+    cluster.leader(1).await;
+    write(&cluster, 1, Kind::Put, "key", Duration::from_secs(3_600)).await;
+    checkpoint_long_delay(&cluster).await;
+    cluster.restart(1).await;
+    cluster.leader(1).await;
+    assert_eq!(cluster.store(1).group(1.into()).unwrap().expiry_delay(), LONG_DELAY);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_gets_a_delay_that_only_the_snapshot_has() {
+    let mut cluster = Cluster::start(3, Options::small_log()).await;
+    cluster.bootstrap(1, &[1, 2, 3]).await;
+    cluster.disable_balancing().await;
+    cluster.lead(1).await;
+    write(&cluster, 1, Kind::Put, "key", Duration::from_secs(3_600)).await;
+    cluster.kill(3).await;
+    cluster.write_much(1).await;
+    cluster.wait_purged(1).await;
+    checkpoint_long_delay(&cluster).await;
+    cluster.revive(3).await;
+    cluster.wait_equal(1, &[1, 2, 3]).await;
+    assert_eq!(cluster.store(3).group(1.into()).unwrap().expiry_delay(), LONG_DELAY);
+    cluster.stop().await;
+}
+
 /// Writes temporary nodes, or renews them, in one log entry.
 async fn write_all(
     cluster: &Cluster,

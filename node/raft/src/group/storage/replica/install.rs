@@ -273,6 +273,7 @@ impl Replica {
         self.is_damaged.store(false, Ordering::Release);
         self.note_deadline(None, state.machine.next_deadline());
         self.known_shard.update(&state.machine);
+        self.adopt_stored_delays(&state.machine);
         if state.machine.tree.has_detached() {
             self.tasks.spawn("free-detached", super::free_detached(Arc::downgrade(self)));
         }
