@@ -284,7 +284,24 @@ pub(crate) fn call_error(address: &str, status: &tonic::Status) -> Error {
     if deepest(status).contains(WANTS_TLS) {
         return Error::did_not_happen(Reason::Unauthenticated, format!("{address}: {WANTS_TLS}"));
     }
-    Error::from(status).context(address)
+    match dtkv_contract::details::failure_of(status) {
+        Some(failure) => node_error(address, failure),
+        None => Error::from(status).context(address),
+    }
+}
+
+/// The failure that a node has sent. Its address is left out where any other node would refuse the request too.
+pub(crate) fn node_error(address: &str, failure: crate::v1::Failure) -> Error {
+    let is_of_request = matches!(
+        failure.reason(),
+        Reason::InvalidArgument
+            | Reason::CrossPartition
+            | Reason::AbovePartition
+            | Reason::KeyspaceNotFound
+            | Reason::NoHistory
+            | Reason::QuotaExceeded
+    );
+    if is_of_request { Error::from(failure) } else { Error::from(failure).context(address) }
 }
 
 /// The message for a node that is silent. It names DNS if the client is still waiting for that.

@@ -125,7 +125,7 @@ impl Shared {
         }
         match reply.failure {
             Some(failure) => {
-                let error = Error::from(failure).context(&pipe.way.address);
+                let error = crate::channel::node_error(&pipe.way.address, failure);
                 self.frame_failed(pipe, lane, frame, error);
             }
             None if frame.is_session_expired(&reply) => {
@@ -169,6 +169,20 @@ impl Shared {
             frame = first;
         }
         if error.reason() == Reason::QuotaExceeded && error.is_definite() && !frame.is_unknown() {
+            // Only the node knows which writes shrink the data. With a delay, it says that the frame may have one.
+            if error.retry_after().is_some() {
+                let first;
+                (first, frame.sequence) = frame.take_first_half();
+                if let Some(first) = first {
+                    let sequence = frame.sequence.take();
+                    self.give_back(lane, frame, Duration::ZERO);
+                    self.give_back(lane, first, Duration::ZERO);
+                    if let Some(destination) = lane.settle(false, sequence) {
+                        self.schedule(lane.clone(), destination);
+                    }
+                    return;
+                }
+            }
             let accepted;
             (accepted, frame.sequence) = frame.take_modest();
             if let Some(accepted) = accepted {

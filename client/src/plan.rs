@@ -23,15 +23,22 @@ use crate::error::Error;
 use crate::group::Group;
 use crate::group::unary::{Attempt, Kv};
 use crate::history::Moment;
+use crate::v1::failure::Reason;
 use crate::v1::{self, Code, Consistency};
 use dtkv_contract::key::shown;
 use futures::TryStreamExt;
+use std::time::Duration;
 
 #[doc(inline)]
-pub use dtkv_contract::plan::{CopyOptions, Existing, OTHERS_MAX, Plan, Refusal, WRITES_MAX};
+pub use dtkv_contract::plan::{
+    CopyOptions, EXCEPTIONS_MAX, Exceptions, Existing, OTHERS_MAX, Plan, Refusal, WRITES_MAX,
+};
 
 /// How often the keys are read for a plan before it fails, because they keep changing.
 const READINGS_MAX: usize = 5;
+/// A leader hears of the headroom that was made in other shards about a second later.
+const QUOTA_RETRIES: u32 = 20;
+const QUOTA_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Group {
     /// Plans to make a key, and everything below it, what it was at an earlier moment.
@@ -40,10 +47,51 @@ impl Group {
     /// The reason `NoHistory` if the history lacks the moment or one of the values. Refused with `CasMismatch` if the keys
     /// keep changing. See also [`Group`](Group#errors).
     pub async fn plan_rollback(&self, key: impl AsRef<[u8]>, to: Moment) -> Result<Plan, Error> {
+        self.plan_rollback_except(key, to, &Exceptions::default()).await
+    }
+
+    /// Like [`Group::plan_rollback`], but some keys stay as they are. The history need not have their values.
+    ///
+    /// # Errors
+    /// Those of [`Group::plan_rollback`]. Refused with `NotFound` if an exception exists neither now nor at the moment.
+    pub async fn plan_rollback_except(
+        &self,
+        key: impl AsRef<[u8]>,
+        to: Moment,
+        exceptions: &Exceptions,
+    ) -> Result<Plan, Error> {
         let (group, key) = (&self.clone().with_consistency(Consistency::Linearizable), key.as_ref());
         let depth = group.partition_depth().await?;
-        steady(|| async move { Ok(Plan::new(group.diff(key, Moment::Now, to).try_collect().await?, depth)?) })
-            .await
+        let plan = || async move {
+            Ok(Plan::except(group.diff(key, Moment::Now, to).try_collect().await?, exceptions, depth)?)
+        };
+        let plan = steady(plan).await?;
+        for key in Vec::from_iter(exceptions.unused(&plan)) {
+            group.get(key).await?.ok_or_else(|| Exceptions::unknown(key))?;
+        }
+        Ok(plan)
+    }
+
+    /// Checks what the store would refuse of a plan because of the directories above its keys, or because of the guard.
+    /// It changes nothing, needs no right to write, and skips the parents that the caller may not read. Returns the plan
+    /// with its missing parents counted, for [`Plan::within_quota`].
+    ///
+    /// # Errors
+    /// Refused with `ParentNotDir`, `UnderTempDir` or `Fenced`. See also [`Group`](Group#errors).
+    pub async fn check_plan(&self, mut plan: Plan) -> Result<Plan, Error> {
+        let group = self.clone().with_consistency(Consistency::Linearizable);
+        for key in plan.unread_parents() {
+            match group.get(&key).await {
+                Err(error) if error.reason() == Reason::Forbidden => {}
+                found => plan.check_parent(&key, found?.as_ref())?,
+            }
+        }
+        if self.guard_message().is_some() {
+            for probe in plan.guard_probes() {
+                self.apply_edits(vec![probe]).await.map_err(Error::of_read)?;
+            }
+        }
+        Ok(plan)
     }
 
     /// Plans a copy or a move of a value or a directory. It leaves temporary nodes and locks where they are.
@@ -82,7 +130,8 @@ impl Group {
         let (mut done, all) = (0, plan.changes().count());
         for batch in plan.batches() {
             let count = batch.len();
-            self.apply_edits(batch).await.map_err(|error| match done {
+            let retries = if plan.removes_first() { QUOTA_RETRIES } else { 0 };
+            self.apply_batch(batch, retries).await.map_err(|error| match done {
                 0 => error,
                 _ => {
                     let message = format!("only {done} of {all} keys were changed: {}", error.message());
@@ -93,6 +142,16 @@ impl Group {
             progress(done);
         }
         Ok(())
+    }
+
+    async fn apply_batch(&self, batch: Vec<v1::Edit>, mut retries: u32) -> Result<u64, Error> {
+        loop {
+            match self.apply_edits(batch.clone()).await {
+                Err(error) if error.reason() == Reason::QuotaExceeded && retries > 0 => retries -= 1,
+                result => return result,
+            }
+            tokio::time::sleep(QUOTA_RETRY_INTERVAL).await;
+        }
     }
 
     async fn apply_edits(&self, edits: Vec<v1::Edit>) -> Result<u64, Error> {

@@ -25,7 +25,7 @@ pub use backup::{BackupArgs, BackupCommand, CreateArgs, KeepArgs, ReviveArgs, St
 pub use bench::{Api, BenchArgs, BenchCommand, GroupChoice, Operation};
 pub use credentials::{CertCommand, Leaf, TokenArgs};
 pub use flood::{Flood, FloodArgs};
-pub use history::{CopyArgs, DiffArgs, HistoryArgs, HistoryCommand, RollbackArgs, StepArgs};
+pub use history::{Change, CopyArgs, DiffArgs, HistoryArgs, HistoryCommand, RollbackArgs, StepArgs};
 pub use integrity::{RepairArgs, SetAsideCommand};
 pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 pub use keyspace::{KeyspaceCommand, RateLimitArgs};
@@ -39,7 +39,7 @@ pub use transfer::{ExportArgs, ImportArgs};
 pub use values::{
     Freshness, Owner, Rooted, deserialize_duration, parse_duration, parse_keyspace, write_duration,
 };
-pub use variables::{parse, read};
+pub use variables::{parse, read, with_plain_usage};
 
 pub use dtkv_cli::report::Layout;
 

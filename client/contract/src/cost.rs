@@ -15,6 +15,9 @@ use std::ops::Add;
 /// Maximum size of the result of a get besides its value.
 pub const GET_OVERHEAD_BYTES: usize = 66;
 
+/// What a node counts against a quota besides its key and value.
+pub const NODE_BYTES: usize = 176;
+
 /// The worst case of some operations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {

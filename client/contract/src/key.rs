@@ -26,6 +26,11 @@ pub fn parent(key: &[u8]) -> &[u8] {
     &key[..key.iter().rposition(|byte| *byte == b'.').unwrap_or(0)]
 }
 
+/// The keys of the directories above this one, from its parent upwards, without the root.
+pub fn ancestors(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::successors(Some(parent(key)), |dir| Some(parent(dir))).take_while(|dir| !dir.is_empty())
+}
+
 /// A key for a message: in quotes, and cut to 100 bytes.
 pub fn shown(key: &[u8]) -> String {
     match key {

@@ -5,12 +5,15 @@
 
 mod batches;
 mod copy;
+mod dry_run;
+mod exceptions;
 #[doc(hidden)]
 pub mod pack;
 #[cfg(test)]
 mod tests;
 
 pub use copy::{CopyOptions, Existing};
+pub use exceptions::{EXCEPTIONS_MAX, Exceptions};
 
 use crate::Node;
 use crate::history::{CALL_PART, CHANGE_BYTES};
@@ -47,7 +50,13 @@ pub enum Refusal {
 pub struct Plan {
     edits: Vec<Edit>,
     left_alone: Vec<Bytes>,
+    excepted: Vec<Bytes>,
     partition_depth: u32,
+    /// The source of a move, which is never removed before its copy is written.
+    moved: Option<Bytes>,
+    /// What the missing parents of its keys count against a quota, once they were read.
+    parent_bytes: u64,
+    removes_first: bool,
 }
 
 impl Plan {
@@ -59,7 +68,7 @@ impl Plan {
     pub fn new(mut edits: Vec<Edit>, partition_depth: u32) -> Result<Plan, Refusal> {
         edits.sort_by(|a, b| by_segment(&a.key, &b.key));
         if let Some(gap) = edits.iter().find_map(|edit| edit.after.as_ref()?.explain_gap(&edit.key)) {
-            return Err(Refusal::NoHistory(format!("{gap}; choose a later moment, or other keys")));
+            return Err(Refusal::NoHistory(format!("{gap}; choose a later moment, or leave that key out")));
         }
         // The root and the directories above the partitions cannot be written.
         let is_implicit = |key: &[u8]| key.is_empty() || partition::of(key, partition_depth).is_none();
@@ -154,7 +163,7 @@ impl Plan {
             let message = format!("one step covers one partition, but this change is in {one} and {other}");
             return Err(Refusal::Keys(Code::CrossPartition, message));
         }
-        pack::check_size(&self.edits).map_err(Refusal::Invalid)?;
+        pack::Step::new(&self.edits).and_then(|step| step.check_cost()).map_err(Refusal::Invalid)?;
         Ok(self.edits.iter().map(Edit::for_request).collect())
     }
 

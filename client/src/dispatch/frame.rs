@@ -121,6 +121,20 @@ pub(crate) struct Contents {
     pub reason: Option<Arc<str>>,
 }
 
+/// What each write of a frame needs.
+struct Needs {
+    of: Vec<u8>,
+    least: u8,
+    most: u8,
+}
+
+impl Needs {
+    fn new(of: Vec<u8>) -> Needs {
+        let (least, most) = (of.iter().copied().min().unwrap_or(0), of.iter().copied().max().unwrap_or(0));
+        Needs { of, least, most }
+    }
+}
+
 impl Frame {
     pub fn new(contents: Contents, place: u64) -> Frame {
         Frame {
@@ -266,28 +280,33 @@ impl Frame {
     /// A full node refuses a frame of writes as a whole. Takes out those that it is most likely to accept, unless all are
     /// alike. The frame must not have been applied; it loses its number, which is returned.
     pub fn take_urgent(&mut self) -> (Option<Frame>, Option<u64>) {
-        self.take_up_to(|least, _| least)
+        self.take_where(|needs, at| needs.of[at] <= needs.least)
     }
 
     /// Like [`Frame::take_urgent`], but leaves only the writes that need the most. At a quota, those fail at once.
     pub fn take_modest(&mut self) -> (Option<Frame>, Option<u64>) {
-        self.take_up_to(|_, most| most - 1)
+        self.take_where(|needs, at| needs.of[at] < needs.most)
     }
 
-    /// `limit` gets the least and the most that a write of the frame needs, which differ.
-    fn take_up_to(&mut self, limit: fn(u8, u8) -> u8) -> (Option<Frame>, Option<u64>) {
+    /// Like [`Frame::take_urgent`], for the first half of the writes.
+    pub fn take_first_half(&mut self) -> (Option<Frame>, Option<u64>) {
+        self.take_where(|needs, at| at < needs.of.len() / 2)
+    }
+
+    /// `is_taken` gets the position of a write. Nothing is taken if it chooses all or none.
+    fn take_where(&mut self, is_taken: fn(&Needs, usize) -> bool) -> (Option<Frame>, Option<u64>) {
         let sequence = self.unnumber();
         let bytes = self.ops();
         let (scope, mut rest) = bytes.split_at(if sequence.is_some() { Scope::PACKED_BYTES } else { 0 });
         let writes: Vec<_> = packed::ops(rest).flatten().map(|op| (need(&op), op.packed_len())).collect();
-        let needs = || writes.iter().map(|(need, _)| *need);
-        let (least, most) = (needs().min().unwrap_or(0), needs().max().unwrap_or(0));
-        if writes.len() != self.entries.len() || least == most {
+        let needs = Needs::new(writes.iter().map(|(need, _)| *need).collect());
+        let taken = (0..writes.len()).filter(|at| is_taken(&needs, *at)).count();
+        if writes.len() != self.entries.len() || taken == 0 || taken == writes.len() {
             return (None, sequence);
         }
         let mut parts = [(); 2].map(|()| (scope.to_vec(), Vec::new()));
-        for ((need, length), entry) in writes.into_iter().zip(self.entries.drain(..)) {
-            let (ops, entries) = &mut parts[usize::from(need <= limit(least, most))];
+        for ((at, (_, length)), entry) in writes.into_iter().enumerate().zip(self.entries.drain(..)) {
+            let (ops, entries) = &mut parts[usize::from(is_taken(&needs, at))];
             ops.extend_from_slice(rest.split_off(..length).unwrap_or_default());
             entries.push(entry);
         }

@@ -90,7 +90,7 @@ pub fn age(ms: u64) -> String {
     }
 }
 
-/// Reads `500ms`, `5s`, `2m`, `1h30m` or `7d`.
+/// Reads `500ms`, `5s`, `2m`, `1h30m`, `7d` or `2w`.
 ///
 /// # Errors
 /// What was expected instead.
@@ -105,6 +105,7 @@ pub fn parse_duration(mut text: &str) -> Result<Duration, String> {
             "m" => 60.0,
             "h" => 3600.0,
             "d" => 86_400.0,
+            "w" => 604_800.0,
             _ => return Err("use a number and a unit: 500ms, 5s, 2m, 1h30m, 7d".into()),
         };
         seconds += unit * number.parse::<f64>().map_err(|_| format!("`{number}` is not a number"))?;

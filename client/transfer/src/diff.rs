@@ -7,6 +7,7 @@ use crate::key::{self, Expiring};
 use crate::plan::{Action, Plan, Stored};
 use crate::spool::Place;
 use dtkv_contract::Node;
+use dtkv_contract::cost::NODE_BYTES;
 use dtkv_contract::keyspace::partition;
 use std::ops::Range;
 
@@ -14,8 +15,6 @@ use std::ops::Range;
 const LOOKUPS_MAX: usize = 64;
 /// How much of a replaced value a preview can show.
 const OLD_BYTES_MAX: usize = 256;
-/// What a node counts against a quota beside its key and value.
-const NODE_BYTES: usize = 176;
 
 /// What an import may change.
 #[derive(Clone, Copy, Debug, Default)]

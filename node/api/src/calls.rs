@@ -20,6 +20,7 @@ pub(crate) mod scan;
 pub(crate) mod submit;
 pub(crate) mod txn;
 pub(crate) mod unary;
+pub(crate) mod usage;
 
 use crate::access::effects::Effects;
 use crate::access::{Need, Pass};
@@ -29,6 +30,7 @@ use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, upd
 use crate::calls::rights::Guarded;
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::unary::{items, owned, put_item};
+use crate::calls::usage::{UsageRequest, UsageResponse};
 use crate::service::Service;
 use bytes::Bytes;
 use dtkv_contract::packed::{Kind, Op};
@@ -246,6 +248,10 @@ calls! {
 
     Scan(ScanRequest) -> ScanResponse, read => {
         service.scan(deadline, request).await
+    }
+
+    Usage(UsageRequest) -> UsageResponse, read => {
+        service.usage(deadline, request).await
     }
 
     Remove(v1::RemoveRequest) -> v1::WriteResponse, write => {

@@ -1,21 +1,27 @@
 //! Refuses writes that add data to a keyspace which has reached its quota. Like a full node, it keeps a `reserve` for
-//! the writes that keep applications alive. Remembered `answers` have a limit of their own.
+//! the writes that keep applications alive, and a step gets `credit` for what it removes. Remembered `answers` have a limit
+//! of their own.
 //!
 //! The leader of a shard decides, by the last known sizes of the other shards. The machine cannot: it knows only its own
 //! shard, and replicas free removed directories at their own pace. `control` fetches sizes only for keyspaces in use.
 
 mod answers;
+mod credit;
 mod reserve;
 
+pub(crate) use credit::Reservation;
+
 use crate::admission::{self, scope};
-use dtkv_contract::packed::{Kind, single_ops};
+use credit::Reservations;
+use dtkv_contract::cost::grows;
+use dtkv_contract::packed::{self, Kind, Op, single_ops};
 use dtkv_contract::v1::Keyspace;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
-use dtkv_node_machine::tree::Demand;
+use dtkv_node_machine::tree::{Demand, NetGrowth, Tree};
 use dtkv_node_raft::group::Group;
 use dtkv_node_raft::store::Store;
 use parking_lot::Mutex;
@@ -36,6 +42,7 @@ pub(crate) struct Quotas {
     refusals: IntCounterVec,
     /// The keyspaces with a quota to which this node was asked to write, by name.
     by_name: Mutex<BTreeMap<String, Usage>>,
+    reservations: Reservations,
 }
 
 #[derive(Default)]
@@ -123,50 +130,101 @@ impl Usage {
     }
 }
 
+/// The transaction or batch of a frame in which nothing else can grow the data.
+fn only_step(ops: &[u8]) -> Option<Op<'_>> {
+    let mut growing = packed::ops(ops).flatten().filter(grows);
+    growing.next().filter(|op| matches!(op.kind, Kind::Txn | Kind::Batch) && growing.next().is_none())
+}
+
+/// Whether a frame of several writes has one that a full keyspace takes, although its kind does not show that.
+fn has_acceptable_part(tree: &Tree, ops: &[u8]) -> bool {
+    let growing = || packed::ops(ops).flatten().filter(grows);
+    let may_pass = |op: Op<'_>| match op.kind {
+        // The forecast of each would cost too much.
+        Kind::Txn | Kind::Batch => true,
+        _ => op.ttl_ms.is_none() && tree.is_no_larger(&op),
+    };
+    growing().nth(1).is_some() && growing().any(may_pass)
+}
+
 impl Quotas {
     pub fn new(store: Store, refusals: IntCounterVec) -> Quotas {
-        Quotas { store, refusals, by_name: Mutex::default() }
+        Quotas { store, refusals, by_name: Mutex::default(), reservations: Reservations::default() }
     }
 
     /// Checks well-formed writes to any group.
     #[inline]
-    pub fn check(&self, group: &Group, ops: &[u8]) -> Result<(), Failure> {
+    pub fn check(&self, group: &Group, ops: &[u8]) -> Result<Option<Reservation>, Failure> {
         if !group.is_of_keyspaces() {
-            return Ok(());
+            return Ok(None);
         }
         let catalog = self.store.catalog();
         let Some(keyspace) = catalog.of_group(group.id().0).filter(|keyspace| keyspace.quota_bytes > 0)
         else {
-            return Ok(());
+            return Ok(None);
         };
         let keyspace = &*self.store.current_map(keyspace);
         let used = self.usage(keyspace, group);
         // Other nodes only refer to the leader.
         if used.is_within_limits(keyspace) || !group.is_leader() {
-            return Ok(());
+            return Ok(None);
         }
         // The write that has filled the keyspace must get its first answer, and not hear that it did not happen.
         if scope::first(ops).is_some_and(|scope| group.remembers(&scope)) {
-            return Ok(());
+            return Ok(None);
         }
         self.check_answers(keyspace, used.answers, group, ops)?;
         self.check_keys(keyspace, used.keys, group, ops)
     }
 
-    fn check_keys(&self, keyspace: &Keyspace, used: u64, group: &Group, ops: &[u8]) -> Result<(), Failure> {
+    fn check_keys(
+        &self,
+        keyspace: &Keyspace,
+        used: u64,
+        group: &Group,
+        ops: &[u8],
+    ) -> Result<Option<Reservation>, Failure> {
         let Keyspace { name, quota_bytes, .. } = keyspace;
         if used < *quota_bytes || !admission::grows(ops) || planted::has(Mistake::QuotaIgnored) {
-            return Ok(());
+            return Ok(None);
         }
+        self.reservations.check(group, ops)?;
         let until_then = match group.demand_of(ops)? {
             Demand::Growth => "Until then, it accepts no writes that grow the data",
-            _ if self.take_reserve(keyspace, group.bytes_added_by(ops)?, ops) => return Ok(()),
+            _ if self.take_reserve(keyspace, group.bytes_added_by(ops)?, ops) => return Ok(None),
             _ => "Its reserve for locks and registrations has no room for this write either",
         };
+        if let Some(reservation) = self.take_credit(keyspace, group, ops)? {
+            return Ok(Some(reservation));
+        }
         let message = format!(
             "keyspace {name} uses {used} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. {until_then}"
         );
-        Err(self.exceeded(keyspace, group, message))
+        // A delay asks the client to send the calls of its frame apart.
+        let retry_after_ms = group.look(|tree| has_acceptable_part(tree, ops))?.0.then_some(1);
+        Err(Failure { retry_after_ms, ..self.exceeded(keyspace, group, message) })
+    }
+
+    /// Admits a transaction or a batch whose net effect does not grow the data.
+    fn take_credit(
+        &self,
+        keyspace: &Keyspace,
+        group: &Group,
+        ops: &[u8],
+    ) -> Result<Option<Reservation>, Failure> {
+        let Some(step) = only_step(ops) else { return Ok(None) };
+        // First, so that no other step can be applied between the forecast and the reservation.
+        let reservation = self.reservations.reserve(group, ops)?;
+        // A write in flight can make a transaction take its other branch, so the reserve must cover that one.
+        let is_admitted = match group.look(|tree| tree.net_growth(&step))?.0 {
+            Some(NetGrowth { expected: 0, otherwise }) => self.take_reserve(keyspace, otherwise, ops),
+            _ => false,
+        };
+        if is_admitted {
+            return Ok(Some(reservation));
+        }
+        reservation.cancel();
+        Ok(None)
     }
 
     fn exceeded(&self, keyspace: &Keyspace, group: &Group, message: String) -> Failure {
@@ -217,6 +275,7 @@ impl Quotas {
     /// The shards whose sizes only other nodes know. Also forgets the keyspaces that are gone. A full one stays in use, so
     /// that old sizes refuse no write.
     pub fn wanted_sizes(&self) -> Sizes {
+        self.reservations.trim(|id| self.store.group(id).ok());
         let (catalog, mut wanted) = (self.store.catalog(), Sizes::default());
         self.by_name.lock().retain(|name, usage| {
             let Some(keyspace) = catalog.named(name).filter(|keyspace| keyspace.quota_bytes > 0) else {

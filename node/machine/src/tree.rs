@@ -42,7 +42,7 @@ pub use digest::{Digest, TreeHasher};
 pub use dirty::Dirty;
 pub use dtkv_contract::records::{Meta, NodeRecord};
 pub use event::{Event, EventKind};
-pub use forecast::{Demand, REGISTRATION_BYTES_MAX};
+pub use forecast::{Demand, NetGrowth, REGISTRATION_BYTES_MAX};
 pub use list::{ListPage, ListQuery, NODE_OVERHEAD_BYTES, PageToken};
 pub use node::{ListedNode, NodeView};
 pub(crate) use sample::dominant_partition;

@@ -124,16 +124,40 @@ rolled back too. The keyspace must keep a history.
 Examples:
   dtkv rollback app --to 10m --dry-run
   dtkv rollback app.db.url --to 'yesterday 16:59'
+  dtkv rollback app.db.url --before last
+  dtkv rollback app --before 1772355600004711 --except app.db.password
   dtkv rollback app --to 2026-03-01T09:00Z --reason 'the release broke the login' --yes"))]
+#[command(group = clap::ArgGroup::new("moment").args(["to", "before"]).required(true))]
 pub struct RollbackArgs {
     /// Directory or value, which need not exist any more; . is the root
     #[arg(value_parser = parse_named_key)]
     pub key: Rooted,
     /// The moment to return to
     #[arg(long, value_parser = parse_moment, allow_hyphen_values = true, value_name = "MOMENT")]
-    pub to: When,
+    pub to: Option<When>,
+    /// Return to just before the change with this index; last = the newest change at or below KEY
+    #[arg(long, value_parser = parse_change, value_name = "INDEX")]
+    pub before: Option<Change>,
+    /// Leave this key, and everything below it, as it is; can be repeated
+    #[arg(long, value_parser = parse_named_key, value_name = "KEY")]
+    pub except: Vec<Rooted>,
     #[command(flatten)]
     pub step: StepArgs,
+}
+
+/// A write in the history.
+#[derive(Clone, Copy, Debug)]
+pub enum Change {
+    Last,
+    Index(u64),
+}
+
+fn parse_change(text: &str) -> Result<Change, &'static str> {
+    match (text.trim().parse().map(When::Index).or_else(|_| parse_moment(text)), text.trim()) {
+        (_, word) if word.eq_ignore_ascii_case("last") => Ok(Change::Last),
+        (Ok(When::Index(index @ 1..)), _) => Ok(Change::Index(index)),
+        _ => Err("write an index that dtkv history shows, or last; for a time or an age, use --to"),
+    }
 }
 
 pub const CP_HELP: &str = concat!(

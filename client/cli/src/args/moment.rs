@@ -2,6 +2,7 @@
 
 mod age;
 mod civil;
+mod printed;
 #[cfg(test)]
 mod tests;
 
@@ -63,7 +64,7 @@ fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Result<W
     let time = match (text.strip_prefix('@'), age) {
         (Some(seconds), _) => unix_time(seconds)?,
         (None, Some(age)) => now.checked_sub(age).unwrap_or(Timestamp::MIN),
-        (None, None) => civil::read(text, now, local)?,
+        (None, None) => civil::read(&printed::in_numbers(text)?, now, local)?,
     };
     if time.duration_since(now) > CLOCK_TOLERANCE {
         return Err(format!("that is in the future; it is {now:.0} now"));

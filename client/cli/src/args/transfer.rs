@@ -110,4 +110,7 @@ pub struct ExportArgs {
     /// Read the history at this moment: an age (2h), a time (16:59, 2026-03-01T09:00Z) or an index
     #[arg(long, value_parser = parse_moment, allow_hyphen_values = true, value_name = "MOMENT")]
     pub at: Option<When>,
+    /// Leave out this key, and everything below it; can be repeated
+    #[arg(long, value_parser = parse_named_key, value_name = "KEY")]
+    pub except: Vec<Rooted>,
 }

@@ -16,7 +16,8 @@ pub fn parse() -> Cli {
 }
 
 fn parse_from(words: &[OsString]) -> Result<Cli, Error> {
-    let matches = grammar().try_get_matches_from(words).map_err(|error| name_variable(error, words))?;
+    let explained = |error| with_plain_usage(name_variable(error, words), grammar(), words);
+    let matches = grammar().try_get_matches_from(words).map_err(explained)?;
     let mut cli = read(&matches)?;
     if let super::Command::Backup(args) = &mut cli.command
         && ["group", "keyspace"].iter().any(|id| matches.value_source(id) == Some(ValueSource::CommandLine))
@@ -63,6 +64,26 @@ fn check_reason(reason: &str, matches: &ArgMatches) -> Result<(), Error> {
 fn grammar() -> Command {
     let is_empty = |arg: &Arg| arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
     Cli::command().mut_args(|arg| if is_empty(&arg) { arg.env(Resettable::Reset) } else { arg })
+}
+
+/// Gives an error the usage line of the help. The parser's own lists every option that has a value, even from a variable,
+/// as if it were required.
+pub fn with_plain_usage(
+    mut error: Error,
+    mut grammar: Command,
+    words: &[impl Into<OsString> + Clone],
+) -> Error {
+    let lenient = grammar.clone().ignore_errors(true).try_get_matches_from(words.iter().cloned());
+    let Some(matches) = lenient.ok().filter(|_| error.get(ContextKind::Usage).is_some()) else {
+        return error;
+    };
+    grammar.build();
+    let names = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+    let command = names.into_iter().try_fold(&grammar, |command, (name, _)| command.find_subcommand(name));
+    if let Some(command) = command {
+        error.insert(ContextKind::Usage, ContextValue::StyledStr(command.clone().render_usage()));
+    }
+    error
 }
 
 /// Names the variable instead of the flag if the invalid value came from the environment.

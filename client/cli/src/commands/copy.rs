@@ -17,7 +17,11 @@ pub async fn run(context: &Context, args: CopyArgs, is_move: bool) -> Result<Exi
         _ => Existing::Refuse,
     };
     let options = CopyOptions::new(&args.from.0, &args.to.0).moving(is_move).if_existing(existing);
-    let group = &context.guarded(&args.step.guarded);
+    let mut group = context.guarded(&args.step.guarded);
+    if context.settings.reason.is_empty() {
+        group = group.with_reason(&options.default_reason());
+    }
+    let group = &group;
     let make_plan = async || group.plan_copy(&options).await.map_err(|error| advised(error, existing));
     let noun = if is_move { "move" } else { "copy" };
     let title = format!("{noun} of {} to {}", key_text(&options.from), key_text(&options.to));

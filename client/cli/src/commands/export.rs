@@ -1,20 +1,25 @@
 //! `dtkv export`.
 
-use super::history::name_moment;
+use super::history::{exceptions, name_moment};
 use crate::args::{ExportArgs, When};
 use crate::context::Context;
 use crate::output::{count, show};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_client::v1::Code;
+use dtkv_client::history::Moment;
+use dtkv_client::plan::Exceptions;
+use dtkv_client::v1::{Code, failure::Reason};
 use dtkv_client::{Error, Group, ListOptions, Node};
 use dtkv_transfer::{ExportOptions, Exporter};
-use futures::{Stream, StreamExt, TryStreamExt, stream};
+use futures::stream::LocalBoxStream;
+use futures::{Stream, StreamExt, TryStreamExt, future, stream};
 use std::io::{self, BufWriter};
 
+const GETS_AT_ONCE: usize = 4;
+
 pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandError> {
-    let ExportArgs { key, format, separator, prefix, lists, mut at } = args;
-    let group = context.group();
+    let ExportArgs { key, format, separator, prefix, lists, mut at, except } = args;
+    let (group, exceptions) = (context.group(), exceptions::read(&key.0, &except)?);
     super::history::correct_ages(&group, &key.0, &mut at).await?;
     name_moment(at);
     let top = match at {
@@ -22,20 +27,32 @@ pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandErr
         None => group.get(&key.0).await?,
     };
     let top = top.ok_or_else(|| Error::refused(Code::NotFound).context(&key.0))?;
-    let options =
-        ExportOptions { format, under: key.0.into_bytes(), separator, prefix: prefix.unwrap_or_default() };
+    check_known(&group, &exceptions, at).await?;
+    let options = ExportOptions {
+        format,
+        under: key.0.clone().into_bytes(),
+        separator,
+        prefix: prefix.unwrap_or_default(),
+    };
     let to = BufWriter::new(io::stdout());
     let mut exporter = match lists {
         true => Exporter::with_lists(to, options).map_err(|error| CommandError::usage(error.to_string()))?,
         false => Exporter::new(to, options)?,
     };
-    let mut nodes = tree(&group, top, at);
-    let cut = |error| CommandError::from(error).then("The output is incomplete; export again.");
+    let mut nodes = tree_except(&group, top, at, &exceptions);
     let mut written = Ok(());
     while written.is_ok()
-        && let Some(node) = nodes.try_next().await.map_err(cut)?
+        && let Some(node) = nodes.next().await
     {
-        written = exporter.add(&node);
+        match node {
+            Ok(node) => written = exporter.add(&node),
+            Err(error) => {
+                let error =
+                    exceptions::with_way_out(error, &group, &key.0, at.unwrap_or(When::Now), &exceptions)
+                        .await;
+                return Err(error.then("The output is incomplete; export again."));
+            }
+        }
     }
     let exported = match written.and_then(|()| exporter.finish()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(Exit::Done),
@@ -49,6 +66,42 @@ pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandErr
         )));
     }
     Ok(Exit::Done)
+}
+
+async fn check_known(group: &Group, exceptions: &Exceptions, at: Option<When>) -> Result<(), Error> {
+    for key in exceptions.keys() {
+        let found = match (group.get(key).await?, at) {
+            (None, Some(at)) => group.get_at(key, at.into()).await,
+            (present, _) => Ok(present),
+        };
+        match found {
+            Err(error) if error.reason() == Reason::NoHistory => {}
+            found => drop(found?.ok_or_else(|| Exceptions::unknown(key))?),
+        }
+    }
+    Ok(())
+}
+
+/// A listing of the past fails at a value that the history lacks, so the directories above an exception are read key by key.
+fn tree_except<'a>(
+    group: &'a Group,
+    top: Node,
+    at: Option<When>,
+    exceptions: &'a Exceptions,
+) -> LocalBoxStream<'a, Result<Node, Error>> {
+    let is_kept = |node: &Node| future::ready(!exceptions.covers(&node.key));
+    let Some(moment) = at.filter(|_| top.dir && exceptions.has_below(&top.key)).map(Moment::from) else {
+        return tree(group, top, at).try_filter(is_kept).boxed_local();
+    };
+    let children =
+        group.list_all_at(&top.key, moment, ListOptions { keys_only: true, ..ListOptions::default() });
+    let with_value = move |child: Node| async move {
+        if child.dir { Ok(Some(child)) } else { group.get_at(&child.key, moment).await }
+    };
+    let children = children.try_filter(is_kept).map_ok(with_value).try_buffered(GETS_AT_ONCE);
+    let below =
+        children.try_filter_map(future::ok).map_ok(move |child| tree_except(group, child, at, exceptions));
+    stream::iter([Ok(top)]).chain(below.try_flatten()).boxed_local()
 }
 
 /// A node and everything below it, now or at an earlier moment.

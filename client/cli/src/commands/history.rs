@@ -3,6 +3,7 @@
 mod ages;
 mod changes;
 pub mod diff;
+pub mod exceptions;
 mod forget;
 pub mod removal;
 pub mod rollback;

@@ -3,7 +3,7 @@
 mod apply;
 mod atomic;
 mod batching;
-mod quota;
+pub mod quota;
 mod report;
 
 use super::admin::confirm::confirm;
@@ -55,12 +55,17 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
     let plan = &comparison.plan;
     let mut report = Report::new(plan, format, args.dry_run);
     report.quota = quota::compare(context, &keyspace, plan, batching, &args, &mut report.notes).await;
-    let order = report.quota.as_ref().map_or(Ok(Order::Usual), Quota::order);
+    // Even a full keyspace takes one step that does not grow it.
+    let shrinks = one_step.as_ref().is_some_and(|step| atomic::shrinks(plan, step));
+    let order = report.quota.as_ref().filter(|_| !shrinks).map_or(Ok(Order::Usual), Quota::order);
     if context.is_for_people() && (args.dry_run || order.is_ok() && !args.atomic) {
         report.print_changes()?;
     }
     print_notes(&report.notes);
     if args.dry_run {
+        if let Some(step) = one_step {
+            group.check_plan(step).await?;
+        }
         report.print(context.settings.layout)?;
         return order.map(|_| Exit::Done);
     }

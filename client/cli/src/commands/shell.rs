@@ -131,7 +131,7 @@ fn use_keyspace(name: &str) -> Line {
 fn parse_command(words: &[&str]) -> Line {
     match grammar().try_get_matches_from(words).and_then(|matches| args::read(&matches)) {
         Ok(cli) => Line::Command(Box::new(cli)),
-        Err(e) => Line::Print(e.to_string()),
+        Err(e) => Line::Print(args::with_plain_usage(e, grammar(), words).to_string()),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Shows a plan, asks, and writes it in one step: what `rollback`, `cp`, `mv` and `import --atomic` share.
 
 use super::admin::confirm::confirm;
+use super::import::quota;
 use crate::args::StepArgs;
 use crate::context::Context;
 use crate::output::edits::{EditView, Edits, key_text};
@@ -38,6 +39,9 @@ pub struct Outcome<'a> {
     #[serde(flatten)]
     edits: Edits<'a>,
     left_alone: Vec<JsonBytes<'a>>,
+    /// The keys that differ, but stay because of `--except`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    excepted: Vec<JsonBytes<'a>>,
     #[serde(skip)]
     title: String,
 }
@@ -52,13 +56,15 @@ impl<'a> Step<'a> {
         let in_batches = self.needs_batches()?;
         let warning = self.group.keyspace().await?.and_then(|keyspace| plan.history_warning(&keyspace));
         self.show()?;
+        // The store checks a single step by itself.
+        let ordered = if args.dry_run || in_batches { Some(self.check(in_batches).await?) } else { None };
         if let Some(warning) = &warning {
             output::log(&format!("warning: {warning}"));
         }
         let mut index = None;
         if !args.dry_run && !plan.is_empty() {
             self.approve(in_batches, again).await?;
-            index = self.write(in_batches).await?;
+            index = self.write(ordered.as_ref().unwrap_or(plan), in_batches).await?;
         }
         let edits = Edits::new(plan.changes(), args.dry_run);
         let left_alone = plan.left_alone().iter().map(|key| JsonBytes(key)).collect();
@@ -69,6 +75,7 @@ impl<'a> Step<'a> {
             warning,
             edits,
             left_alone,
+            excepted: plan.excepted().iter().map(|key| JsonBytes(key)).collect(),
             title: self.title,
         })
     }
@@ -83,6 +90,27 @@ impl<'a> Step<'a> {
         }
     }
 
+    /// Fails where the store would. Returns the plan in the order in which it fits into the quota.
+    async fn check(&self, in_batches: bool) -> Result<Plan, CommandError> {
+        let refused = |error: CommandError| error.at(&self.title).then(UNCHANGED);
+        let plan = self.group.check_plan(self.plan.clone()).await.map_err(|error| refused(error.into()))?;
+        let keyspace = self.group.keyspace().await?.unwrap_or_default();
+        if keyspace.quota_bytes == 0 || !in_batches && plan.growth_bytes() <= 0 {
+            return Ok(plan);
+        }
+        let view = quota::view(self.context, &keyspace).await;
+        if view.as_ref().is_none_or(|view| view.is_partial) {
+            output::log("note: not all shards have reported their size, so the change may exceed the quota");
+        }
+        let used_bytes = view.map_or(0, |view| view.used_bytes);
+        let plan = plan.within_quota(&keyspace, used_bytes, in_batches);
+        let plan = plan.map_err(|why| refused(CommandError::refused(why)))?;
+        if plan.removes_first() {
+            output::log("note: to stay within the quota, the change removes keys before it writes new ones");
+        }
+        Ok(plan)
+    }
+
     /// Values are shown only in a dry run or with a question, so that the log of a deployment has no secrets.
     fn show(&self) -> Result<(), CommandError> {
         let is_asking = !self.args.dry_run && !self.args.yes && stdin().is_terminal();
@@ -95,7 +123,10 @@ impl<'a> Step<'a> {
         let stays = |key: &[u8]| {
             format!("= {} is left alone, because of a temporary node or a lock\n", key_text(key))
         };
-        let mut lines = left_alone.map(|key| stays(key)).chain(changes);
+        let excepted = self.plan.excepted().iter();
+        let excepted =
+            excepted.map(|key| format!("= {} is left alone, because of --except\n", key_text(key)));
+        let mut lines = left_alone.map(|key| stays(key)).chain(changes).chain(excepted);
         let mut text = String::from_iter(lines.by_ref().take(if is_full { usize::MAX } else { SHOWN_MAX }));
         if let hidden @ 1.. = lines.count() {
             text += &format!("and {hidden} more; --dry-run shows all\n");
@@ -128,12 +159,12 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    async fn write(&self, in_batches: bool) -> Result<Option<u64>, CommandError> {
+    async fn write(&self, plan: &Plan, in_batches: bool) -> Result<Option<u64>, CommandError> {
         let written = if in_batches {
-            let mut progress = Progress::new("changed", Some(self.plan.changes().count()));
-            self.group.apply_in_batches(self.plan, |done| progress.set(done)).await.map(|()| None)
+            let mut progress = Progress::new("changed", Some(plan.changes().count()));
+            self.group.apply_in_batches(plan, |done| progress.set(done)).await.map(|()| None)
         } else {
-            self.group.apply(self.plan).await.map(Some)
+            self.group.apply(plan).await.map(Some)
         };
         written.map_err(|error| {
             let state = match (error.is_definite(), in_batches) {

@@ -80,11 +80,25 @@ impl From<Error> for CommandError {
                 format!("{error}\nIf a value is meant to be empty, add --allow-empty.")
             }
             // Trying again would not help.
-            _ if error.reason() == Reason::NoHistory && error.is_definite() => error.message().to_owned(),
+            _ if error.reason() == Reason::NoHistory && error.is_definite() => {
+                with_local_times(error.message())
+            }
+            _ if error.message().contains("is in the future") => with_local_times(&error.to_string()),
             _ => error.to_string(),
         };
         CommandError { exit: Exit::from(&error), message }
     }
+}
+
+/// Nodes name times in UTC, and the commands show them in the zone of this machine.
+fn with_local_times(message: &str) -> String {
+    let localize = |word: &str| {
+        let text = word.trim_end_matches([' ', ';', ',']);
+        let time = text.parse::<jiff::Timestamp>().ok().filter(|_| text.ends_with('Z'))?;
+        let local = time.to_zoned(jiff::tz::TimeZone::system());
+        Some(format!("{}{}", local.strftime("%Y-%m-%d %H:%M:%S%.3f %:z"), &word[text.len()..]))
+    };
+    message.split_inclusive(' ').map(|word| localize(word).unwrap_or_else(|| word.to_owned())).collect()
 }
 
 impl From<dtkv_backup::Error> for CommandError {

@@ -2,6 +2,7 @@
 
 use super::{Plan, Refusal};
 use crate::Node;
+use crate::history::REASON_BYTES_MAX;
 use crate::key::{by_segment, covers, is_below, parent, shown};
 use crate::limits::check_key;
 use crate::v1::key_state::Kind;
@@ -55,6 +56,16 @@ impl CopyOptions {
         CopyOptions { existing, ..self }
     }
 
+    /// The reason for a caller that gives none, so that the history of the new key names the old one.
+    pub fn default_reason(&self) -> String {
+        let noun = if self.is_move { "move" } else { "copy" };
+        let mut reason = format!("{noun} of {} to {}", shown(&self.from), shown(&self.to));
+        while reason.len() > REASON_BYTES_MAX {
+            reason.pop();
+        }
+        reason
+    }
+
     /// Checks both keys.
     ///
     /// # Errors
@@ -103,7 +114,8 @@ impl Plan {
             edits.extend(present.into_iter().map(removal));
         }
         let plan = Plan::new(edits, partition_depth)?;
-        plan.check_written(&copies).map(|()| plan)
+        let moved = options.is_move.then(|| options.from.clone());
+        plan.check_written(&copies).map(|()| Plan { moved, ..plan })
     }
 
     /// A move must not remove a key whose copy is left out.

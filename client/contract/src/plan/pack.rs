@@ -3,8 +3,9 @@
 
 use super::{OTHERS_MAX, WRITES_MAX};
 use crate::check::check_rules;
+use crate::cost::Cost;
 use crate::key::{by_segment, covers, parent, shown};
-use crate::limits::{BATCH_BYTES_MAX, check_key};
+use crate::limits::{BATCH_BYTES_MAX, CREATED_BYTES_MAX, check_key};
 use crate::packed::txn::{Compare, Relation, Target, Txn};
 use crate::packed::{self, Op};
 use crate::v1::key_state::{Gap, Kind};
@@ -71,6 +72,16 @@ impl<'a> Step<'a> {
     pub fn refusal(&self) -> Option<(&'a [u8], Code)> {
         let of_keys = self.0.iter().find_map(|edit| Some((&edit.key[..], check_key(&edit.key).err()?)));
         of_keys.or_else(|| self.ops().find_map(|op| Some((op.key, check_rules(&op).err()?))))
+    }
+
+    /// Many deep keys can be beyond what one request may create.
+    pub(super) fn check_cost(&self) -> Result<(), String> {
+        match self.ops().map(|op| Cost::of(&op).created_bytes).sum::<usize>() {
+            ..=CREATED_BYTES_MAX => Ok(()),
+            bytes => Err(format!(
+                "the change can create {bytes} bytes of keys and parents, and one step at most {CREATED_BYTES_MAX}"
+            )),
+        }
     }
 
     /// The operations, in their order.

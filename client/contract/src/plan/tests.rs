@@ -155,3 +155,29 @@ fn the_digest_follows_what_is_read_but_not_temporary_nodes() {
     assert_eq!(digest(&nodes("a a.b=1")), digest(&nodes("a a.b=1 a.t!")));
     assert_ne!(digest(&nodes("a a.b=1")), digest(&rewritten));
 }
+
+#[test]
+fn a_move_in_batches_never_makes_headroom_with_its_source() {
+    let keyspace = Keyspace { quota_bytes: 10_000, ..Keyspace::default() };
+    let target = format!("b b.old={}", "x".repeat(5_000));
+    let options = CopyOptions::new("a", "b").moving(true).if_existing(Existing::Replace);
+    let plan = Plan { removes_first: true, ..copy(&options, "a a.k=1", &target, 0).unwrap() };
+    let keys = plan.batches().concat().into_iter().map(|edit| edit.key);
+    assert_eq!(Vec::from_iter(keys), ["b.old", "b.k", "a.k", "a"]);
+
+    let across = copy(&CopyOptions::new("a", "c").moving(true), "a a.k=1", "", 1).unwrap();
+    assert!(across.clone().within_quota(&keyspace, 9_999, true).is_ok());
+    assert!(across.within_quota(&keyspace, 10_000, true).unwrap_err().contains("needs headroom"));
+}
+
+#[test]
+fn deep_keys_beyond_what_a_request_may_create_go_in_batches() {
+    let deep = |number: usize| Edit {
+        key: format!("d.{number}{}", ".k".repeat(500)).into(),
+        before: None,
+        after: Some(KeyState::new(Some("v".into()))),
+    };
+    let plan = Plan::new((0..100).map(deep).collect(), 0).unwrap();
+    assert!(matches!(plan.step(), Err(Refusal::Invalid(why)) if why.contains("can create")));
+    assert!(plan.batches().iter().all(|batch| Step::new(batch).unwrap().check_cost().is_ok()));
+}

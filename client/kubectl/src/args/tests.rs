@@ -79,7 +79,8 @@ fn times_need_a_unit() {
     assert_eq!(parse_duration("1.5m"), Ok(Duration::from_secs(90)));
     assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
     assert_eq!(parse_duration("+5s"), Ok(Duration::from_secs(5)));
-    for text in ["", "5", "s", "5w", "-1s", "1.2.3s"] {
+    assert_eq!(parse_duration("2w"), parse_duration("14d"));
+    for text in ["", "5", "s", "5y", "-1s", "1.2.3s"] {
         assert!(parse_duration(text).is_err(), "{text}");
     }
 }

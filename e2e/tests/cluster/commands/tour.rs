@@ -127,5 +127,9 @@ async fn the_first_steps_of_the_readme_work() -> Result<()> {
     let printed =
         run_program(Path::new("bash"), &["-s"], &format!("no_proxy='*' {curl}")).await?.success()?;
     ensure!(printed == "bye", "{printed}");
+    let rollback = README.split('`').find(|code| code.starts_with("rollback ")).context("no rollback")?;
+    let typed = format!("{rollback} --yes\nget user.alice\n");
+    let printed = run_program(&host::program("dtkv")?, &arguments, &typed).await?.success()?;
+    ensure!(printed.contains("1 changed") && printed.trim_end().ends_with("hello"), "{printed}");
     cluster.finish()
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::fs;
 
 /// A shell in a new keyspace, which is created with these options.
-async fn person(name: &str, options: &str) -> Result<(Cluster, Shell)> {
+pub(super) async fn person(name: &str, options: &str) -> Result<(Cluster, Shell)> {
     let cluster = Cluster::share(name, 1).await?;
     let mut shell = Shell::new(&cluster)?;
     shell.set("DTKV_KEYSPACE", format!("{name}-{}", rand::random::<u32>()));
@@ -18,7 +18,7 @@ async fn person(name: &str, options: &str) -> Result<(Cluster, Shell)> {
     Ok((cluster, shell))
 }
 
-async fn finish(cluster: Cluster, shell: Shell) -> Result<()> {
+pub(super) async fn finish(cluster: Cluster, shell: Shell) -> Result<()> {
     shell.run("dtkv keyspace destroy $DTKV_KEYSPACE --yes").await?;
     cluster.finish()
 }
@@ -33,18 +33,18 @@ fn answering(command: &str, meanwhile: &str, answer: &str) -> String {
     )
 }
 
-async fn prints(shell: &Shell, script: &str, wanted: &str) -> Result<()> {
+pub(super) async fn prints(shell: &Shell, script: &str, wanted: &str) -> Result<()> {
     let printed = shell.run(script).await?;
     promise!(printed.contains(wanted), "{script}: no {wanted:?} in\n{printed}");
     Ok(())
 }
 
-async fn tree(shell: &Shell, arguments: &str) -> Result<Value> {
+pub(super) async fn tree(shell: &Shell, arguments: &str) -> Result<Value> {
     shell.json(&format!("dtkv export {arguments}")).await
 }
 
 /// The time of the newest change, as a person copies it from the history.
-async fn last_time(shell: &Shell) -> Result<String> {
+pub(super) async fn last_time(shell: &Shell) -> Result<String> {
     let printed = shell.run("dtkv history -n 1").await?;
     Ok(format!("'{}'", printed.split("  ").next().context("no change")?))
 }

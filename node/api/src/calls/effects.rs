@@ -5,6 +5,7 @@ use crate::calls::owner::DropPartitionRequest;
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
 use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::calls::txn::read_op;
+use crate::calls::usage::{UsageRequest, UsageResponse};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::{self, Code, key_state};
 
@@ -22,6 +23,7 @@ reads! {
     v1::ListOwnedRequest => v1::ListResponse;
     v1::BatchGetRequest => v1::BatchGetResponse;
     ScanRequest => ScanResponse;
+    UsageRequest => UsageResponse;
     v1::ListChangesRequest => v1::ListChangesResponse;
     v1::GetAtRequest => v1::GetResponse;
     v1::ListAtRequest => v1::ListResponse;

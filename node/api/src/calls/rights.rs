@@ -5,6 +5,7 @@ use crate::calls::owner::DropPartitionRequest;
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
 use crate::calls::scan::ScanRequest;
 use crate::calls::txn::read_op;
+use crate::calls::usage::UsageRequest;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1;
 
@@ -117,6 +118,12 @@ impl Guarded for v1::ForgetHistoryRequest {
 impl Guarded for DropPartitionRequest {
     fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
         v1::DropOwnerRequest { group_id: self.group_id, session: self.session.clone() }.needs(need);
+    }
+}
+
+impl Guarded for UsageRequest {
+    fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+        need(Need::Group);
     }
 }
 

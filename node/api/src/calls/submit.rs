@@ -4,6 +4,7 @@ use super::owner::EmptyHeartbeat;
 use crate::access::{FrameOps, Pass, Writes};
 use crate::admission::annotate::{annotate, check_without_annotations};
 use crate::admission::{self, Access, Checked, Hold, Partly, cost, scope};
+use crate::quota::Reservation;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::history::check_reason;
@@ -66,6 +67,7 @@ struct Admitted {
     group: Group,
     note: Option<ShardNote>,
     hold: Hold,
+    reservation: Option<Reservation>,
     /// The positions of the operations that are forbidden.
     forbidden: Vec<usize>,
 }
@@ -83,12 +85,13 @@ impl Service {
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
                 reply(Ok(FrameResult { results, ..FrameResult::default() }), None);
             }
-            Ok(Admitted { checked, group, note, hold, forbidden }) => {
+            Ok(Admitted { checked, group, note, hold, reservation, forbidden }) => {
                 let is_audited =
                     submission.access == Access::Write && matches!(submission.judged, Judged::Here);
                 let ops = || FrameOps { ops: submission.ops.clone(), forbidden };
                 let writes = Writes::new(is_audited.then_some(pass), submission.group.0, ops);
                 pass_to_group(submission, checked, &group, note, hold, move |answer, hold| {
+                    drop(reservation);
                     writes.record(answer.as_ref());
                     reply(answer, hold);
                 });
@@ -133,8 +136,8 @@ impl Service {
                 note.authors = vec![Authorship { offset: 0, author: pass.author() }];
             }
         }
-        let hold = self.reserve(submission, &checked, &group, group.is_past(note.as_ref()))?;
-        Ok(Admitted { checked, group, note, hold, forbidden })
+        let (hold, reservation) = self.reserve(submission, &checked, &group, group.is_past(note.as_ref()))?;
+        Ok(Admitted { checked, group, note, hold, reservation, forbidden })
     }
 
     /// What a transaction with a sequence reads stays in memory and on the disks of all members.
@@ -156,10 +159,10 @@ impl Service {
         checked: &Checked,
         group: &Group,
         is_outdated: bool,
-    ) -> Result<Hold, Failure> {
+    ) -> Result<(Hold, Option<Reservation>), Failure> {
         let bytes = submission.ops.len() + REQUEST_OVERHEAD_BYTES;
         if submission.access == Access::Read {
-            return self.0.budget.take(group.id(), bytes);
+            return Ok((self.0.budget.take(group.id(), bytes)?, None));
         }
         let proceeding = match checked {
             Checked::All => &submission.ops,
@@ -168,9 +171,8 @@ impl Service {
         self.0.store.check_format(proceeding).map_err(|failure| group.refuse_write(failure))?;
         // Neither a heartbeat that becomes a read nor a frame from before a split leaves an answer to remember.
         let becomes_read = !submission.follows_write && EmptyHeartbeat::find(group, proceeding).is_some();
-        if !becomes_read && !is_outdated {
-            self.0.quotas.check(group, proceeding)?;
-        }
+        let reservation =
+            if becomes_read || is_outdated { None } else { self.0.quotas.check(group, proceeding)? };
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
         if expected.read_bytes > 0 && scope::first(proceeding).is_some_and(|scope| !group.remembers(&scope)) {
             self.check_room_for_answer(group, proceeding, expected.read_bytes)?;
@@ -186,7 +188,7 @@ impl Service {
             self.0.store.check_room(group, proceeding, in_flight)?;
         }
         self.check_disk_queue().map_err(|failure| group.refuse_write(failure))?;
-        Ok(hold)
+        Ok((hold, reservation))
     }
 
     /// Refuses writes while too much data waits for the disk.

@@ -132,8 +132,9 @@ fn schema(kind: Kind) -> Value {
         Kind::Flag => json!({"type": "boolean"}),
         Kind::Number(from, u64::MAX) => json!({"type": "integer", "format": "uint64", "minimum": from}),
         Kind::Number(from, to) => json!({"type": "integer", "minimum": from, "maximum": to}),
-        Kind::Time => json!({"type": "string", "pattern": "^([0-9]+(\\.[0-9]+)?(ms|s|m|h|d))+$"}),
+        Kind::Time => json!({"type": "string", "pattern": "^([0-9]+(\\.[0-9]+)?(ms|s|m|h|d|w))+$"}),
         Kind::Choice(words) => json!({"type": "string", "enum": words}),
+        Kind::Texts => json!({"type": "array", "items": {"type": "string"}}),
         Kind::Text | Kind::Prose | Kind::Header => json!({"type": "string"}),
     }
 }

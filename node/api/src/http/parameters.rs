@@ -19,6 +19,8 @@ pub enum Kind {
     /// Like `30s`.
     Time,
     Text,
+    /// Text that can be given several times.
+    Texts,
     /// Text with blanks, which forms and curl encode as `+`.
     Prose,
     Choice(&'static [&'static str]),
@@ -76,6 +78,8 @@ parameters! {
     REMOVALS_ONLY = "removals_only", Kind::Flag;
     /// Asks for `removal_too_large`.
     CHECK_REMOVAL = "check_removal", Kind::Flag;
+    /// A full key that is left out, with everything below it. It can be given up to 1,000 times.
+    EXCEPT = "except", Kind::Texts;
     /// The new key.
     TO_KEY = "to", Kind::Text;
     /// If the new key exists: `refuse` (the default), `merge` to overwrite what both have, or `replace` to remove the rest too.

@@ -1,6 +1,7 @@
 //! Errors, as the problem details of RFC 9457.
 
 use super::reply::{self, Headers};
+use super::tree_node::KeyName;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use dtkv_contract::v1::Code;
@@ -25,6 +26,9 @@ pub struct ProblemDetails {
     /// Of a batch: the code of each item.
     #[serde(skip_serializing_if = "Option::is_none")]
     codes: Option<Box<[&'static str]>>,
+    /// Of a rollback: the first 100 keys whose earlier state the history lacks. It passes without them; see `except`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing: Option<Box<[KeyName]>>,
     #[serde(skip)]
     header: Option<(&'static str, Box<str>)>,
     /// See [`Failure::limit`].
@@ -54,6 +58,7 @@ impl ProblemDetails {
             detail: detail.into(),
             outcome,
             codes: None,
+            missing: None,
             header,
             limit: None,
         }
@@ -100,6 +105,14 @@ impl ProblemDetails {
 
     pub fn partial_if(self, is_partial: bool) -> ProblemDetails {
         if is_partial { ProblemDetails { outcome: Effect::Partial, ..self } } else { self }
+    }
+
+    pub fn with_missing(self, keys: Vec<KeyName>) -> ProblemDetails {
+        if keys.is_empty() {
+            return self;
+        }
+        ProblemDetails { missing: Some(keys.into()), ..self }
+            .with_hint(Some("To leave such a key as it is, add ?except=KEY"))
     }
 
     pub fn in_batch(self, codes: &[Code]) -> ProblemDetails {

@@ -47,7 +47,7 @@ impl Value {
             Kind::Time => milliseconds(&text).map(Value::Number),
             Kind::Choice(words) if words.contains(&text.as_str()) => Ok(Value::Text(text.into())),
             Kind::Choice(words) => Err(format!("use one of {}", words.join(", ").trim_start_matches(", "))),
-            Kind::Text | Kind::Prose | Kind::Header => Ok(Value::Text(bytes)),
+            Kind::Text | Kind::Texts | Kind::Prose | Kind::Header => Ok(Value::Text(bytes)),
         }
     }
 }
@@ -66,7 +66,7 @@ impl Query {
                 ))
                 .at(name));
             };
-            if query.get(*parameter).is_some() {
+            if parameter.kind != Kind::Texts && query.get(*parameter).is_some() {
                 return Err(ProblemDetails::invalid("give this parameter only once").at(name));
             }
             let bytes =
@@ -96,6 +96,11 @@ impl Query {
 
     pub fn text(&self, parameter: Parameter) -> Option<Bytes> {
         if let Value::Text(text) = self.get(parameter)? { Some(text.clone()) } else { None }
+    }
+
+    pub fn texts(&self, parameter: Parameter) -> impl Iterator<Item = &Bytes> {
+        let values = self.0.iter().filter(move |(name, _)| *name == parameter.name);
+        values.filter_map(|(_, value)| if let Value::Text(text) = value { Some(text) } else { None })
     }
 
     pub fn consistency(&self) -> i32 {

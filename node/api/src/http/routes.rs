@@ -94,7 +94,7 @@ routes! {
         txn::commit, json::<txn::Transaction>() => txn::TransactionResult;
 
     /// Returns the permanent keys of a directory as a file.
-    Export: GET "/v1/groups/{group}/export/{key}" [FILE_FORMAT, SEPARATOR, PREFIX, LISTS, AT]
+    Export: GET "/v1/groups/{group}/export/{key}" [FILE_FORMAT, SEPARATOR, PREFIX, LISTS, AT, EXCEPT]
         export::run, Takes::Nothing => export::ExportResult;
     /// Writes the keys of a file into a directory. Without `atomic`, a failure can leave a part. It can be repeated.
     Import: POST "/v1/groups/{group}/import/{key}"
@@ -119,7 +119,7 @@ routes! {
         history::diff, Takes::Nothing => history::DiffPage;
     /// Makes a key, and everything below it, what it was at a moment of the history, in one step.
     Rollback: POST "/v1/groups/{group}/rollback/{key}"
-        [TO_MOMENT.required(), DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
+        [TO_MOMENT.required(), EXCEPT, DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
         plan::roll_back, Takes::Nothing => plan::PlanResult;
     /// Erases the earlier values of a key from the history. It needs the right to operate, and can be repeated.
     ForgetHistory: POST "/v1/groups/{group}/forget/{key}" [RECURSIVE]

@@ -75,7 +75,7 @@ pub struct Content {
     value: ValueText,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub struct KeyName {
     /// With replacement characters where it is not UTF-8.
     key: String,

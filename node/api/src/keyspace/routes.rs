@@ -3,6 +3,7 @@
 use super::router::Router;
 use crate::calls::owner::DropPartitionRequest;
 use crate::calls::txn::read_op;
+use crate::calls::usage::{UsageRequest, UsageResponse};
 use crate::calls::{self, Call};
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::packed::{Kind, Op};
@@ -53,6 +54,7 @@ impl Answer for v1::ListChangesResponse {}
 impl Answer for v1::DiffResponse {}
 impl Answer for v1::ForgetHistoryResponse {}
 impl Answer for calls::scan::ScanResponse {}
+impl Answer for UsageResponse {}
 
 macro_rules! routes {
     (|$router:ident, $request:ident| $($($call:ident)|+ => $route:expr;)*) => {$($(
@@ -88,6 +90,7 @@ routes! {
     Get => router.get(request);
     List => router.list(request);
     Scan => router.scan(request);
+    Usage => router.sum_usage(request);
     ListOwned => router.list_owned(request);
     Apply => router.ask::<Self>(router.shard_of_edits(request)?, request.clone());
     ListChanges => router.list_changes(request);
@@ -121,6 +124,12 @@ impl Router<'_> {
     fn shard_of_edits(&self, request: &v1::ApplyRequest) -> Result<u32, Failure> {
         let keys = request.edits.iter().map(|edit| &edit.key[..]);
         self.only_shard("a change in one step", keys.chain(lock_of(&request.guard)))
+    }
+
+    async fn sum_usage(&self, request: &UsageRequest) -> Result<UsageResponse, Failure> {
+        let asked = (0..self.keyspace.shards).map(|shard| self.ask::<calls::Usage>(shard, request.clone()));
+        let parts = futures::future::try_join_all(asked).await?;
+        Ok(UsageResponse { used_bytes: parts.iter().map(|part| part.used_bytes).sum(), ..Default::default() })
     }
 
     async fn mkdir(&self, request: &v1::MkdirRequest) -> Result<v1::WriteResponse, Failure> {

@@ -1,5 +1,9 @@
 //! Estimates from the current tree what operations will cost, before they are applied.
 
+mod net_size;
+
+pub use net_size::NetGrowth;
+
 use super::Tree;
 use dtkv_contract::cost::{GET_OVERHEAD_BYTES, grows, parent_bytes};
 use dtkv_contract::keyspace::partition;
@@ -51,7 +55,8 @@ impl Tree {
         single_ops(ops).filter(adds).map(|op| CREATED_NODE_BYTES + self.bytes_with_parents(&op)).sum()
     }
 
-    fn is_no_larger(&self, op: &Op<'_>) -> bool {
+    /// Whether the key of an operation exists, with a value that is at least as large.
+    pub fn is_no_larger(&self, op: &Op<'_>) -> bool {
         let nearest = self.nearest(op.key);
         **nearest.key() == *op.key && nearest.value().map_or(0, |value| value.len()) >= op.value.len()
     }

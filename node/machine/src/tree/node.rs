@@ -82,10 +82,10 @@ pub(super) struct Node {
 
 /// Memory of a node besides its key and value: the struct, the headers of its two allocations, and its
 /// entries in the key index and in its parent's child map.
-const NODE_BYTES: u64 = (size_of::<Node>() + 2 * 16 + 16 + 40) as u64;
+pub(super) const NODE_BYTES: u64 = (size_of::<Node>() + 2 * 16 + 16 + 40) as u64;
 
 /// Memory of a TTL: the struct, and its entries in the TTL indexes.
-const TTL_BYTES: u64 = (size_of::<Ttl>() + 16 + 2 * 32 + 24) as u64;
+pub(super) const TTL_BYTES: u64 = (size_of::<Ttl>() + 16 + 2 * 32 + 24) as u64;
 
 /// About what the record of a node with a TTL takes on the disk besides its key and value.
 const TTL_RECORD_BYTES: u64 = 128;

@@ -14,11 +14,17 @@ enum Day {
 }
 
 pub fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Result<Timestamp, String> {
-    if let Ok(time) = text.parse() {
+    // ISO 8601 would also take `10-15` for ten o'clock at the offset -15.
+    let has_minutes =
+        text.find(':').is_some_and(|at| !text[..at].contains('+') && text[..at].matches('-').count() <= 2);
+    if let Some(time) =
+        text.parse().ok().filter(|_| has_minutes || text.ends_with(['Z', 'z']) || is_packed(text))
+    {
         return Ok(time);
     }
     let (day, rest) = split_day(text)?;
-    let (time, rest) = split_time(rest)?;
+    let (word, after_word) = split_while(rest, char::is_alphabetic);
+    let (time, rest) = split_time(if word.eq_ignore_ascii_case("at") { after_word } else { rest })?;
     let time = match (&day, time) {
         (Day::Unnamed, None) => return Err(FORMS.into()),
         (Day::Today | Day::Yesterday, None) => {
@@ -26,7 +32,11 @@ pub fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Resu
         }
         (_, time) => time,
     };
-    let zone = if rest.is_empty() { local? } else { read_zone(rest)? };
+    let own = match (&day, time, &local) {
+        (Day::On(date), Some(time), Ok(local)) => own_zone(rest, date.to_datetime(time), local),
+        _ => None,
+    };
+    let zone = if rest.is_empty() { local? } else { own.map_or_else(|| read_zone(rest), Ok)? };
     let today = zone.to_datetime(now).date();
     let date = match day {
         Day::Unnamed | Day::Today => today,
@@ -45,6 +55,21 @@ pub fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Resu
         ));
     }
     Ok(found)
+}
+
+/// Like `20260301T165903+0100`.
+fn is_packed(text: &str) -> bool {
+    text.split_once(['T', 't'])
+        .is_some_and(|(_, time)| time.bytes().take_while(u8::is_ascii_digit).count() >= 4)
+}
+
+/// An abbreviation like `CET` is clear if this machine's zone had it at that time, as in the output of `date`.
+fn own_zone(abbreviation: &str, time: DateTime, local: &TimeZone) -> Option<TimeZone> {
+    let found = local.to_ambiguous_timestamp(time);
+    [found.earlier(), found.later()].into_iter().flatten().find_map(|time| {
+        let info = local.to_offset_info(time);
+        info.abbreviation().eq_ignore_ascii_case(abbreviation).then(|| TimeZone::fixed(info.offset()))
+    })
 }
 
 fn in_zone(time: DateTime, zone: &TimeZone) -> Result<Timestamp, String> {
@@ -99,6 +124,11 @@ fn split_time(text: &str) -> Result<(Option<Time>, &str), String> {
     let (hour, minutes) = match digits.split_once(':') {
         Some(parts) => parts,
         None if half_day.is_some() => (digits, "00"),
+        None if rest.starts_with(['-', '+']) => {
+            return Err(format!(
+                "{text} can be read in several ways; write a time like 10:15 or 10:00-05:00"
+            ));
+        }
         None => return Err(FORMS.into()),
     };
     let hour = hour.parse::<usize>().ok().and_then(|hour| match half_day {

@@ -53,6 +53,37 @@ fn unclear_moments_are_refused_with_the_cause() {
 }
 
 #[test]
+fn times_are_read_as_other_programs_print_them() {
+    for text in [
+        "Mon Oct 26 16:59:03 CET 2026",
+        "Mon Oct 26 04:59:03 PM CET 2026",
+        "Mon 26 Oct 2026 15:59:03 UTC",
+        "Mon Oct 26 21:29:03 2026 +0530",
+        "Mon, 26 Oct 2026 15:59:03 GMT",
+        "[26/Oct/2026:10:59:03 -0500]",
+        "26/Oct/2026:16:59:03 +0100",
+        "2026/10/26 16:59:03",
+        "20261026T165903+0100",
+        "October 26, 2026 at 4:59:03 pm",
+        "yesterday at 16:59:03",
+    ] {
+        assert_eq!(typed(text).map(When::word).as_deref(), Ok("2026-10-26T15:59:03.000Z"), "{text}");
+    }
+    assert_eq!(typed("Sun Oct 25 02:30:00 CEST 2026"), typed("2026-10-25T00:30Z"));
+    for (text, cause) in [
+        ("2026-10-26 10-15", "several ways"),
+        ("2026-10-26T10-15", "several ways"),
+        ("2026-10-26 10-15:30", "several ways"),
+        ("Tue Oct 26 16:59:03 CET 2026", "is a monday"),
+        ("Mon Oct 26 16:59:03 CST 2026", "no clear time zone"),
+        ("Oct 26 16:59:03", "the year too"),
+        ("Feb 30 2026", "has no day 30"),
+    ] {
+        assert!(typed(text).is_err_and(|error| error.contains(cause)), "{text}: {:?}", typed(text));
+    }
+}
+
+#[test]
 fn what_is_printed_can_be_typed() {
     for when in [When::Now, When::Index(7), When::Index(1_793_115_000_000_007), When::Time(1_772_355_600_007)]
     {

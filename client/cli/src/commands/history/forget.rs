@@ -11,8 +11,8 @@ use dtkv_client::history::HistoryOptions;
 use dtkv_client::v1::failure::Reason;
 use serde_json::json;
 
-const ADVICE: &str = "Logs, backups, the event history, and the history of keys that they were moved or copied from \
-                      may still have the values. If one was a secret, change it.";
+const ADVICE: &str = "Logs, backups, the event history, and the keys that they were moved or copied from or to, with \
+                      their histories, may still have the values. If one was a secret, change it.";
 const PRESENT: &str =
     "A present value is not erased, and enters the history when it is overwritten or removed.";
 

@@ -1,11 +1,11 @@
 //! `dtkv rollback`.
 
-use super::{check_known, last_change};
-use crate::args::{RollbackArgs, When};
+use super::{check_known, exceptions, last_change};
+use crate::args::{Change, RollbackArgs, When};
 use crate::commands::step::{Outcome, Step};
 use crate::context::Context;
 use crate::output::edits::key_text;
-use crate::output::{Report, shell_word};
+use crate::output::{self, Report, shell_word};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::keyspace::partition;
@@ -24,19 +24,27 @@ struct Rollback<'a> {
 }
 
 pub async fn run(context: &Context, args: RollbackArgs) -> Result<Exit, CommandError> {
-    let RollbackArgs { key, mut to, step: args } = args;
+    let RollbackArgs { key, to, before, except, step: args } = args;
     let (key, shown) = (key.0.as_str(), key_text(key.0.as_bytes()));
     let mut group = context.guarded(&args.guarded).with_consistency(Consistency::Linearizable);
+    let exceptions = exceptions::read(key, &except)?;
+    let mut to = match to {
+        Some(to) => to,
+        None => moment_before(&group, key, before.unwrap_or(Change::Last)).await?,
+    };
     super::correct_ages(&group, key, [&mut to]).await?;
     let title = format!("rollback of {shown} to {to}");
     if context.settings.reason.is_empty() {
         group = group.with_reason(&format!("rollback to {to}"));
     }
-    let make_plan =
-        async || group.plan_rollback(key, to.into()).await.map_err(|e| CommandError::from(e).at(&title));
+    let make_plan = async || match group.plan_rollback_except(key, to.into(), &exceptions).await {
+        Ok(plan) => Ok(plan),
+        Err(error) => Err(exceptions::with_way_out(error, &group, key, to, &exceptions).await.at(&title)),
+    };
     let plan = make_plan().await?;
     if plan.is_empty() {
         check_known(&group, key).await?;
+        hint_at_before(&group, key, to).await?;
     }
     // Nothing is read after the write, so that no failure can hide its success.
     let way_back = WayBack::find(&group, key, &plan, args.in_batches).await?;
@@ -45,6 +53,31 @@ pub async fn run(context: &Context, args: RollbackArgs) -> Result<Exit, CommandE
     let undo = way_back.command(&outcome).filter(|_| !args.dry_run && outcome.warning.is_none());
     context.print(&Rollback { key: shown, to, undo, outcome })?;
     Ok(Exit::Done)
+}
+
+async fn moment_before(group: &Group, key: &str, change: Change) -> Result<When, CommandError> {
+    let index = match change {
+        Change::Index(index) => index,
+        Change::Last => {
+            let shown = key_text(key.as_bytes());
+            let none =
+                || CommandError::refused(format!("the history has no change of {shown}; check the key"));
+            last_change(group, key).await?.ok_or_else(none)?.index
+        }
+    };
+    Ok(When::Index(index.saturating_sub(1)))
+}
+
+/// People copy the index or the time of the change that they want to take back, but a moment includes its change.
+async fn hint_at_before(group: &Group, key: &str, to: When) -> Result<(), CommandError> {
+    let last = last_change(group, key).await?;
+    if let Some(last) = last.filter(|last| to == When::Index(last.index) || to == When::Time(last.time_ms)) {
+        let index = last.index;
+        output::log(&format!(
+            "note: {to} is the state after the last change; to take that back, use --before {index}"
+        ));
+    }
+    Ok(())
 }
 
 /// What the command that undoes a rollback needs.

@@ -38,6 +38,13 @@ pub fn plan(comparison: &Comparison, partition_depth: u32) -> Result<Plan, Comma
     comparison.plan.atomic(&comparison.seen, partition_depth).map_err(beyond_one_step)
 }
 
+/// Whether the step does not grow the data. Only the sizes of the import count new parents, but they leave out what is
+/// freed after a value has moved.
+pub fn shrinks(import: &dtkv_transfer::Plan, step: &Plan) -> bool {
+    let sizes = import.sizes();
+    step.growth_bytes() <= 0 && (sizes.added <= sizes.freed || import.counts().moved > 0)
+}
+
 pub async fn plan_again(
     group: &Group,
     file: &[u8],

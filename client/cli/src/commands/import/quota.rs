@@ -95,7 +95,7 @@ fn copies_bytes_max(plan: &Plan, keyspace: &Keyspace) -> u64 {
 }
 
 /// A client that may write keys need not be able to ask every node, so a failure is no error.
-async fn view(context: &Context, keyspace: &Keyspace) -> Option<KeyspaceView> {
+pub async fn view(context: &Context, keyspace: &Keyspace) -> Option<KeyspaceView> {
     let groups = context.admin().with_shards().groups().await.ok()?;
     let listed = ListKeyspacesResponse { keyspaces: vec![keyspace.clone()], ..Default::default() };
     let reports = Reports::new(&[], &groups).with_keyspaces(listed);

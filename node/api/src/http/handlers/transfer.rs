@@ -4,6 +4,7 @@
 //! They hold the directory in memory, so they are limited in size, and a node runs one at a time.
 
 mod apply;
+mod dry_run;
 pub mod export;
 pub mod import;
 mod old_values;
@@ -17,7 +18,7 @@ use crate::caller::Caller;
 use crate::calls;
 use crate::http::exchange::Exchange;
 use crate::http::key_edit::Values;
-use crate::http::parameters::{FILE_FORMAT, PLAN, Parameter, WHOLE_VALUES};
+use crate::http::parameters::{EXCEPT, FILE_FORMAT, PLAN, Parameter, WHOLE_VALUES};
 use crate::http::problem::{ProblemDetails, accepted};
 use crate::rate_limits::cost::Cost;
 use crate::rate_limits::wait_max;
@@ -26,6 +27,7 @@ use bytes::Bytes;
 use dtkv_contract::Node;
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::limits::check_key_or_root;
+use dtkv_contract::plan::Exceptions;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
@@ -192,6 +194,10 @@ fn check_plan(exchange: &Exchange, digest: &str) -> Result<(), ProblemDetails> {
     }
     let detail = "the keys or the request have changed since the preview; check the changes again";
     Err(ProblemDetails::from(Code::CasMismatch).because(detail))
+}
+
+fn exceptions(exchange: &Exchange) -> Result<Exceptions, ProblemDetails> {
+    Ok(Exceptions::new(&exchange.key, exchange.query.texts(EXCEPT))?)
 }
 
 fn shown_values(exchange: &Exchange) -> Values {

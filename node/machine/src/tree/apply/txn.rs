@@ -90,7 +90,7 @@ impl Tree {
         if is_accepted(op.kind, code) { Ok(()) } else { Err(code) }
     }
 
-    fn holds(&self, compare: &Compare<'_>) -> bool {
+    pub(in crate::tree) fn holds(&self, compare: &Compare<'_>) -> bool {
         let node = match compare.key {
             [] => Some(&self.slab[ROOT]),
             key => self.find(key).map(|slot| &self.slab[slot]),

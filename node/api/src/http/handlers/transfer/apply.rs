@@ -6,19 +6,25 @@ use crate::http::problem::ProblemDetails;
 use crate::http::tree_node::hex;
 use bytes::Bytes;
 use dtkv_contract::Node;
+use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::txn_op::Op;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;
+use dtkv_transfer::Stage::MakeRoom;
 use dtkv_transfer::{Action, Change, Move, Plan, own_value};
 use futures::future::join_all;
 use prost::Message;
 use ring::digest::{Context, SHA256};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
+use std::time::Duration;
 
 /// Leaders put concurrent writes into few log entries.
 const STEPS_AT_ONCE: usize = 256;
+/// A leader hears of the headroom that was made in other shards about a second later.
+const QUOTA_RETRIES: u32 = 12;
+const QUOTA_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The steps of one stage are independent. A stage begins when all earlier ones have succeeded.
 pub struct Steps(BTreeMap<Stage, Vec<Step>>);
@@ -36,6 +42,8 @@ enum Stage {
 struct Step {
     key: Bytes,
     ops: Vec<v1::TxnOp>,
+    /// Whether it shrinks the data, and needs no step of another kind before it.
+    makes_headroom: bool,
 }
 
 impl Steps {
@@ -71,12 +79,19 @@ impl Steps {
                 _ => steps.add(Stage::Write, key, [put(key, value, index)]),
             }
         }
+        let early = plan.writes_of(MakeRoom).chain(plan.removals_of(MakeRoom));
+        let early = early.map(|change| Ok(change?.key)).collect::<io::Result<HashSet<_>>>()?;
+        steps.0.values_mut().flatten().for_each(|step| step.makes_headroom = early.contains(&step.key[..]));
         Ok(steps)
     }
 
     fn add(&mut self, stage: Stage, key: &[u8], ops: impl IntoIterator<Item = Op>) {
         let ops = ops.into_iter().map(|op| v1::TxnOp { op: Some(op) }).collect();
-        self.0.entry(stage).or_default().push(Step { key: Bytes::copy_from_slice(key), ops });
+        self.0.entry(stage).or_default().push(Step {
+            key: Bytes::copy_from_slice(key),
+            ops,
+            makes_headroom: false,
+        });
     }
 
     pub fn digest(&self) -> String {
@@ -88,13 +103,19 @@ impl Steps {
     }
 
     /// Stops at the first failure.
-    pub async fn apply(&self, exchange: &Exchange) -> Result<(), ProblemDetails> {
+    pub async fn apply(&self, exchange: &Exchange, removes_first: bool) -> Result<(), ProblemDetails> {
         let mut is_partial = false;
-        for stage in self.0.values() {
-            for steps in stage.chunks(STEPS_AT_ONCE) {
-                let results = join_all(steps.iter().map(|step| step.apply(exchange))).await;
-                is_partial |= results.iter().any(|result| matches!(result, Ok(Code::Success)));
-                check(steps, results).map_err(|problem| problem.partial_if(is_partial))?;
+        let retries = if removes_first { QUOTA_RETRIES } else { 0 };
+        for is_early in [true, false] {
+            for stage in self.0.values() {
+                let due = Vec::from_iter(
+                    stage.iter().filter(|step| is_early == (removes_first && step.makes_headroom)),
+                );
+                for steps in due.chunks(STEPS_AT_ONCE) {
+                    let results = join_all(steps.iter().map(|step| step.apply(exchange, retries))).await;
+                    is_partial |= results.iter().any(|result| matches!(result, Ok(Code::Success)));
+                    check(steps, results).map_err(|problem| problem.partial_if(is_partial))?;
+                }
             }
         }
         Ok(())
@@ -102,15 +123,21 @@ impl Steps {
 }
 
 impl Step {
-    async fn apply(&self, exchange: &Exchange) -> Result<Code, Failure> {
+    async fn apply(&self, exchange: &Exchange, mut retries: u32) -> Result<Code, Failure> {
         let request =
             v1::TxnRequest { group_id: exchange.group_id, then_ops: self.ops.clone(), ..Default::default() };
-        Ok(exchange.call_as::<calls::Txn>(super::admitted(exchange), &request).await?.code())
+        loop {
+            match exchange.call_as::<calls::Txn>(super::admitted(exchange), &request).await {
+                Err(failure) if failure.reason == Reason::QuotaExceeded && retries > 0 => retries -= 1,
+                answer => return Ok(answer?.code()),
+            }
+            tokio::time::sleep(QUOTA_RETRY_INTERVAL).await;
+        }
     }
 }
 
 /// An unknown outcome goes before a definite failure.
-fn check(steps: &[Step], results: Vec<Result<Code, Failure>>) -> Result<(), ProblemDetails> {
+fn check(steps: &[&Step], results: Vec<Result<Code, Failure>>) -> Result<(), ProblemDetails> {
     let failed = steps.iter().zip(results).filter(|(_, result)| !matches!(result, Ok(Code::Success)));
     match failed.min_by_key(|(_, result)| !result.as_ref().is_err_and(|failure| failure.outcome_unknown)) {
         Some((step, result)) => {

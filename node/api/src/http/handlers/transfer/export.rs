@@ -1,14 +1,17 @@
 //! A directory as a file.
 
-use super::{BYTES_MAX, Transfer, file_format, text, too_large};
+use super::{BYTES_MAX, Transfer, admitted, exceptions, file_format, text, too_large};
+use crate::calls;
 use crate::http::exchange::Exchange;
 use crate::http::moment::{self, PastRead};
 use crate::http::parameters::{AT, LISTS, PREFIX, SEPARATOR};
-use crate::http::problem::ProblemDetails;
+use crate::http::problem::{ProblemDetails, accepted};
 use crate::http::reply::{self, Headers, HttpResult};
-use bytes::BufMut;
+use bytes::{BufMut, Bytes};
 use dtkv_contract::Node;
-use dtkv_contract::v1::Code;
+use dtkv_contract::plan::Exceptions;
+use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::{self, Code};
 use dtkv_text::text::size;
 use dtkv_transfer::{ExportOptions, Exported, Exporter};
 use schemars::JsonSchema;
@@ -40,8 +43,10 @@ pub async fn run(exchange: Exchange) -> HttpResult {
         prefix: text(&exchange, PREFIX)?.unwrap_or_default(),
     };
     let at = PastRead::of(&exchange)?.moment(AT)?;
+    let exceptions = exceptions(&exchange)?;
     let mut transfer = Transfer::begin(&exchange, false).await?;
-    transfer.read_tree(exchange.key.clone(), at).await?;
+    check_known(&transfer, &exceptions, at).await?;
+    read_except(&mut transfer, &exceptions, at).await?;
     let nodes = transfer.take_nodes();
     if nodes.is_empty() {
         return Err(ProblemDetails::from(Code::NotFound).at(&exchange.key));
@@ -52,6 +57,72 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     }
     let answer = move || Ok(reply::json(&write(&nodes, options, has_lists).map_err(refusal)?));
     Ok(transfer.compute(answer).await?.with_any("dtkv-at", moment::exact(at)))
+}
+
+async fn check_known(
+    transfer: &Transfer<'_>,
+    exceptions: &Exceptions,
+    at: Option<v1::Moment>,
+) -> Result<(), ProblemDetails> {
+    for key in exceptions.keys() {
+        if transfer.get(key.clone(), None).await?.is_some() {
+            continue;
+        }
+        match transfer.get(key.clone(), at).await {
+            Err(failure) if failure.reason == Reason::NoHistory => {}
+            found => drop(found?.ok_or_else(|| Exceptions::unknown(key))?),
+        }
+    }
+    Ok(())
+}
+
+/// A listing of the past fails at a value that the history lacks, so the directories above an exception are read key by key.
+async fn read_except(
+    transfer: &mut Transfer<'_>,
+    exceptions: &Exceptions,
+    at: Option<v1::Moment>,
+) -> Result<(), ProblemDetails> {
+    let mut open = vec![transfer.exchange.key.clone()];
+    while let Some(key) = open.pop() {
+        if at.is_none() || !exceptions.has_below(&key) {
+            transfer.read_tree(key, at).await?;
+            continue;
+        }
+        let node = transfer.get(key.clone(), at).await?;
+        if node.as_ref().is_some_and(|node| node.dir) {
+            let children = children_at(transfer, &key, at).await?;
+            open.extend(children.into_iter().rev().filter(|child| !exceptions.covers(child)));
+        }
+        transfer.keep(node)?;
+    }
+    transfer.nodes.retain(|node| !exceptions.covers(&node.key));
+    Ok(())
+}
+
+async fn children_at(
+    transfer: &Transfer<'_>,
+    dir: &Bytes,
+    moment: Option<v1::Moment>,
+) -> Result<Vec<Bytes>, ProblemDetails> {
+    let (exchange, mut children, mut bytes) = (transfer.exchange, Vec::new(), 0);
+    let mut request = v1::ListAtRequest {
+        group_id: exchange.group_id,
+        key: dir.clone(),
+        keys_only: true,
+        moment,
+        ..Default::default()
+    };
+    loop {
+        let page = exchange.call_as::<calls::ListAt>(admitted(exchange), &request).await?;
+        accepted(page.code(), dir)?;
+        bytes += page.nodes.iter().map(|node| node.key.len()).sum::<usize>();
+        children.extend(page.nodes.into_iter().map(|node| node.key));
+        transfer.check_size("the directory", &children, bytes)?;
+        if page.continuation.is_empty() {
+            return Ok(children);
+        }
+        request.continuation = page.continuation;
+    }
 }
 
 fn write(nodes: &[Node], options: ExportOptions, has_lists: bool) -> io::Result<ExportResult> {

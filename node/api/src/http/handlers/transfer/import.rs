@@ -15,7 +15,10 @@ use crate::http::tree_node::Content;
 use dtkv_contract::Node;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
-use dtkv_transfer::{Action, Change, Counts, Diff, DiffOptions, Error, Format, Lookup, Plan, ReadOptions};
+use dtkv_node_base::failure::Failure;
+use dtkv_transfer::{
+    Action, Change, Counts, Diff, DiffOptions, Error, Format, Lookup, Plan, ReadOptions, Sizes,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::HashMap;
@@ -100,12 +103,39 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     }
     let mut transfer = Transfer::begin(&exchange, is_write).await?;
     let (comparison, values) = (compare(&mut transfer).await?, shown_values(&exchange));
-    let (result, steps) = transfer.compute(move || Ok(comparison.report(values)?)).await?;
+    let sizes = comparison.plan.sizes();
+    let (mut result, steps) = transfer.compute(move || Ok(comparison.report(values)?)).await?;
     check_plan(&exchange, &result.plan)?;
+    let removes_first = needs_headroom(&transfer, sizes).await?;
+    if removes_first && result.removed > 0 {
+        result
+            .notes
+            .push("to stay within the quota, the import removes keys before it writes new ones".to_owned());
+    }
     if is_write {
-        steps.apply(&exchange).await?;
+        steps.apply(&exchange, removes_first).await?;
     }
     Ok(reply::json(&result))
+}
+
+/// Whether the import fits into the quota only if it removes first. It fails if a full keyspace would refuse its writes.
+async fn needs_headroom(transfer: &Transfer<'_>, Sizes { added, freed, .. }: Sizes) -> Result<bool, Failure> {
+    if added == 0 {
+        return Ok(false);
+    }
+    let Some((keyspace, used_bytes)) = transfer.usage().await? else { return Ok(false) };
+    let v1::Keyspace { name, quota_bytes, .. } = &*keyspace;
+    if used_bytes.saturating_sub(freed) + added <= *quota_bytes {
+        return Ok(used_bytes + added > *quota_bytes);
+    }
+    if used_bytes < *quota_bytes {
+        return Ok(false);
+    }
+    let message = format!(
+        "keyspace {name} uses {used_bytes} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. Until \
+         then, it accepts only an atomic import that does not grow the data"
+    );
+    Err(Failure::new(Reason::QuotaExceeded, message))
 }
 
 async fn run_atomic(exchange: &Exchange) -> Result<ImportResult, ProblemDetails> {
@@ -131,12 +161,17 @@ async fn prepare_step(transfer: &mut Transfer<'_>) -> Result<(ImportResult, Vec<
             let plan = comparison.plan.atomic(&comparison.nodes, depth).map_err(refused)?;
             let (mut result, _) = comparison.report(values)?;
             result.notes.extend(keyspace.and_then(|keyspace| plan.history_warning(&keyspace)));
-            Ok((result, plan.digest(), step::edits_of(&plan)?))
+            Ok((result, plan.digest(), step::edits_of(&plan)?, plan))
         };
-        let (result, digest, edits) = transfer.compute(work).await?;
-        if readings.are_steady(digest)? {
-            return check_plan(transfer.exchange, &result.plan).map(|()| (result, edits));
+        let (result, digest, edits, plan) = transfer.compute(work).await?;
+        if !readings.are_steady(digest)? {
+            continue;
         }
+        check_plan(transfer.exchange, &result.plan)?;
+        if transfer.exchange.query.flag(DRY_RUN) {
+            transfer.check_step(plan).await?;
+        }
+        return Ok((result, edits));
     }
 }
 

@@ -1,18 +1,18 @@
 //! Rollback, copy and move. Each reads keys, makes a plan of them, and reports it or writes it in one step.
 
 use super::step::{self, Readings};
-use super::{SHOWN_MAX, Transfer, admitted, check_plan, check_rights, shown_values};
+use super::{SHOWN_MAX, Transfer, admitted, check_plan, check_rights, exceptions, shown_values};
 use crate::calls;
 use crate::http::exchange::Exchange;
 use crate::http::key_edit::{self, KeyEdit, Values};
 use crate::http::moment::{self, PastRead};
-use crate::http::parameters::{EXISTING, TO_KEY, TO_MOMENT};
+use crate::http::parameters::{DRY_RUN, EXISTING, TO_KEY, TO_MOMENT};
 use crate::http::problem::ProblemDetails;
 use crate::http::reply::{self, Headers, HttpResult};
 use crate::http::tree_node::KeyName;
 use bytes::Bytes;
 use dtkv_contract::key::covers;
-use dtkv_contract::plan::{CopyOptions, Existing, Plan};
+use dtkv_contract::plan::{CopyOptions, Exceptions, Existing, Plan};
 use dtkv_contract::v1;
 use prost::Message;
 use schemars::JsonSchema;
@@ -30,6 +30,9 @@ pub struct PlanResult {
     removed: usize,
     /// Keys that stay as they are, because of a temporary node or a lock at, above or below them.
     kept: usize,
+    /// Of a rollback with `except`: the keys that differ, but stay as they are because of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    excepted: Option<usize>,
     /// The first 100 of each action, in the source and in the target. Values are cut to 256 bytes, unless the request has `whole_values`.
     changes: Vec<KeyEdit>,
     /// The first 100 of those that are kept.
@@ -48,34 +51,39 @@ pub struct PlanResult {
 }
 
 enum Task {
-    Rollback(Option<v1::Moment>),
+    Rollback(Option<v1::Moment>, Exceptions),
     Copy(CopyOptions),
 }
 
 pub async fn roll_back(exchange: Exchange) -> HttpResult {
     let to = PastRead::of(&exchange)?.moment(TO_MOMENT)?;
+    let exceptions = exceptions(&exchange)?;
     let transfer = Transfer::begin(&exchange, step::is_write(&exchange)?).await?;
-    let result = run(transfer, &Task::Rollback(to), &exchange.key).await?;
+    let result = run(transfer, &Task::Rollback(to, exceptions), &exchange.key).await?;
     Ok(answer(&PlanResult { to: moment::exact(to), ..result }))
 }
 
 pub async fn copy(exchange: Exchange) -> HttpResult {
-    copy_or_move(&exchange, false).await
+    copy_or_move(exchange, false).await
 }
 
 pub async fn move_keys(exchange: Exchange) -> HttpResult {
-    copy_or_move(&exchange, true).await
+    copy_or_move(exchange, true).await
 }
 
-async fn copy_or_move(exchange: &Exchange, is_move: bool) -> HttpResult {
+async fn copy_or_move(mut exchange: Exchange, is_move: bool) -> HttpResult {
     let existing = match exchange.query.text(EXISTING).as_deref() {
         Some(b"merge") => Existing::Merge,
         Some(b"replace") => Existing::Replace,
         _ => Existing::Refuse,
     };
-    let (to, is_write) = (exchange.query.text(TO_KEY).unwrap_or_default(), step::is_write(exchange)?);
+    let (to, is_write) = (exchange.query.text(TO_KEY).unwrap_or_default(), step::is_write(&exchange)?);
     let options = CopyOptions::new(&exchange.key, &to).moving(is_move).if_existing(existing);
     options.check()?;
+    if exchange.pass.reason().is_empty() {
+        exchange.pass = exchange.pass.clone().because(&options.default_reason());
+    }
+    let exchange = &exchange;
     check_rights(exchange, &exchange.key, is_write && is_move)?;
     check_rights(exchange, &to, is_write)?;
     let transfer = Transfer::wait_for_turn(exchange, is_write).await?;
@@ -104,23 +112,43 @@ async fn prepare(
     let mut readings = Readings::default();
     loop {
         let plan = match task {
-            Task::Rollback(to) => plan_rollback(transfer, *to).await?,
+            Task::Rollback(to, exceptions) => plan_rollback(transfer, *to, exceptions).await?,
             Task::Copy(options) => plan_copy(transfer, options.clone()).await?,
         };
         let (source, values) = (transfer.exchange.key.clone(), shown_values(transfer.exchange));
         let keyspace = transfer.exchange.find_keyspace().await?;
         let work = move || {
             let warning = keyspace.and_then(|keyspace| plan.history_warning(&keyspace));
-            Ok((PlanResult { warning, ..report(&plan, &source, values) }, step::edits_of(&plan)?))
+            Ok((PlanResult { warning, ..report(&plan, &source, values) }, step::edits_of(&plan)?, plan))
         };
-        let (result, edits) = transfer.compute(work).await?;
-        if readings.are_steady(result.plan.clone())? {
-            return check_plan(transfer.exchange, &result.plan).map(|()| (result, edits));
+        let (mut result, edits, plan) = transfer.compute(work).await?;
+        if !readings.are_steady(result.plan.clone())? {
+            continue;
         }
+        check_plan(transfer.exchange, &result.plan)?;
+        if let Task::Rollback(_, exceptions) = task {
+            check_known(transfer, exceptions.unused(&plan).cloned().collect()).await?;
+            result.excepted = exceptions.keys().next().map(|_| plan.excepted().len());
+        }
+        if transfer.exchange.query.flag(DRY_RUN) {
+            transfer.check_step(plan).await?;
+        }
+        return Ok((result, edits));
     }
 }
 
-async fn plan_rollback(transfer: &Transfer<'_>, to: Option<v1::Moment>) -> Result<Plan, ProblemDetails> {
+async fn check_known(transfer: &Transfer<'_>, unused_exceptions: Vec<Bytes>) -> Result<(), ProblemDetails> {
+    for key in unused_exceptions {
+        transfer.get(key.clone(), None).await?.ok_or_else(|| Exceptions::unknown(&key))?;
+    }
+    Ok(())
+}
+
+async fn plan_rollback(
+    transfer: &Transfer<'_>,
+    to: Option<v1::Moment>,
+    exceptions: &Exceptions,
+) -> Result<Plan, ProblemDetails> {
     let exchange = transfer.exchange;
     let mut request =
         v1::DiffRequest { group_id: exchange.group_id, key: exchange.key.clone(), to, ..Default::default() };
@@ -136,7 +164,15 @@ async fn plan_rollback(transfer: &Transfer<'_>, to: Option<v1::Moment>) -> Resul
         request.continuation = page.continuation;
     }
     let depth = transfer.partition_depth().await?;
-    transfer.compute(move || Ok(Plan::new(edits, depth)?)).await
+    let (top, exceptions) = (exchange.key.clone(), exceptions.clone());
+    let plan = move || {
+        let gaps =
+            edits.iter().filter(|edit| edit.has_gap() && edit.key != top && !exceptions.covers(&edit.key));
+        let missing = gaps.take(SHOWN_MAX).map(|edit| KeyName::new(&edit.key)).collect();
+        Plan::except(edits, &exceptions, depth)
+            .map_err(|refusal| ProblemDetails::from(refusal).with_missing(missing))
+    };
+    transfer.compute(plan).await
 }
 
 async fn plan_copy(transfer: &mut Transfer<'_>, options: CopyOptions) -> Result<Plan, ProblemDetails> {

@@ -93,6 +93,14 @@ pub async fn write(exchange: &Exchange, edits: Vec<v1::Edit>) -> Result<Option<u
     accepted(done.code(), &done.key).map(|()| Some(done.index))
 }
 
+/// Fails if the guard of the request would refuse a write. The probes change nothing.
+pub async fn check_guard(exchange: &Exchange, probes: Vec<v1::Edit>) -> Result<(), ProblemDetails> {
+    let Some(guard) = exchange.guard()?.filter(|_| !probes.is_empty()) else { return Ok(()) };
+    let request =
+        v1::ApplyRequest { group_id: exchange.group_id, edits: probes, session: None, guard: Some(guard) };
+    accepted(exchange.call_as::<calls::Apply>(admitted(exchange), &request).await?.code(), "")
+}
+
 /// Once a plan is written, the keys no longer give that plan. So before a request with an idempotency key is refused, this
 /// sends a step that cannot succeed under the same key: the shard answers with the first attempt if it knows one.
 ///
