@@ -6,6 +6,7 @@ mod detect;
 mod documents;
 mod env;
 mod json;
+mod names;
 mod profiles;
 mod properties;
 mod records;
@@ -103,26 +104,15 @@ pub fn read_with_profiles(
     }
     let named = detect::by_name(&options.file_name);
     let text = &mut Text::new(&mut from, options, options.format.or(named) == Some(Format::Properties))?;
-    let format = options.format.map_or_else(|| detect::format(named, text.rest()), Ok)?;
+    let format = options.format.map_or_else(|| detect::format(named, text.rest()), Ok);
+    let format = format.map_err(|error| text.name_no_break_space(error))?;
     check_choice(format, options, profiles)?;
     if matches!(format, Format::Json | Format::Jsonl | Format::Consul | Format::Etcd) {
         text.skip_comments()?;
     }
     let is_guess = options.format.or(named).is_none();
     let mut sink = Sink::new(format, options);
-    match format {
-        _ if text.is_at_end() && text.rest().trim().is_empty() => {}
-        Format::Json if detect::has_records(text.rest()) => records::read_list(text, &mut sink)?,
-        Format::Json => json::read(text, &mut sink)?,
-        Format::Jsonl => records::read_lines(text, &mut sink)?,
-        Format::Consul => records::read_list(text, &mut sink)?,
-        Format::Etcd => records::read_etcd(text, &mut sink)?,
-        Format::Yaml => yaml::read(text, &mut sink)?,
-        Format::Toml => toml::read(text, &mut sink)?,
-        Format::Env => env::read(text, &mut sink, is_guess)?,
-        Format::Properties => properties::read(text, &mut sink, is_guess)?,
-        Format::Csv => csv::read(text, &mut sink)?,
-    }
+    read_format(format, text, &mut sink, is_guess).map_err(|error| text.name_no_break_space(error))?;
     let Sink { mut document, documents, .. } = sink;
     documents.merge(&mut document, options, profiles)?;
     if document.entries.is_empty() {
@@ -130,6 +120,22 @@ pub fn read_with_profiles(
     }
     document.arrange()?;
     Ok(document)
+}
+
+fn read_format(format: Format, text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
+    match format {
+        _ if text.is_at_end() && text.rest().trim().is_empty() => Ok(()),
+        Format::Json if detect::has_records(text.rest()) => records::read_list(text, sink),
+        Format::Json => json::read(text, sink),
+        Format::Jsonl => records::read_lines(text, sink),
+        Format::Consul => records::read_list(text, sink),
+        Format::Etcd => records::read_etcd(text, sink),
+        Format::Yaml => yaml::read(text, sink),
+        Format::Toml => toml::read(text, sink),
+        Format::Env => env::read(text, sink, is_guess),
+        Format::Properties => properties::read(text, sink, is_guess),
+        Format::Csv => csv::read(text, sink),
+    }
 }
 
 /// Checks the options that choose among documents.

@@ -50,6 +50,13 @@ impl Documents {
         let is_spring = self.has_spring_keys
             || !chosen.is_empty()
             || ["application", "bootstrap"].iter().any(|start| name.starts_with(start));
+        let activating =
+            self.settings.iter().filter(|(_, kind)| matches!(kind, Kind::Active | Kind::Include));
+        for (at, _) in activating.filter(|_| chosen.is_empty()) {
+            let text =
+                "the files of these profiles, like application-NAME.yaml, are not read; import them too";
+            document.notes.line(text, document.entries[*at].line);
+        }
         // To other programs in Java, `#---` is a comment.
         let is_one = self.starts.len() < 2 || (document.format == Format::Properties && !is_spring);
         if is_one && chosen.is_empty() {

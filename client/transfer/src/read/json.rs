@@ -1,5 +1,6 @@
 //! JSON as a stream of tokens, in which numbers keep their text, and the reader of nested and flat objects.
 
+use super::names::Names;
 use super::sink::{Path, Sink};
 use super::text::Text;
 use crate::error::{Error, Result};
@@ -109,9 +110,13 @@ fn node(first: Token, tokens: &mut Tokens, path: &Path, sink: &mut Sink) -> Resu
     match first {
         Token::Text(value) => sink.value(path, value.as_bytes()),
         Token::Object => sink.nest(path, |sink| {
+            let mut names = Names::default();
             while let Some(name) = tokens.name()? {
-                let child = sink.child(path, name, tokens.line())?;
-                node(tokens.next()?, tokens, &child, sink)?;
+                let line = tokens.line();
+                let child = sink.child(path, &name, line)?;
+                let first = tokens.next()?;
+                names.check(name.as_bytes(), !matches!(first, Token::Text(_)), line)?;
+                node(first, tokens, &child, sink)?;
             }
             Ok(())
         }),

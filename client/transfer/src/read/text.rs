@@ -164,6 +164,17 @@ impl<'a> Text<'a> {
         Ok(())
     }
 
+    /// Adds a likely cause that no editor shows. A parser may notice it only on the next line.
+    pub fn name_no_break_space(&self, mut error: Error) -> Error {
+        let Some(last) = error.line else { return error };
+        let first = self.line.saturating_sub(self.buffer[..self.consumed].matches('\n').count() as u32);
+        let near = (first..=last).zip(self.buffer.split('\n')).filter(|(line, _)| last - line <= 1);
+        if let Some((line, _)) = near.filter(|(_, text)| text.contains('\u{a0}')).last() {
+            error.cause += &format!(" (line {line} has a no-break space, U+00A0, which is no blank)");
+        }
+        error
+    }
+
     /// The next line without its end, after its number.
     pub fn next_line(&mut self) -> Result<Option<(u32, String)>> {
         while !self.rest().contains('\n') && self.fill()? {}

@@ -1,5 +1,6 @@
 //! YAML, from the events of its parser: scalars keep their text, and aliases expand within a budget.
 
+use super::names::Names;
 use super::sink::{Path, Sink, too_deep};
 use super::text::{Text, check_item};
 use crate::NESTING_MAX;
@@ -7,8 +8,7 @@ use crate::error::{Error, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use granit_parser::{ErrorKind, Event, ParseResult, Parser, ScalarStyle, ScanError};
 use std::cell::Cell;
-use std::collections::{HashMap, HashSet};
-use std::hash::BuildHasher;
+use std::collections::HashMap;
 
 /// Limits all copies for anchors, aliases and merges together.
 const COPIED_BYTES_MAX: usize = 32 << 20;
@@ -91,6 +91,11 @@ fn is_null(text: &[u8]) -> bool {
     matches!(text, b"" | b"~" | b"null" | b"Null" | b"NULL")
 }
 
+/// Whether the text would be a map or a list if its no-break spaces were blanks.
+fn hides_structure(text: &[u8]) -> bool {
+    str::from_utf8(text).is_ok_and(|text| text.contains(":\u{a0}") || text.starts_with("-\u{a0}"))
+}
+
 impl Reader<'_> {
     fn documents(mut self, sink: &mut Sink) -> Result<()> {
         let mut count = 0;
@@ -116,8 +121,13 @@ impl Reader<'_> {
     fn node(&mut self, first: Token, path: &Path, sink: &mut Sink) -> Result<()> {
         match first {
             Token::Scalar { text, is_plain: true } if is_null(&text) => sink.value(path, b""),
-            Token::Scalar { text, .. } => sink.value(path, &text),
-            Token::Map => sink.nest(path, |sink| self.map(path, sink, &mut HashSet::new(), 0)),
+            Token::Scalar { text, is_plain } => {
+                if is_plain && hides_structure(&text) {
+                    sink.note("a no-break space after : or - makes a text, not a map or a list", self.line);
+                }
+                sink.value(path, &text)
+            }
+            Token::Map => sink.nest(path, |sink| self.map(path, sink, &mut Names::default(), 0)),
             Token::List => sink.list(path, |sink| {
                 for position in 0u64.. {
                     let Some(first) = self.item()? else { break };
@@ -129,10 +139,9 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads a map, and then the maps that it merges with `<<`. Those add only names that are not yet `seen`, which has
-    /// hashes because a map can have millions of names.
-    fn map(&mut self, path: &Path, sink: &mut Sink, seen: &mut HashSet<u64>, merges: usize) -> Result<()> {
-        let mut merged = Vec::new();
+    /// Reads a map, and then the maps that it merges with `<<`. Those add only names that are not yet `seen`.
+    fn map(&mut self, path: &Path, sink: &mut Sink, seen: &mut Names, merges: usize) -> Result<()> {
+        let (mut merged, mut own) = (Vec::new(), Names::default());
         while let Some(name) = self.item()? {
             let line = self.line;
             let Token::Scalar { text: name, is_plain } = name else {
@@ -143,7 +152,12 @@ impl Reader<'_> {
                 match &self.collect(first)?[..] {
                     [Token::List, maps @ .., _] | maps => merged.extend_from_slice(maps),
                 }
-            } else if seen.insert(seen.hasher().hash_one(&name)) || merges == 0 {
+                continue;
+            }
+            let is_nested = first.opens() > 0;
+            let names = if merges == 0 { &mut *seen } else { &mut own };
+            names.check(&name, is_nested, line)?;
+            if merges == 0 || seen.insert(&name, is_nested, line) {
                 self.node(first, &sink.child(path, name, line)?, sink)?;
             } else {
                 self.skip(&first)?;

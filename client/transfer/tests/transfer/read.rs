@@ -110,6 +110,9 @@ fn notes_point_at_what_may_be_unintended() {
         ("a.properties", "a=C:\\data", "backslash"),
         ("a.env", "A=1\nA=2", "A on line 2"),
         ("a.yaml", "a:\n\u{a0}\u{a0}b: 1", "no-break spaces"),
+        ("a.yaml", "a:\n  b:\u{a0}1", "a no-break space after"),
+        ("a.yaml", "a: 1\nspring.profiles.active: prod", "are not read; import them too (line 2)"),
+        ("a.properties", "spring.profiles.include=prod", "are not read"),
         ("a.json", "", "no keys"),
         ("a.properties", "a=C:\\temp", "control characters"),
         ("a.env", "export A=1 B=2", "rest of its line"),
@@ -177,6 +180,37 @@ fn doubtful_files_are_refused_with_line_and_cause() {
     refused("a.yaml", "a: 1\n---\na: 2", "line 3: a is also in an earlier document, on line 1");
     refused("a.yaml", "A=1\nB=2", "line 1: a value has no key");
     refused("a.toml", "a = 1\nb = x", "line 2: not valid TOML");
+}
+
+#[test]
+fn a_repeated_map_or_list_is_refused() {
+    for file in [
+        "a: [1, 2]\nb: 1\na: [1]",
+        "a: {x: 1}\nb: 1\na: {y: 1}",
+        "a:\nb: 1\na: {y: 1}",
+        "a: []\nb: 1\n'a': 1",
+        "a: &x {y: 1}\nb: 1\na: *x",
+        "<<: {a: [1],\n b: 1,\n a: [2]}",
+    ] {
+        refused("a.yaml", file, "line 3: a is also on line 1");
+    }
+    refused("a.json", "{\"m\": {\"a\": [1, 2],\n\"a\": [1]}}", "line 2: a is also on line 1");
+    refused("a.toml", "[a]\nx = 1\n[a]\ny = 1", "line 3");
+    let dotted = "a.b: 1\na: {c: 2}\nd: 1\nd: 1\ne: {<<: {f: [1]}, <<: {g: 1}, f: [2]}";
+    assert_eq!(import(dotted, &named("a.yaml")), Ok(Tree::of("a.b=1 a.c=2 d=1 e.f.0=2 e.g=1")));
+}
+
+#[test]
+fn a_no_break_space_is_named() {
+    for (name, file) in [
+        ("a.yaml", "a: 1\nb:\u{a0}2\nc: 3"),
+        ("a.yaml", "a: 1\nb:\u{a0}2\n"),
+        ("a.yaml", "#\nb:\u{a0}2\nc: 3"),
+        ("a.toml", "a = 1\nb\u{a0}= 2"),
+        ("a.json", "{\n\"b\":\u{a0}2}"),
+    ] {
+        refused(name, file, "line 2 has a no-break space");
+    }
 }
 
 #[test]

@@ -1,0 +1,31 @@
+//! Finds a name that one map has twice. Programs take the last one or refuse the file, but keys would mix both.
+
+use crate::error::{Error, Result};
+use crate::key;
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+
+/// The line of each name, and whether it has a map or a list. By hash, because a map can have millions of names.
+#[derive(Default)]
+pub struct Names(HashMap<u64, (u32, bool)>);
+
+impl Names {
+    /// Returns whether the name is new.
+    pub fn insert(&mut self, name: &[u8], is_nested: bool, line: u32) -> bool {
+        let count = self.0.len();
+        self.0.entry(self.0.hasher().hash_one(name)).or_insert((line, is_nested));
+        self.0.len() > count
+    }
+
+    /// Refuses a repeated name, unless it has single values, which are compared later.
+    pub fn check(&mut self, name: &[u8], is_nested: bool, line: u32) -> Result<()> {
+        if let Some(&(first, was_nested)) = self.0.get(&self.0.hasher().hash_one(name))
+            && (is_nested || was_nested)
+        {
+            let cause = format!("{} is also on line {first}; join the two, or remove one", key::show(name));
+            return Err(Error::at(line, cause));
+        }
+        self.insert(name, is_nested, line);
+        Ok(())
+    }
+}
