@@ -31,7 +31,7 @@ pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 pub use keyspace::{KeyspaceCommand, RateLimitArgs};
 pub use moment::When;
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, Partition, TtlArgs, TxnArgs};
-pub use programs::{OnChange, Pace, RenderArgs, RunArgs};
+pub use programs::{FileOwner, OnChange, Pace, PerFile, RenderArgs, RunArgs};
 pub use rebalance::{PlanArgs, RebalanceArgs};
 pub use restore::{BackupGetArgs, FinishRestoreArgs, LsKeysArgs, PutBackArgs, RestoreArgs};
 pub use suite::{Load, SuiteArgs};

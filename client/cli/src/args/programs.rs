@@ -1,11 +1,18 @@
 //! Arguments of `dtkv run` and `dtkv render`, for programs without a library.
 
+mod files;
+mod unused;
+
+pub use files::{FileOwner, PerFile};
+
+use super::Command;
+use super::moment::{When, parse_moment};
 use super::values::{Rooted, parse_duration};
-use clap::{ArgGroup, Args};
+use crate::commands::process::AnySignal;
+use clap::{ArgGroup, ArgMatches, Args};
 use dtkv_client::limits::check_key_or_root;
-use nix::sys::signal::Signal;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const RUN: &str = "\
@@ -35,6 +42,7 @@ Templates are Jinja. They cannot read files or run commands, and they read keys 
   exists(KEY)   whether there is a value or a directory
   ls(DIR)       the children, sorted; each has name, key, value, dir and temporary
   tree(DIR)     everything below, as nested maps
+{{ get_bytes(KEY) }}, alone in its template, makes a binary file.
 A missing key is an error, unless get, ls or tree has a default as its second argument. Values are
 text. The filters bool, int, fromjson and b64decode read them; tojson, toyaml, b64encode and nginx
 write them.
@@ -43,6 +51,9 @@ FILE is replaced in one step, with its mode and owner, and only after --check ha
 failure, the last good file stays. A file that is already right causes no reload; a failed reload
 is tried again, also by the next dtkv render. With --follow, the file follows the keys and the
 template, and failures are logged and tried again.
+
+With --also, several files come from one snapshot, with one check and one reload. In both commands,
+{1}, {2} and so on are their paths. For the check, relative paths lead to the other new files.
 
 Exit codes:
   0  the file is up to date
@@ -53,7 +64,9 @@ Exit codes:
 
 Examples:
   dtkv render app.conf.j2
-  dtkv render app.conf.j2 app.conf --var zone=eu-1 --mode 640
+  dtkv render app.conf.j2 app.conf --var zone=eu-1 --mode 640 --file-owner root:www-data
+  dtkv render app.conf.j2 app.conf --at 2h --dry-run
+  dtkv render crt.j2 tls.crt --also key.j2 tls.key --mode tls.key=600 --reload 'nginx -s reload'
   dtkv render nginx.conf.j2 /etc/nginx/nginx.conf --check 'nginx -t -c {}' --reload 'nginx -s reload' --follow";
 
 /// When a command reads the keys again.
@@ -84,7 +97,13 @@ impl Pace {
 pub struct RunArgs {
     /// Directory whose values become variables; . is the root. Can be repeated
     #[arg(long, group = "source", value_parser = parse_key, value_name = "DIR")]
-    pub env: Vec<Rooted>,
+    env: Vec<Rooted>,
+    /// Like --env, for a directory that may be missing
+    #[arg(long, group = "source", value_parser = parse_key, value_name = "DIR")]
+    optional_env: Vec<Rooted>,
+    /// Both kinds, in the order of the command line.
+    #[arg(skip)]
+    pub directories: Vec<Directory>,
     /// One variable from one key. Can be repeated
     #[arg(long, group = "source", value_parser = parse_named_key, value_name = "NAME=KEY")]
     pub key: Vec<(String, Rooted)>,
@@ -101,8 +120,8 @@ pub struct RunArgs {
     #[arg(long, value_parser = parse_on_change, default_value = "restart", value_name = "WHAT")]
     pub on_change: OnChange,
     /// The signal that stops the command for a restart
-    #[arg(long, value_parser = parse_signal, default_value = "TERM", value_name = "SIGNAL")]
-    pub stop_signal: Signal,
+    #[arg(long, default_value = "TERM", value_name = "SIGNAL")]
+    pub stop_signal: AnySignal,
     /// Time between that signal and SIGKILL
     #[arg(long, value_parser = parse_duration, default_value = "10s", value_name = "TIME")]
     pub grace: Duration,
@@ -117,13 +136,22 @@ pub struct RunArgs {
     /// Command to run, with its arguments
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
+    /// For the log: the options that have no effect.
+    #[arg(skip)]
+    pub notes: Vec<String>,
+}
+
+#[derive(Debug)]
+pub struct Directory {
+    pub key: String,
+    pub is_optional: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnChange {
     Restart,
     Ignore,
-    Signal(Signal),
+    Signal(AnySignal),
 }
 
 #[derive(Args, Debug)]
@@ -133,11 +161,24 @@ pub struct RenderArgs {
     pub template: PathBuf,
     /// File to write; without it, the result is printed
     pub file: Option<PathBuf>,
+    /// Another template and its file; all files change together. Can be repeated
+    #[arg(long, requires = "file", num_args = 2, value_names = ["TEMPLATE", "FILE"])]
+    also: Vec<PathBuf>,
     /// Keep running, and render again when the keys or the template change
     #[arg(short, long, requires = "file", conflicts_with = "wait")]
     pub follow: bool,
+    /// With --follow, keep a line of JSON in this file that says whether the files are current
+    #[arg(long, requires = "follow", value_name = "FILE")]
+    pub status_file: Option<PathBuf>,
+    /// Show how the files would change; write nothing, and run no command
+    #[arg(long, requires = "file", conflicts_with_all = ["follow", "status_file"])]
+    pub dry_run: bool,
+    /// Read the history at this moment: an age (2h), a time (16:59, 2026-03-01T09:00Z) or an index
+    #[arg(long, value_parser = parse_moment, allow_hyphen_values = true, value_name = "MOMENT")]
+    #[arg(conflicts_with_all = ["follow", "status_file"])]
+    pub at: Option<When>,
     /// Shell command that must accept the new file first; {} is its path
-    #[arg(long, requires = "file", value_parser = parse_check, value_name = "COMMAND")]
+    #[arg(long, requires = "file", value_name = "COMMAND")]
     pub check: Option<String>,
     /// Shell command to run after the file has changed; {} is its path
     #[arg(long, requires = "file", value_name = "COMMAND")]
@@ -145,9 +186,15 @@ pub struct RenderArgs {
     /// How long the check and the reload may each take, before they are killed
     #[arg(long, value_parser = parse_duration, default_value = "30s", value_name = "TIME")]
     pub command_timeout: Duration,
-    /// Mode of the file, like 640; by default it keeps its mode, and a new one follows the umask
-    #[arg(long, requires = "file", value_parser = parse_mode, value_name = "OCTAL")]
-    pub mode: Option<u32>,
+    /// Mode of the files, like 640, or of one; by default a file keeps its mode, and a new one follows the umask
+    #[arg(long, requires = "file", value_parser = files::parse_mode, value_name = "[FILE=]OCTAL")]
+    pub mode: Vec<PerFile<u32>>,
+    /// Owner of the files, or of one: USER, USER:GROUP or :GROUP, by name or number
+    #[arg(long, requires = "file", value_parser = files::parse_owner, value_name = "[FILE=]OWNER")]
+    pub file_owner: Vec<PerFile<FileOwner>>,
+    /// Create missing directories of the files
+    #[arg(short, long, requires = "file")]
+    pub parents: bool,
     /// A variable for the template. Can be repeated
     #[arg(long, value_parser = parse_variable, value_name = "NAME=TEXT")]
     pub var: Vec<(String, String)>,
@@ -156,6 +203,47 @@ pub struct RenderArgs {
     pub allow_empty: bool,
     #[command(flatten)]
     pub pace: Pace,
+    /// For the log: the options that have no effect.
+    #[arg(skip)]
+    pub notes: Vec<String>,
+}
+
+impl RenderArgs {
+    pub fn templates(&self) -> Vec<&Path> {
+        [&self.template].into_iter().chain(self.also.iter().step_by(2)).map(PathBuf::as_path).collect()
+    }
+
+    /// In the order of their templates; none if the result is printed.
+    pub fn files(&self) -> Vec<&Path> {
+        self.file.iter().chain(self.also.iter().skip(1).step_by(2)).map(PathBuf::as_path).collect()
+    }
+}
+
+/// Adds what depends on the order and the source of options, and checks them against each other.
+pub fn complete(command: &mut Command, matches: &ArgMatches) -> Result<(), String> {
+    let Some((_, matches)) = matches.subcommand() else { return Ok(()) };
+    match command {
+        Command::Run(args) => {
+            args.directories = directories(args, matches);
+            args.notes = unused::of_run(args, matches);
+        }
+        Command::Render(args) => {
+            unused::refuse_owner(matches)?;
+            files::check(args)?;
+            args.notes = unused::of_render(args, matches);
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn directories(args: &RunArgs, matches: &ArgMatches) -> Vec<Directory> {
+    let mut by_position = std::collections::BTreeMap::new();
+    for (id, keys, is_optional) in [("env", &args.env, false), ("optional_env", &args.optional_env, true)] {
+        let directories = keys.iter().map(|key| Directory { key: key.0.clone(), is_optional });
+        by_position.extend(matches.indices_of(id).into_iter().flatten().zip(directories));
+    }
+    by_position.into_values().collect()
 }
 
 fn parse_key(text: &str) -> Result<Rooted, String> {
@@ -184,30 +272,15 @@ fn parse_named_key(text: &str) -> Result<(String, Rooted), String> {
     Ok((name, parse_key(&key)?))
 }
 
-fn parse_signal(text: &str) -> Result<Signal, String> {
-    let name = text.to_ascii_uppercase();
-    let name = format!("SIG{}", name.strip_prefix("SIG").unwrap_or(&name));
-    name.parse().map_err(|_| "use the name of a signal, like TERM, HUP or USR1".into())
-}
-
 fn parse_on_change(text: &str) -> Result<OnChange, String> {
     match text {
         "restart" => Ok(OnChange::Restart),
         "ignore" => Ok(OnChange::Ignore),
-        _ => parse_signal(text)
+        _ => text
+            .parse()
             .map(OnChange::Signal)
             .map_err(|_| "use restart, ignore, or the name of a signal, like HUP".into()),
     }
-}
-
-fn parse_check(text: &str) -> Result<String, String> {
-    let advice = "without {} it would check the old file; put {} where the path of the new one belongs";
-    if text.contains("{}") { Ok(text.to_owned()) } else { Err(advice.into()) }
-}
-
-fn parse_mode(text: &str) -> Result<u32, String> {
-    let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
-    mode.ok_or_else(|| "use three octal digits, like 640".into())
 }
 
 #[cfg(test)]

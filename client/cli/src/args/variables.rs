@@ -19,6 +19,8 @@ fn parse_from(words: &[OsString]) -> Result<Cli, Error> {
     let explained = |error| with_plain_usage(name_variable(error, words), grammar(), words);
     let matches = grammar().try_get_matches_from(words).map_err(explained)?;
     let mut cli = read(&matches)?;
+    super::programs::complete(&mut cli.command, &matches)
+        .map_err(|message| Error::raw(ErrorKind::ArgumentConflict, message + "\n"))?;
     if let super::Command::Backup(args) = &mut cli.command
         && ["group", "keyspace"].iter().any(|id| matches.value_source(id) == Some(ValueSource::CommandLine))
     {

@@ -1,11 +1,13 @@
 //! Runs the commands of users, for `dtkv lock`, `run` and `render`: signals, exit codes and descendants.
 
+mod any_signal;
 pub mod descendants;
 mod family;
 #[cfg(target_os = "linux")]
 pub mod front;
 mod signals;
 
+pub use any_signal::AnySignal;
 pub use family::Family;
 pub use signals::Signals;
 
@@ -30,7 +32,10 @@ pub fn is_front_gone() -> bool {
 #[cfg(target_os = "linux")]
 pub fn killed() -> dtkv_cli::error::CommandError {
     let message = "the second process of dtkv was killed, so the processes that it started were killed too";
-    dtkv_cli::error::CommandError { exit: exit_of_signal(Signal::SIGKILL), message: message.into() }
+    dtkv_cli::error::CommandError {
+        exit: exit_of_signal(AnySignal::Named(Signal::SIGKILL)),
+        message: message.into(),
+    }
 }
 
 /// The exit code as in shells: that of the program, or 128 plus the number of the signal that ended it.
@@ -38,8 +43,8 @@ pub fn ended(status: ExitStatus) -> Exit {
     exit_of(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)))
 }
 
-pub fn exit_of_signal(signal: Signal) -> Exit {
-    exit_of(128 + signal as i32)
+pub fn exit_of_signal(signal: AnySignal) -> Exit {
+    exit_of(128 + signal.number())
 }
 
 fn exit_of_status(status: Option<ExitStatus>) -> Exit {

@@ -1,60 +1,73 @@
-//! `dtkv render`: writes a file from a template and keys, and keeps it up to date.
+//! `dtkv render`: writes files from templates and keys, and keeps them up to date.
 
+mod access;
 mod adapt;
+mod binary;
+mod diff;
 mod file;
+mod files;
 mod filters;
 mod functions;
 mod hook;
 mod list;
 mod mask;
 mod source;
+mod stage;
+mod status;
+mod store;
 mod template;
 mod turn;
 mod typed;
 
 use super::follow::Follower;
-use super::process::{self, Signals};
+use super::process::{self, AnySignal::Named, Signals};
 use crate::args::{Layout, RenderArgs};
 use crate::output::{self, log};
 use crate::settings::Settings;
+use access::Access;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::selection::Selection;
-use file::Target;
+use files::Files;
 use nix::sys::signal::Signal;
 use serde_json::json;
+use status::StatusFile;
 use std::convert::Infallible;
 use std::path::Path;
+use store::Store;
 use template::Rendered;
 use tokio::sync::{Mutex, Notify};
-use turn::Turn;
 
 pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandError> {
     let mut signals = Signals::new()?;
-    let text = tokio::select! {
-        text = source::read(&args.template, args.follow) => text?,
+    args.notes.iter().for_each(|note| log(note));
+    let access = args.files().into_iter().map(|file| Access::of(file, args)).collect::<Result<_, _>>()?;
+    let texts = tokio::select! {
+        texts = source::read_all(args) => texts?,
         signal = signals.fatal() => return Ok(process::exit_of_signal(signal)),
     };
     let reloading = &Mutex::new(());
-    let mut job = Job { args, layout: settings.layout, text, wanted: Selection::default(), reloading };
-    let mut follower = Follower::new(settings, args.pace);
-    if let Some(file) = &args.file {
-        Target::find(file)?.refuse_template(&args.template)?;
-    }
-    let Some(file) = args.file.as_deref().filter(|_| args.follow) else {
+    let mut job =
+        Job { args, layout: settings.layout, texts, access, wanted: Selection::default(), reloading };
+    let mut follower = Follower::new(Settings { owner: None, ..settings }, args.pace);
+    // Wrong names end the command at once, even if it is to follow or to wait.
+    Files::find(args, &job.access)?;
+    if !args.follow {
         return tokio::select! {
             result = follower.first(async |follower| job.once(follower).await) => result,
             exit = until_stopped(&mut signals, None, reloading) => Ok(exit),
         };
-    };
+    }
+    let status =
+        args.status_file.as_deref().map(|path| StatusFile::create(path, args.parents)).transpose()?;
     let changes = follower.changes();
-    // This comes first, so that it sees the template before the job does.
-    let edits = source::watch(&args.template, &changes);
+    // This comes first, so that it sees the templates before the job does.
+    let edits = source::watch(args.templates(), &changes);
     tokio::select! {
         biased;
         never = edits => match never {},
         exit = until_stopped(&mut signals, Some(&changes), reloading) => Ok(exit),
-        never = job.follow(follower, file) => match never {},
+        never = job.follow(follower, status) => match never {},
     }
 }
 
@@ -72,8 +85,8 @@ async fn until_stopped(signals: &mut Signals, changes: Option<&Notify>, reloadin
 async fn next_stop(signals: &mut Signals, changes: Option<&Notify>) -> Exit {
     loop {
         match (signals.fatal().await, changes) {
-            (Signal::SIGHUP, Some(changes)) => changes.notify_one(),
-            (Signal::SIGTERM | Signal::SIGINT, Some(_)) => return Exit::Done,
+            (Named(Signal::SIGHUP), Some(changes)) => changes.notify_one(),
+            (Named(Signal::SIGTERM | Signal::SIGINT), Some(_)) => return Exit::Done,
             (signal, _) => return process::exit_of_signal(signal),
         }
     }
@@ -82,15 +95,17 @@ async fn next_stop(signals: &mut Signals, changes: Option<&Notify>) -> Exit {
 struct Job<'a> {
     args: &'a RenderArgs,
     layout: Layout,
-    /// The template.
-    text: String,
-    /// The keys that it has read last.
+    /// The templates.
+    texts: Vec<String>,
+    /// For each file.
+    access: Vec<Access>,
+    /// The keys that the templates have read last.
     wanted: Selection,
     /// Locked while a reload runs.
     reloading: &'a Mutex<()>,
 }
 
-/// What an attempt has done.
+/// What an attempt has done for a file.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Done {
     changed: bool,
@@ -100,95 +115,113 @@ struct Done {
 impl Job<'_> {
     async fn once(&mut self, follower: &mut Follower) -> Result<Exit, CommandError> {
         let args = self.args;
-        match args.file.as_deref() {
-            Some(file) => {
-                let done = self.update(follower, file).await?;
-                self.report(file, done);
-            }
-            None => output::write(output::for_reader(&self.render(follower).await?.text))?,
+        if args.file.is_none() {
+            output::write(binary::for_reader(&self.render(follower).await?.contents.concat())?)?;
+        } else if args.dry_run {
+            let files = Files::find(args, &self.access)?;
+            diff::print(&files, &self.render(follower).await?.contents, args, self.layout)?;
+        } else {
+            let done = self.update(follower).await?;
+            args.files().into_iter().zip(done).for_each(|(file, done)| self.report(file, done));
         }
         Ok(Exit::Done)
     }
 
-    async fn follow(&mut self, mut follower: Follower, file: &Path) -> Infallible {
+    async fn follow(&mut self, mut follower: Follower, mut status: Option<StatusFile>) -> Infallible {
         let mut is_first = true;
         loop {
-            match self.update(&mut follower, file).await {
+            let result = self.update(&mut follower).await;
+            if let Some(status) = &mut status {
+                status.record(result.as_ref().err());
+            }
+            match result {
                 Ok(done) => {
-                    if follower.succeeded() {
-                        log(&format!("{} follows the keys again", file.display()));
+                    let has_recovered = follower.succeeded();
+                    for (file, done) in self.args.files().into_iter().zip(done) {
+                        if has_recovered {
+                            log(&format!("{} follows the keys again", file.display()));
+                        }
+                        if is_first || done != Done::default() {
+                            self.report(file, done);
+                        }
                     }
-                    if std::mem::take(&mut is_first) || done != Done::default() {
-                        self.report(file, done);
-                    }
+                    is_first = false;
                 }
                 Err(error) => follower.failed(&error),
             }
-            follower.due().await;
+            follower.due_within(status.as_ref().map(|_| status::CONFIRM_INTERVAL)).await;
         }
     }
 
-    /// Brings the file up to date, and runs the reload that this or an earlier change needs.
-    async fn update(&mut self, follower: &mut Follower, file: &Path) -> Result<Done, CommandError> {
-        let target = Target::find(file)?;
-        let unchanged = |error: CommandError| error.at(format!("{} was not changed", file.display()));
-        let turn = Turn::take(target.lock_path(), self.args.command_timeout).await.map_err(unchanged)?;
-        if turn.is_some() {
-            target.remove_leftovers();
+    /// Brings the files up to date, and runs the reload that this or an earlier change needs.
+    async fn update(&mut self, follower: &mut Follower) -> Result<Vec<Done>, CommandError> {
+        let args = self.args;
+        let files = Files::find(args, &self.access)?;
+        let _locks = files.lock(args).await.map_err(|error| files.unchanged(error))?;
+        let changed = self.replace(follower, &files).await;
+        // A render that was killed between two files has left a mixture, which no server may load.
+        if files.len() > 1
+            && let Err(error) = changed
+        {
+            return Err(error);
         }
-        let changed = self.replace(follower, &target).await;
-        let reloaded = self.reload(&target, file).await;
-        match (changed.map_err(unchanged), reloaded) {
-            (Ok(changed), Ok(reloaded)) => Ok(Done { changed, reloaded }),
+        match (changed, self.reload(&files).await) {
+            (Ok(changed), Ok(reloaded)) => Ok(changed
+                .into_iter()
+                .zip(reloaded)
+                .map(|(changed, reloaded)| Done { changed, reloaded })
+                .collect()),
             (Err(error), Err(reload)) => Err(error.then(reload)),
             (Err(error), _) | (_, Err(error)) => Err(error),
         }
     }
 
-    /// Returns whether the content has changed.
-    async fn replace(&mut self, follower: &mut Follower, target: &Target) -> Result<bool, CommandError> {
+    /// Returns for each file whether its content has changed.
+    async fn replace(&mut self, follower: &mut Follower, files: &Files) -> Result<Vec<bool>, CommandError> {
         let args = self.args;
-        let Rendered { text, snapshot } = self.render(follower).await?;
-        if target.has(&text)? {
-            target.set_mode(args.mode)?;
-            return Ok(false);
-        }
-        let candidate = target.prepare(&text, args.mode)?;
-        if let Some(check) = &args.check {
-            hook::check(check, candidate.as_ref(), args.command_timeout, &snapshot).await?;
-        }
-        target.replace(candidate, args.reload.is_some())?;
-        Ok(true)
+        let checked = async {
+            let Rendered { contents, snapshot } = self.render(follower).await?;
+            let next = files.prepare(&contents)?;
+            if let Some(check) = args.check.as_ref().filter(|_| next.iter().any(Option::is_some)) {
+                hook::check(check, &stage::Stage::new(files, &next)?, args.command_timeout, &snapshot)
+                    .await?;
+            }
+            Ok(next)
+        };
+        let next = checked.await.map_err(|error| files.unchanged(error))?;
+        let changed = next.iter().map(Option::is_some).collect();
+        files.replace(next, args.reload.is_some())?;
+        Ok(changed)
     }
 
-    /// Returns whether a reload was due.
-    async fn reload(&self, target: &Target, file: &Path) -> Result<bool, CommandError> {
-        let Some(reload) = self.args.reload.as_ref().filter(|_| target.needs_reload()) else {
-            return Ok(false);
-        };
-        let _reloading = self.reloading.lock().await;
-        hook::reload(reload, file, self.args.command_timeout).await?;
-        target.reloaded()?;
-        Ok(true)
+    /// Returns for each file whether it has needed the reload.
+    async fn reload(&self, files: &Files) -> Result<Vec<bool>, CommandError> {
+        let args = self.args;
+        let due =
+            Vec::from_iter(files.iter().map(|file| args.reload.is_some() && file.target.needs_reload()));
+        if let Some(reload) = args.reload.as_ref().filter(|_| due.contains(&true)) {
+            let _reloading = self.reloading.lock().await;
+            hook::reload(reload, files, args.command_timeout).await?;
+            files.iter().try_for_each(|file| file.target.reloaded())?;
+        }
+        Ok(due)
     }
 
     async fn render(&mut self, follower: &mut Follower) -> Result<Rendered, CommandError> {
         let args = self.args;
         if args.follow {
-            self.text = source::read(&args.template, true).await?;
+            self.texts = source::read_all(args).await?;
         }
-        let environment = template::compile(&self.text, args)?;
-        let group = follower.group().await?;
-        let rendered = template::render(&environment, &group, &mut self.wanted).await;
+        let compile = |(path, text): (&Path, &String)| template::compile(path, text, args);
+        let templates: Vec<_> =
+            args.templates().into_iter().zip(&self.texts).map(compile).collect::<Result<_, _>>()?;
+        let store = Store::new(follower.group().await?, args.at);
+        let rendered = template::render(&templates, &store, &mut self.wanted).await;
         // Also after a failure: a missing key may appear.
         if args.follow || !args.pace.wait.is_zero() {
             follower.watch(&self.wanted);
         }
-        let rendered = rendered?;
-        if rendered.text.trim().is_empty() && !args.allow_empty {
-            return Err(CommandError::refused("the result is empty; if that is right, add --allow-empty"));
-        }
-        Ok(rendered)
+        rendered
     }
 
     fn report(&self, file: &Path, Done { changed, reloaded }: Done) {

@@ -5,6 +5,7 @@ mod protected;
 mod variables;
 
 use super::follow::Follower;
+use super::process::AnySignal::Named;
 use super::process::{self, Family, INTERRUPTED, Signals};
 use crate::args::{OnChange, RunArgs};
 use crate::output::log;
@@ -29,6 +30,7 @@ const TIME_TO_END: Duration = Duration::from_secs(60);
 
 pub async fn run(settings: Settings, args: &RunArgs) -> Result<Exit, CommandError> {
     let mut signals = Signals::new()?;
+    args.notes.iter().for_each(|note| log(note));
     let mut fallback = Fallback::new(&settings, args);
     let mut follower = Follower::new(settings, args.pace);
     let variables = tokio::select! {
@@ -71,7 +73,7 @@ async fn first_variables(
 
 async fn read(follower: &mut Follower, args: &RunArgs) -> Result<Variables, CommandError> {
     let mut wanted = Selection::default();
-    args.env.iter().for_each(|directory| wanted.add(directory.0.as_bytes(), Reach::Tree));
+    args.directories.iter().for_each(|directory| wanted.add(directory.key.as_bytes(), Reach::Tree));
     args.key.iter().for_each(|(_, key)| wanted.add(key.0.as_bytes(), Reach::Node));
     follower.group().await?;
     if args.on_change != OnChange::Ignore {
@@ -123,11 +125,11 @@ async fn keep(
                 if process::is_front_gone() {
                     return Ok(stop(&mut family, args).await);
                 }
-                if signal != INTERRUPTED {
+                if signal != Named(INTERRUPTED) {
                     family.signal(signal);
                 }
-                is_ending |= signal == SIGTERM;
-                if matches!(signal, SIGINT | SIGQUIT | INTERRUPTED) {
+                is_ending |= signal == Named(SIGTERM);
+                if matches!(signal, Named(SIGINT | SIGQUIT | INTERRUPTED)) {
                     held_until = Instant::now() + TIME_TO_END;
                 }
             }
@@ -172,7 +174,7 @@ async fn stop(family: &mut Family, args: &RunArgs) -> Exit {
 /// Takes the signals that have arrived during a restart. The others were meant for the old command.
 fn is_asked_to_end(signals: &mut Signals) -> bool {
     std::iter::from_fn(|| signals.next().now_or_never())
-        .any(|signal| matches!(signal, SIGINT | SIGQUIT | SIGTERM | INTERRUPTED))
+        .any(|signal| matches!(signal, Named(SIGINT | SIGQUIT | SIGTERM | INTERRUPTED)))
 }
 
 fn command(args: &RunArgs, variables: &Variables) -> Command {

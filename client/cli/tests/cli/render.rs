@@ -1,5 +1,7 @@
 //! `dtkv render` with real files and commands.
 
+mod several;
+
 use super::run::{Background, put, read, wait_for};
 use super::{Finished, User, signal};
 use dtkv_checker::wait::eventually_blocking;
@@ -44,6 +46,10 @@ fn templates_read_keys_and_values_stay_text() {
             "{{ ls('app.list') | map(attribute='value') | join }} {{ tree('app.list') | last }}",
             "012345678910 10\n",
         ),
+        ("{% for k, v in tree('app.db').items() %}{{ k }}={{ v }}{% endfor -%}", "port=5432"),
+        ("{{ tree('app.list').values() | last }} {{ tree('app').keys() | first }}", "10 db\n"),
+        ("{{ tree('app.db').get('port') }} {{ tree('app.db').get('no', 1) }}", "5432 1\n"),
+        ("{{ get_bytes('hosts.binary') | b64encode }}", "/w==\n"),
         ("{{ tree('app.db') | toyaml }}", "\"port\": \"5432\"\n"),
         ("{{ get('app.text') }}", "{{ 1 + 1 }} <a> \"b\"\nc\0\n"),
         ("{{ get(get('app.next')) | int + 1 -}}", "5433"),
@@ -241,4 +247,109 @@ fn a_log_that_hangs_or_is_gone_stops_neither_render_nor_run() {
         signal(&dtkv.0, SIGTERM);
         assert!(dtkv.code().is_some());
     }
+}
+
+#[test]
+fn bytes_are_the_whole_file_or_an_error() {
+    let user = User::new();
+    put(&user, "raw", b"\xff\0\n");
+    put(&user, "encoded", b"/wAK\n");
+    for template in
+        ["{{ get_bytes('raw') }}\n", "{% if true %}\n {{ get('encoded') | b64decode_bytes }}\n{% endif %}"]
+    {
+        assert_eq!(render(&user, template, &["out"]).code, 0);
+        assert_eq!(fs::read(user.path("out")).unwrap(), b"\xff\0\n");
+        fs::remove_file(user.path("out")).unwrap();
+    }
+    for template in
+        ["a{{ get_bytes('raw') }}", "{{ get_bytes('raw') | upper }}", "{{ get_bytes('raw') | tojson }}"]
+    {
+        let ran = render(&user, template, &["out"]);
+        assert!(ran.code == 2 && ran.err.contains("the whole result"), "{template}: {ran:?}");
+    }
+}
+
+#[test]
+fn file_owner_sets_the_owner_and_owner_is_refused() {
+    let user = User::new();
+    fs::write(user.path("t"), "new").unwrap();
+    user.fails("render t out --owner nobody", 2, "use --file-owner");
+    user.fails("--owner nobody render t out", 2, "use --file-owner");
+    user.fails("render t out --file-owner no-such-user", 2, "knows no user no-such-user");
+    user.fails("render t out --file-owner :4294967295", 2, "knows no group");
+    user.fails("render t out --file-owner root:", 2, "USER:GROUP");
+    assert!(!user.path("out").exists());
+    let mut command = user.bare(&["render", "t", "other"]);
+    command.env("DTKV_ENDPOINTS", &user.fake.address).env("DTKV_OWNER", "alice");
+    let ran = super::finish(command, b"");
+    assert_eq!((ran.code, ran.err.as_str()), (0, ""));
+    if user.path("t").metadata().unwrap().uid() != 0 {
+        return user.fails("render t out --file-owner root", 3, "cannot set the owner");
+    }
+    for (owner, ids) in [("12:34", (12, 34)), ("root", (0, 34)), (":56", (0, 56))] {
+        user.done(&format!("render t out --file-owner {owner}"));
+        let metadata = user.path("out").metadata().unwrap();
+        assert_eq!((metadata.uid(), metadata.gid()), ids);
+    }
+}
+
+#[test]
+fn a_dry_run_shows_a_diff_and_writes_and_runs_nothing() {
+    let user = User::new();
+    fs::write(user.path("out"), "a\nb\n").unwrap();
+    let words = ["--dry-run", "--check", "touch hit # {}", "--reload", "touch hit", "--mode", "400"];
+    let ran =
+        render(&user, "a\nc\n", &[&["out", "--also", "t.yaml.j2", "new/file", "-p"], &words[..]].concat());
+    let wanted = "out would get the mode 400\n--- out\n+++ out\n@@ -1,2 +1,2 @@\n a\n-b\n+c\n\
+                  new/file would get the mode 400\n--- /dev/null\n+++ new/file\n@@ -0,0 +1,2 @@\n+a\n+c\n";
+    assert_eq!((ran.code, ran.out.as_str()), (0, wanted), "{ran:?}");
+    assert_eq!((read(&user, "out").as_str(), hidden_files(&user)), ("a\nb\n", vec![]));
+    assert!(!user.path("hit").exists() && !user.path("new").exists());
+    assert_eq!(render(&user, "a\nb\n", &["out", "--dry-run"]).out, "out is up to date\n");
+    user.fails("render t.yaml.j2 new/file --dry-run", 3, "add --parents");
+    user.done("render t.yaml.j2 new/file --parents");
+    assert_eq!(read(&user, "new/file"), "a\nb\n");
+}
+
+#[test]
+fn the_status_file_shows_that_a_file_is_stuck() {
+    let user = User::new();
+    put(&user, "a", b"1");
+    fs::write(user.path("t"), "{{ get('a') | int }}").unwrap();
+    user.fails("render t out --follow --status-file ./out", 2, "written twice");
+    let mut render = Background::start(&user, &["render", "t", "out", "--follow", "--status-file", "status"]);
+    wait_for(&user, "status", r#""current":true"#);
+    put(&user, "a", b"many");
+    wait_for(&user, "status", "out was not changed");
+    assert!(read(&user, "status").contains(r#""current":false"#));
+    put(&user, "a", b"2");
+    wait_for(&user, "status", r#""current":true"#);
+    signal(&render.0, SIGTERM);
+    assert_eq!(render.code(), Some(0));
+    assert!(read(&user, "status").contains(r#""current":false"#));
+}
+
+#[test]
+fn an_option_without_effect_gets_a_note() {
+    let user = User::new();
+    put(&user, "app.a", b"1");
+    fs::write(user.path("t"), "new").unwrap();
+    for (line, note) in [
+        ("render t out --splay 1s", "--splay has no effect"),
+        ("render t -o json", "--output has no effect"),
+        ("render t --command-timeout 1s", "--command-timeout has no effect"),
+        ("--reason why render t", "--reason has no effect"),
+        ("render t --consistency stale", "--consistency has no effect"),
+        ("render t --var ls=1", "--var ls has no effect"),
+        ("render t --var a=1 --var a=2", "--var a is repeated"),
+        ("run --env app --owner nobody -- true", "not the user of the command"),
+        ("run --key A=app.a --prefix X_ -- true", "--prefix has no effect"),
+        ("run --env app --on-change ignore --settle 1s -- true", "--settle has no effect"),
+        ("run --env app --on-change HUP --stop-signal INT -- true", "--stop-signal has no effect"),
+        ("run --env app --settle 6s --max-delay 1s -- true", "cuts it short"),
+    ] {
+        let ran = user.run(line);
+        assert!(ran.code == 0 && ran.err.contains(note) && ran.err.lines().count() == 1, "{line}: {ran:?}");
+    }
+    assert_eq!(user.run("run --env app --prefix X_ --settle 6s --stop-signal INT -- true").err, "");
 }

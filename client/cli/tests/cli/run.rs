@@ -183,3 +183,58 @@ fn interrupt_from_a_terminal_during_a_restart_ends_it() {
     let status = eventually_blocking("the end of dtkv", || terminal.try_wait().unwrap());
     assert_eq!((status.code(), read(&user, "starts").as_str()), (Some(7), "1\n"));
 }
+
+#[test]
+fn an_optional_directory_may_be_missing_and_overrides_in_its_place() {
+    let user = User::new();
+    put(&user, "base.a", b"base");
+    user.done("run --optional-env site -- true");
+    user.fails("run --optional-env base.a -- true", 1, "not a directory");
+    let script = "echo $A >>starts; exec sleep 1000";
+    let _run = Background::start(
+        &user,
+        &["run", "--env", "base", "--optional-env", "site", "--", "sh", "-c", script],
+    );
+    wait_for(&user, "starts", "base\n");
+    put(&user, "site.a", b"site");
+    wait_for(&user, "starts", "base\nsite\n");
+    assert_eq!(user.done("run --optional-env site --env base -- printenv A"), "base\n");
+}
+
+#[test]
+fn rare_and_real_time_signals_reach_the_command() {
+    let user = User::new();
+    put(&user, "a", b"one");
+    let script = "for s in TTIN TTOU CONT PWR ABRT RTMIN+3 RTMAX RTMIN; do trap \"echo $s. >>notes\" $s; done; \
+                  echo ready >notes; while :; do sleep 0.02; done";
+    let line = ["run", "--key", "A=a", "--on-change", "RTMIN", "--", "/bin/bash", "-c", script];
+    let run = Background::start(&user, &line);
+    wait_for(&user, "notes", "ready");
+    for name in ["TTIN", "TTOU", "CONT", "PWR", "ABRT", "RTMIN+3", "RTMAX"] {
+        let kill = format!("kill -s {name} {}", run.0.id());
+        assert!(std::process::Command::new("bash").args(["-c", &kill]).status().unwrap().success());
+        wait_for(&user, "notes", &format!("{name}."));
+    }
+    put(&user, "a", b"two");
+    wait_for(&user, "notes", "RTMIN.");
+}
+
+#[test]
+fn a_job_in_the_background_stops_when_it_uses_the_terminal() {
+    for (number, command) in [(149, "head -1"), (150, "sh -c 'echo a; head -1'")] {
+        let user = User::new();
+        put(&user, "a", b"one");
+        // The note about --reason is a line that dtkv itself writes from the background.
+        let script = format!(
+            "cd; set -m; stty tostop; {} run --key A=a --reason r -- {command} & wait $!; echo $? >state; \
+             fg; echo $? >>state",
+            env!("CARGO_BIN_EXE_dtkv")
+        );
+        fs::write(user.path("script"), script).unwrap();
+        let mut terminal = user.in_terminal("exec bash $HOME/script");
+        wait_for(&user, "state", &format!("{number}\n"));
+        terminal.stdin.as_mut().unwrap().write_all(b"typed\n").unwrap();
+        wait_for(&user, "state", &format!("{number}\n0\n"));
+        terminal.wait().unwrap();
+    }
+}

@@ -128,6 +128,23 @@ async fn lock_among_the_settings_is_no_setting() -> Result<()> {
     cluster.finish()
 }
 
+#[tokio::test]
+async fn a_template_reads_an_earlier_moment() -> Result<()> {
+    let cluster = Cluster::share("render-at", 1).await?;
+    let mut shell = Shell::new(&cluster)?;
+    shell.set("DTKV_KEYSPACE", format!("render-at-{}", std::process::id()));
+    fs::write(shell.path("t"), "{{ tree('.') | tojson }} {{ get('app.eu.db.url') }} {{ exists('app.us') }}")?;
+    let script = "dtkv keyspace create $DTKV_KEYSPACE --partition-depth 2 --history 1d >/dev/null
+                  dtkv put -p app.eu.db.url old >/dev/null
+                  sleep 0.1; then=$(date +@%s.%3N); sleep 0.1
+                  dtkv put -p app.eu.db.url new >/dev/null
+                  dtkv put -p app.us.db.url new >/dev/null
+                  dtkv render t --at $then 2>/dev/null";
+    let printed = shell.run(script).await?;
+    ensure!(printed == "{\"app\": {\"eu\": {\"db\": {\"url\": \"old\"}}}} old False\n", "{printed}");
+    cluster.finish()
+}
+
 /// Each command leaves an orphan, and waits until that has been collected.
 const AS_PROCESS_1: &str = r#"
 alone="unshare --map-root-user --pid --fork --mount-proc --kill-child"

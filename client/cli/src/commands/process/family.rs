@@ -1,9 +1,9 @@
 //! A command and all its descendants.
 
-use super::{FRONT, descendants, exit_of_status};
+use super::{AnySignal, FRONT, descendants, exit_of_status};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use nix::sys::signal::{SigSet, Signal, kill};
+use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, getpgrp, setpgid};
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
@@ -61,17 +61,17 @@ impl Family {
     }
 
     /// Sends a signal to the command only.
-    pub fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: AnySignal) {
         if self.status.is_none() {
-            let _ = kill(self.command, signal);
+            signal.send(self.command);
         }
     }
 
     /// Forwards a signal. As from a terminal, all processes get those that ask to end; others go to the
     /// command only.
-    pub fn forward(&self, signal: Signal) {
+    pub fn forward(&self, signal: AnySignal) {
         use Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
-        if matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM) {
+        if let AnySignal::Named(signal @ (SIGHUP | SIGINT | SIGQUIT | SIGTERM)) = signal {
             descendants::signal_all(signal);
         } else {
             self.signal(signal);

@@ -4,13 +4,14 @@
 //! There are two processes so that the command never outlives `dtkv`, or its lock. If this process is killed,
 //! the keeper stops the command before it ends. If the keeper is killed, this process kills the command.
 
+use super::AnySignal::{self, Named};
 use super::{FRONT, INTERRUPTED, descendants, exit_of_status, signals};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use nix::errno::Errno;
 use nix::sys::prctl;
-use nix::sys::signal::{SigSet, Signal, kill};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::signal::{SigSet, Signal, raise};
+use nix::sys::signalfd::{SfdFlags, SignalFd, siginfo};
 use nix::unistd::{Pid, getpid, getppid, getsid};
 use std::io;
 use std::process::{Command, ExitStatus};
@@ -38,7 +39,7 @@ pub fn run(killed: CommandError) -> Result<Exit, CommandError> {
     let keeper = Pid::from_raw(again.spawn()?.id().cast_signed());
     // Only now, because the keeper would inherit the blocked signals.
     let signals = block_signals().map_err(io::Error::from)?;
-    let mut status = None;
+    let (mut status, mut has_forwarded_stop) = (None, false);
     loop {
         if descendants::reap(keeper, &mut status) || status.is_some() {
             return end_as(status).ok_or(killed);
@@ -48,28 +49,53 @@ pub fn run(killed: CommandError) -> Result<Exit, CommandError> {
             Err(error) => return Err(io::Error::from(error).into()),
             Ok(Some(arrived)) => arrived,
         };
-        let signal = Signal::try_from(arrived.ssi_signo.cast_signed()).map_err(io::Error::from)?;
+        let signal = AnySignal::from_number(arrived.ssi_signo.cast_signed());
+        match signal {
+            Named(stop @ (Signal::SIGTTIN | Signal::SIGTTOU)) if is_job_control(&arrived) => {
+                suspend(stop).map_err(io::Error::from)?;
+                continue;
+            }
+            Named(Signal::SIGTTIN | Signal::SIGTTOU) => has_forwarded_stop = true,
+            // A shell continues the whole job by itself.
+            Named(Signal::SIGCONT) if !std::mem::take(&mut has_forwarded_stop) => continue,
+            _ => {}
+        }
         if let Some(signal) = for_keeper(signal, arrived.ssi_code == nix::libc::SI_KERNEL) {
-            // The keeper may have ended already.
-            let _ = kill(keeper, signal);
+            signal.send(keeper);
         }
     }
 }
 
+/// Whether the whole job is being stopped: by its terminal, or by a shell in it that finds itself in the background.
+fn is_job_control(arrived: &siginfo) -> bool {
+    arrived.ssi_code == nix::libc::SI_KERNEL
+        || descendants::running().contains(&Pid::from_raw(arrived.ssi_pid.cast_signed()))
+}
+
+/// Stops as if the signal were not blocked, because the shell watches only this process.
+fn suspend(signal: Signal) -> nix::Result<()> {
+    raise(signal)?;
+    SigSet::from(signal).thread_unblock()?;
+    SigSet::from(signal).thread_block()
+}
+
 /// Most signals from a terminal already reach the command, and must not reach it twice.
-fn for_keeper(signal: Signal, is_from_terminal: bool) -> Option<Signal> {
+fn for_keeper(signal: AnySignal, is_from_terminal: bool) -> Option<AnySignal> {
     match signal {
-        Signal::SIGCHLD => None,
+        Named(Signal::SIGCHLD) => None,
         _ if !is_from_terminal => Some(signal),
-        Signal::SIGINT | Signal::SIGQUIT => Some(INTERRUPTED),
+        Named(Signal::SIGINT | Signal::SIGQUIT) => Some(Named(INTERRUPTED)),
         // At first, only the leader of the session learns of a hang-up.
-        Signal::SIGHUP if getsid(None) == Ok(getpid()) => Some(signal),
+        Named(Signal::SIGHUP) if getsid(None) == Ok(getpid()) => Some(signal),
         _ => None,
     }
 }
 
 fn block_signals() -> nix::Result<SignalFd> {
-    let signals: SigSet = signals::forwarded().chain([Signal::SIGCHLD]).collect();
+    // Only the full set has the real-time signals.
+    let mut signals = SigSet::all();
+    Signal::iterator().for_each(|named| signals.remove(named));
+    signals.extend(signals::forwarded().chain([Signal::SIGCHLD]));
     signals.thread_block()?;
     SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC)
 }

@@ -1,23 +1,41 @@
 //! The signals that `dtkv` catches to forward them.
 
-use nix::sys::signal::Signal;
+use super::FRONT;
+use super::any_signal::AnySignal::{self, Named, RealTime};
+use super::any_signal::real_time;
+use nix::sys::signal::Signal::{
+    self, SIGABRT, SIGALRM, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2,
+    SIGWINCH,
+};
 use std::task::Poll;
 use tokio::signal::unix::{self, SignalKind};
 
-pub struct Signals(Vec<(Signal, unix::Signal)>);
+/// Servers like Gunicorn take the first two as commands. Only the front can see whether a terminal has sent them.
+const JOB_CONTROL: [Signal; 3] = [SIGTTIN, SIGTTOU, SIGCONT];
+
+pub struct Signals(Vec<(AnySignal, unix::Signal)>);
 
 impl Signals {
+    /// Call it on the main thread, before the first line of the log.
     pub fn new() -> std::io::Result<Signals> {
-        forwarded().map(catch).collect::<std::io::Result<_>>().map(Signals)
+        let is_keeper = std::env::var_os(FRONT).is_some();
+        if is_keeper {
+            // With the setting `tostop`, a terminal would answer each message with this signal. The threads
+            // of the log inherit the mask, and those of the runtime still take the signal.
+            nix::sys::signal::SigSet::from(SIGTTOU).thread_block()?;
+        }
+        let named = forwarded().filter(|signal| is_keeper || !JOB_CONTROL.contains(signal));
+        let all = named.map(Named).chain(real_time().map(RealTime));
+        all.map(catch).collect::<std::io::Result<_>>().map(Signals)
     }
 
     /// Catches one more.
     pub fn add(&mut self, signal: Signal) -> std::io::Result<()> {
-        self.0.push(catch(signal)?);
+        self.0.push(catch(Named(signal))?);
         Ok(())
     }
 
-    pub async fn next(&mut self) -> Signal {
+    pub async fn next(&mut self) -> AnySignal {
         std::future::poll_fn(|context| {
             let mut signals = self.0.iter_mut();
             let arrived =
@@ -28,31 +46,36 @@ impl Signals {
     }
 
     /// Waits for a signal that would end a process which does not catch it.
-    pub async fn fatal(&mut self) -> Signal {
+    pub async fn fatal(&mut self) -> AnySignal {
         loop {
             let signal = self.next().await;
-            if signal != Signal::SIGWINCH {
+            if !matches!(signal, Named(SIGWINCH | SIGTTIN | SIGTTOU | SIGCONT)) {
                 return signal;
             }
         }
     }
 }
 
-fn catch(signal: Signal) -> std::io::Result<(Signal, unix::Signal)> {
-    Ok((signal, unix::signal(SignalKind::from_raw(signal as i32))?))
+fn catch(signal: AnySignal) -> std::io::Result<(AnySignal, unix::Signal)> {
+    Ok((signal, unix::signal(SignalKind::from_raw(signal.number()))?))
 }
 
+/// Those with a name. All real-time signals are forwarded too.
 pub fn forwarded() -> impl Iterator<Item = Signal> {
-    use Signal::{SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
-    // Under nohup, the command must ignore SIGHUP too. It inherits that only if the signal is not caught
-    // here.
-    let hang_up = (!ignores_hang_up()).then_some(SIGHUP);
-    // Containers of Apache's web server are stopped with SIGWINCH.
-    [SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH].into_iter().chain(hang_up)
+    // Under nohup, or in a command substitution of a shell, the command must ignore these too. It inherits
+    // that only if the signal is not caught here.
+    let ignored = ignored();
+    let inheritable = [SIGHUP, SIGTTIN, SIGTTOU].into_iter();
+    let inheritable = inheritable.filter(move |signal| (ignored >> (*signal as i32 - 1)) & 1 == 0);
+    // Containers of Apache's web server are stopped with SIGWINCH, and those of LXC with SIGPWR.
+    let always = [SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH, SIGABRT];
+    let power = "SIGPWR".parse::<Signal>().ok();
+    always.into_iter().chain(power).chain(inheritable).chain([SIGCONT])
 }
 
-fn ignores_hang_up() -> bool {
+/// Has a bit for each signal, from 1 on.
+fn ignored() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
+    ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
 }

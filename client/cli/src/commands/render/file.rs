@@ -1,12 +1,13 @@
 //! Replaces a file in one step, and remembers on disk that a reload is due.
 
+use super::access::Access;
 use dtkv_cli::error::CommandError;
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::os::unix::fs::{PermissionsExt, chown, fchown};
 use std::path::{Path, PathBuf};
-use tempfile::TempPath;
+use tempfile::{TempDir, TempPath};
 
 /// As in Linux.
 const LINKS_MAX: usize = 40;
@@ -34,59 +35,64 @@ impl Target {
         Err(invalid("is a loop of symbolic links; remove it"))
     }
 
-    pub fn refuse_template(&self, template: &Path) -> Result<(), CommandError> {
-        let identity = |path: &Path| path.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()));
-        if identity(template).is_some() && identity(template) == identity(&self.path) {
-            return Err(CommandError::usage("the result would overwrite its template; name another file"));
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Whether the file has this content.
+    pub fn has(&self, content: &[u8]) -> Result<bool, CommandError> {
+        if self.metadata()?.is_none_or(|metadata| metadata.len() != content.len() as u64) {
+            return Ok(false);
+        }
+        Ok(self.read()?.as_deref() == Some(content))
+    }
+
+    pub fn read(&self) -> Result<Option<Vec<u8>>, CommandError> {
+        match fs::read(&self.path) {
+            Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
+            result => result.map(Some).map_err(failure("read", &self.path)),
+        }
+    }
+
+    /// For a file whose content stays.
+    pub fn set_access(&self, access: Access) -> Result<(), CommandError> {
+        let Some(old) = self.metadata()? else { return Ok(()) };
+        let Access { mode, user, group } = access.missing_in(&old);
+        if user.or(group).is_some() {
+            chown(&self.path, user, group).map_err(|e| self.owner_failure(access, e))?;
+        }
+        let Some(mode) = mode else { return Ok(()) };
+        fs::set_permissions(&self.path, Permissions::from_mode(mode))
+            .map_err(failure("set the mode of", &self.path))
+    }
+
+    pub fn create_directory(&self) -> Result<(), CommandError> {
+        fs::create_dir_all(self.directory()).map_err(failure("create the directory", self.directory()))
+    }
+
+    pub fn check_directory(&self) -> Result<(), CommandError> {
+        if self.directory().try_exists().is_ok_and(|exists| !exists) {
+            let directory = self.directory().display();
+            let message = format!("the directory {directory} does not exist; create it, or add --parents");
+            return Err(CommandError::failed(message));
         }
         Ok(())
     }
 
-    /// Whether the file has this content.
-    pub fn has(&self, text: &str) -> Result<bool, CommandError> {
-        if self.metadata()?.is_none_or(|metadata| metadata.len() != text.len() as u64) {
-            return Ok(false);
-        }
-        Ok(fs::read(&self.path).map_err(failure("read", &self.path))? == text.as_bytes())
-    }
-
-    pub fn set_mode(&self, mode: Option<u32>) -> Result<(), CommandError> {
-        match (mode, self.metadata()?) {
-            (Some(mode), Some(old)) if old.mode() & 0o7777 != mode => {
-                fs::set_permissions(&self.path, Permissions::from_mode(mode))
-                    .map_err(failure("set the mode of", &self.path))
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Writes the next version beside the file. Dropping it removes it.
-    pub fn prepare(&self, text: &str, mode: Option<u32>) -> Result<TempPath, CommandError> {
-        if self.directory().try_exists().is_ok_and(|exists| !exists) {
-            let directory = self.directory().display();
-            return Err(CommandError::failed(format!("the directory {directory} does not exist; create it")));
-        }
-        let old = self.metadata()?;
-        let mode = mode.or(old.as_ref().map(|old| old.mode() & 0o7777));
+    pub fn prepare(&self, content: &[u8], given: Access) -> Result<TempPath, CommandError> {
+        self.check_directory()?;
+        let access = self.metadata()?.map_or(given, |old| given.or(&old));
         // Nobody may open it before it has its owner and mode. Without a mode, the umask decides.
-        let first_mode = Permissions::from_mode(if mode.is_some() { 0o600 } else { 0o666 });
-        let created = tempfile::Builder::new()
-            .prefix(NEXT_VERSION)
-            .rand_bytes(RANDOM_BYTES)
-            .suffix(&self.dotted_name())
-            .permissions(first_mode)
-            .tempfile_in(self.directory());
-        // The error would name the random file, and differ each time.
-        let created = created.map_err(|e| io::Error::from(e.kind()));
-        let (mut file, path) = created.map_err(failure("create a file in", self.directory()))?.into_parts();
-        file.write_all(text.as_bytes()).map_err(failure("write a file in", self.directory()))?;
-        if let Some(old) = old {
-            keep_owner(&file, &old).map_err(|e| {
-                let advice = "Run dtkv as root, or as the owner of the file and a member of its group.";
-                failure("keep the owner and group of", &self.path)(e).then(advice)
-            })?;
+        let first_mode = if access.mode.is_some() { 0o600 } else { 0o666 };
+        let created = self.create_next(first_mode, |builder| builder.tempfile_in(self.directory()));
+        let (mut file, path) = created?.into_parts();
+        file.write_all(content).map_err(failure("write a file in", self.directory()))?;
+        let Access { user, group, .. } = access.missing_in(&file.metadata()?);
+        if user.or(group).is_some() {
+            fchown(&file, user, group).map_err(|e| self.owner_failure(given, e))?;
         }
-        if let Some(mode) = mode {
+        if let Some(mode) = access.mode {
             file.set_permissions(Permissions::from_mode(mode))
                 .map_err(failure("set the mode of", &self.path))?;
         }
@@ -94,11 +100,37 @@ impl Target {
         Ok(path)
     }
 
-    /// Removes the next versions that killed renders have left, which may contain secrets. The caller has the turn.
+    /// A private directory beside the file. It is named like a next version, so it is a leftover like those.
+    pub fn scratch_directory(&self) -> Result<TempDir, CommandError> {
+        self.create_next(0o700, |builder| builder.tempdir_in(self.directory()))
+    }
+
+    fn create_next<T>(
+        &self,
+        mode: u32,
+        create: impl FnOnce(&tempfile::Builder) -> io::Result<T>,
+    ) -> Result<T, CommandError> {
+        let (name, mut builder) = (self.dotted_name(), tempfile::Builder::new());
+        builder
+            .prefix(NEXT_VERSION)
+            .rand_bytes(RANDOM_BYTES)
+            .suffix(&name)
+            .permissions(Permissions::from_mode(mode));
+        // The error would name the random file, and differ each time.
+        create(&builder).map_err(|e| failure("create a file in", self.directory())(e.kind().into()))
+    }
+
+    fn owner_failure(&self, given: Access, error: io::Error) -> CommandError {
+        let verb = if given.user.or(given.group).is_some() { "set" } else { "keep" };
+        let advice = "Run dtkv as root, or as the owner of the file and a member of its group.";
+        failure(&format!("{verb} the owner and group of"), &self.path)(error).then(advice)
+    }
+
+    /// Removes the next versions that killed renders have left, which may contain secrets. The caller has the lock.
     pub fn remove_leftovers(&self) {
         for entry in fs::read_dir(self.directory()).into_iter().flatten().flatten() {
             if self.is_next_version(entry.file_name().as_encoded_bytes()) {
-                let _ = fs::remove_file(entry.path());
+                let _ = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
             }
         }
     }
@@ -109,16 +141,16 @@ impl Target {
         end == Some(self.dotted_name().as_encoded_bytes()) || is_of_0_25
     }
 
-    /// The note of a due reload comes first, so that no crash leaves a new file without it.
-    pub fn replace(&self, next: TempPath, needs_reload: bool) -> Result<(), CommandError> {
-        let is_new_note = needs_reload && !self.needs_reload();
-        if is_new_note {
-            File::create_new(self.note()).map_err(failure("create", &self.note()))?;
-        }
+    pub fn record_due_reload(&self) -> Result<(), CommandError> {
+        File::create_new(self.note()).map(drop).map_err(failure("create", &self.note()))
+    }
+
+    pub fn remove(&self) -> Result<(), CommandError> {
+        fs::remove_file(&self.path).map_err(failure("remove", &self.path))
+    }
+
+    pub fn replace(&self, next: TempPath) -> Result<(), CommandError> {
         if let Err(refused) = next.persist(&self.path) {
-            if is_new_note {
-                self.reloaded()?;
-            }
             let is_mounted = refused.error.kind() == ErrorKind::ResourceBusy;
             let error = failure("replace", &self.path)(refused.error);
             return Err(if is_mounted {
@@ -127,9 +159,12 @@ impl Target {
                 error
             });
         }
+        Ok(())
+    }
+
+    pub fn sync_directory(&self) {
         // Some file systems cannot sync a directory. After a power loss, the old file is then rendered again.
         let _ = File::open(self.directory()).and_then(|directory| directory.sync_all());
-        Ok(())
     }
 
     pub fn needs_reload(&self) -> bool {
@@ -143,7 +178,7 @@ impl Target {
         }
     }
 
-    fn metadata(&self) -> Result<Option<Metadata>, CommandError> {
+    pub fn metadata(&self) -> Result<Option<Metadata>, CommandError> {
         match self.path.metadata() {
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
             result => result.map(Some).map_err(failure("read", &self.path)),
@@ -177,12 +212,12 @@ impl Target {
     }
 }
 
-fn keep_owner(file: &File, old: &Metadata) -> io::Result<()> {
-    let new = file.metadata()?;
-    if (new.uid(), new.gid()) == (old.uid(), old.gid()) {
-        return Ok(());
-    }
-    fchown(file, Some(old.uid()), Some(old.gid()))
+/// An absolute path without links and `..` in its directories, as far as those exist.
+pub fn with_real_directory(path: &Path) -> io::Result<PathBuf> {
+    let path = std::path::absolute(path)?;
+    let real = |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
+    let found = path.ancestors().skip(1).find_map(real);
+    Ok(found.unwrap_or(path))
 }
 
 fn failure(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> CommandError + use<> {

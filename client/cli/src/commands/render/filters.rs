@@ -1,9 +1,10 @@
 //! The filters of templates that read and write other formats.
 
+use super::binary::Binary;
 use super::typed::invalid;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use minijinja::value::ValueKind;
-use minijinja::{Environment, Error, ErrorKind, Value};
+use minijinja::{Environment, Error, ErrorKind, State, Value};
 use serde_json::Value as Json;
 
 /// Bounds the recursion of `toyaml`.
@@ -14,9 +15,31 @@ const SIMPLE_NAME_BYTES_MAX: usize = 1_000;
 pub fn add(environment: &mut Environment<'static>) {
     environment.add_filter("fromjson", from_json);
     environment.add_filter("toyaml", |value: &Value| yaml(value, 0));
-    environment.add_filter("b64encode", |text: &str| BASE64_STANDARD.encode(text));
+    environment.add_filter("b64encode", to_base64);
+    environment.add_filter("b64decode_bytes", |text: &str| bytes_from_base64(text).map(Binary::value));
     environment.add_filter("b64decode", from_base64);
     environment.add_filter("nginx", |text: String, dollar: Option<&str>| nginx(&text, dollar));
+    environment.set_unknown_method_callback(map_method);
+}
+
+/// The methods of Python's maps, which templates for Jinja use in place of filters.
+fn map_method(_: &mut State, map: &Value, name: &str, arguments: &[Value]) -> Result<Value, Error> {
+    match (map.kind(), name, arguments) {
+        (ValueKind::Map, "items", []) => minijinja::filters::items(map),
+        (ValueKind::Map, "keys", []) => Ok(map.try_iter()?.collect()),
+        (ValueKind::Map, "values", []) => map.try_iter()?.map(|name| map.get_item(&name)).collect(),
+        (ValueKind::Map, "get", [name, default @ ..]) if default.len() <= 1 => {
+            let found = Some(map.get_item(name)?).filter(|item| !item.is_undefined());
+            Ok(found.or(default.first().cloned()).unwrap_or(().into()))
+        }
+        _ => Err(ErrorKind::UnknownMethod.into()),
+    }
+}
+
+fn to_base64(value: &Value) -> Result<String, Error> {
+    let binary = value.downcast_object_ref::<Binary>().map(|binary| &binary.0[..]);
+    let bytes = binary.or(value.as_bytes()).ok_or_else(|| invalid("b64encode needs a text or bytes"))?;
+    Ok(BASE64_STANDARD.encode(bytes))
 }
 
 fn from_json(text: &str) -> Result<Value, Error> {
@@ -38,11 +61,14 @@ fn value_of(json: Json) -> Value {
     }
 }
 
-pub fn from_base64(text: &str) -> Result<String, Error> {
+fn bytes_from_base64(text: &str) -> Result<Vec<u8>, Error> {
     let bytes = BASE64_STANDARD.decode(text.split_whitespace().collect::<String>());
-    let bytes = bytes.map_err(|_| invalid("the text for b64decode is not Base64; correct the value"))?;
-    String::from_utf8(bytes)
-        .map_err(|_| invalid("the result of b64decode is not UTF-8; a template writes only text"))
+    bytes.map_err(|_| invalid("the text for b64decode is not Base64; correct the value"))
+}
+
+pub fn from_base64(text: &str) -> Result<String, Error> {
+    String::from_utf8(bytes_from_base64(text)?)
+        .map_err(|_| invalid("the result of b64decode is not UTF-8; for a binary file, use b64decode_bytes"))
 }
 
 /// A quoted parameter. nginx has no escape for `$`, so that needs a variable which contains it.

@@ -1,5 +1,6 @@
 //! The functions with which a template reads keys.
 
+use super::binary::Binary;
 use super::list;
 use crate::commands::follow::{name_of, read_failure};
 use dtkv_cli::error::CommandError;
@@ -40,7 +41,8 @@ pub struct Keys {
 type Function = fn(&mut Keys, &[u8], Option<Value>) -> Result<Value, CommandError>;
 
 pub fn add(environment: &mut Environment<'static>, keys: &Arc<Mutex<Keys>>) {
-    let functions: [(&str, Function); 4] = [("get", get), ("exists", exists), ("ls", ls), ("tree", tree)];
+    let functions: [(&str, Function); 5] =
+        [("get", get), ("get_bytes", get_bytes), ("exists", exists), ("ls", ls), ("tree", tree)];
     for (name, function) in functions {
         let keys = keys.clone();
         environment.add_function(
@@ -120,6 +122,13 @@ fn get(keys: &mut Keys, key: &[u8], default: Option<Value>) -> Result<Value, Com
     }
 }
 
+fn get_bytes(keys: &mut Keys, key: &[u8], default: Option<Value>) -> Result<Value, CommandError> {
+    match keys.find(key, Reach::Node)? {
+        Some(node) if !node.dir => Ok(Binary::value(node.value.clone().unwrap_or_default())),
+        _ => get(keys, key, default),
+    }
+}
+
 fn exists(keys: &mut Keys, key: &[u8], _: Option<Value>) -> Result<Value, CommandError> {
     Ok(keys.find(key, Reach::Node)?.is_some().into())
 }
@@ -179,7 +188,10 @@ fn text(node: &Node) -> Result<Value, CommandError> {
     }
     let text = std::str::from_utf8(node.value.as_deref().unwrap_or_default());
     text.map(Value::from).map_err(|_| {
-        CommandError::refused(format!("the value of {} is not UTF-8; store it as text", name_of(&node.key)))
+        CommandError::refused(format!(
+            "the value of {} is not UTF-8; read it with get_bytes",
+            name_of(&node.key)
+        ))
     })
 }
 

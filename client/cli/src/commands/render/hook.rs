@@ -1,6 +1,8 @@
-//! Runs the commands of `--check` and `--reload`. They get a path, and nothing from the store.
+//! Runs the commands of `--check` and `--reload`. They get paths, and nothing from the store.
 
+use super::files::Files;
 use super::mask::mask;
+use super::stage::Stage;
 use crate::commands::process::FRONT;
 use crate::output::shell_word;
 use dtkv_cli::error::CommandError;
@@ -11,7 +13,7 @@ use nix::unistd::Pid;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
@@ -25,12 +27,12 @@ const OUTPUT_BYTES_MAX: usize = 4096;
 const OUTPUT_PATIENCE: Duration = Duration::from_millis(200);
 
 /// Shows the output only after a failure, and without the values that it quotes.
-pub async fn check(line: &str, file: &Path, limit: Duration, snapshot: &Nodes) -> Result<(), CommandError> {
+pub async fn check(line: &str, stage: &Stage, limit: Duration, snapshot: &Nodes) -> Result<(), CommandError> {
     let (writer, mut reader) = pipe::pipe()?;
     let mut output = Vec::new();
     let result = {
         let mut reading = std::pin::pin!(keep_start(&mut reader, &mut output));
-        let mut running = std::pin::pin!(run(line, file, limit, writer.into_blocking_fd()?));
+        let mut running = std::pin::pin!(run(line, &stage.paths, limit, writer.into_blocking_fd()?));
         tokio::select! {
             result = &mut running => {
                 let _ = timeout(OUTPUT_PATIENCE, reading).await;
@@ -44,9 +46,7 @@ pub async fn check(line: &str, file: &Path, limit: Duration, snapshot: &Nodes) -
         // Half of a value would not be masked.
         output.truncate(output.iter().rposition(u8::is_ascii_whitespace).unwrap_or(0));
     }
-    // The name differs each time, and the same failure is to be logged once.
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let output = mask(String::from_utf8_lossy(&output).trim(), snapshot).replace(&*name, "{}");
+    let output = mask(&stage.without_random_names(String::from_utf8_lossy(&output).trim()), snapshot);
     let error = CommandError::refused(format!("the check {failure}"));
     Err(if output.is_empty() { error } else { error.then(output) })
 }
@@ -59,11 +59,12 @@ async fn keep_start(reader: &mut pipe::Receiver, output: &mut Vec<u8>) -> io::Re
 }
 
 /// The output goes straight to the log, because a server that the command starts inherits it.
-pub async fn reload(line: &str, file: &Path, limit: Duration) -> Result<(), CommandError> {
-    run(line, file, limit, usable_log()?).await.map_err(|failure| {
+pub async fn reload(line: &str, files: &Files, limit: Duration) -> Result<(), CommandError> {
+    let paths = files.iter().map(|file| std::path::absolute(&file.name)).collect::<io::Result<Vec<_>>>()?;
+    run(line, &paths, limit, usable_log()?).await.map_err(|failure| {
         CommandError::unfinished(format!(
-            "{} is written, but the reload {failure}; it is still due",
-            file.display()
+            "{} written, but the reload {failure}; it is still due",
+            files.subject("is", "are")
         ))
     })
 }
@@ -80,11 +81,11 @@ fn usable_log() -> io::Result<OwnedFd> {
 }
 
 /// The error continues a sentence about the command.
-async fn run(line: &str, file: &Path, limit: Duration, output: OwnedFd) -> Result<(), String> {
+async fn run(line: &str, paths: &[PathBuf], limit: Duration, output: OwnedFd) -> Result<(), String> {
     let not_run = |e: io::Error| format!("could not be run with /bin/sh: {e}");
     let mut child = Command::new("/bin/sh")
         .arg("-c")
-        .arg(line.replace("{}", &shell_word(&std::path::absolute(file).map_err(not_run)?.to_string_lossy())))
+        .arg(with_paths(line, paths))
         .env_remove(FRONT)
         .stdin(Stdio::null())
         .stdout(output.try_clone().map_err(not_run)?)
@@ -102,6 +103,24 @@ async fn run(line: &str, file: &Path, limit: Duration, output: OwnedFd) -> Resul
         status if status.success() => Ok(()),
         status => Err(format!("failed ({status})")),
     }
+}
+
+/// Replaces `{}` by the first path. If there are several, it also replaces `{1}`, `{2}` and so on, but not the shell's `${1}`.
+fn with_paths(line: &str, paths: &[PathBuf]) -> String {
+    let mut parts = line.split('{');
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let replaced = part.split_once('}').and_then(|(number, rest)| {
+            let position = match number {
+                "" => 0,
+                _ if paths.len() == 1 || result.ends_with('$') => return None,
+                _ => number.parse::<usize>().ok()?.checked_sub(1)?,
+            };
+            Some(shell_word(&paths.get(position)?.to_string_lossy()) + rest)
+        });
+        result += &replaced.unwrap_or_else(|| format!("{{{part}"));
+    }
+    result
 }
 
 /// The process group of a command, which is killed if the command takes too long or `dtkv` ends first.

@@ -19,7 +19,11 @@ pub fn mask(message: &str, snapshot: &Nodes) -> String {
     let mut is_masked = vec![false; message.len()];
     for node in snapshot.nodes() {
         let value = String::from_utf8_lossy(node.value.as_deref().unwrap_or_default());
-        for part in parts(&value) {
+        let bytes = node
+            .value
+            .as_ref()
+            .filter(|bytes| bytes.len() >= BYTES_MIN && value != "true" && value != "false");
+        for part in parts(&value).into_iter().chain(bytes.map(|bytes| BASE64_STANDARD.encode(bytes))) {
             for (start, _) in message.match_indices(&part) {
                 let range = start..start + part.len();
                 if is_masked[range.clone()].contains(&false) {
@@ -45,9 +49,6 @@ fn parts(value: &str) -> BTreeSet<String> {
     let mut parts = BTreeSet::new();
     if matches!(value, "true" | "false") {
         return parts;
-    }
-    if value.len() >= BYTES_MIN {
-        parts.insert(BASE64_STANDARD.encode(value));
     }
     for text in [value.to_owned()].into_iter().chain(from_base64(value)) {
         // The filter `nginx` puts a variable in place of each `$`.

@@ -1,5 +1,6 @@
 //! Reads the file of a template, and notices when it is edited.
 
+use crate::args::RenderArgs;
 use dtkv_cli::error::CommandError;
 use dtkv_client::input;
 use std::convert::Infallible;
@@ -14,7 +15,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const AGE_MIN: Duration = Duration::from_millis(300);
 const ATTEMPTS_MAX: usize = 20;
 
-pub async fn read(path: &Path, is_followed: bool) -> Result<String, CommandError> {
+pub async fn read_all(args: &RenderArgs) -> Result<Vec<String>, CommandError> {
+    let mut texts = Vec::new();
+    for path in args.templates() {
+        texts.push(read(path, args.follow).await?);
+    }
+    Ok(texts)
+}
+
+async fn read(path: &Path, is_followed: bool) -> Result<String, CommandError> {
     let failure = |what: &str| CommandError::usage(format!("the template {}: {what}", path.display()));
     if is_followed && path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return Err(failure("--follow needs a regular file, which it can read again"));
@@ -38,12 +47,13 @@ fn is_young(path: &Path) -> bool {
 }
 
 /// Reports each edit. Polling also sees a link that gets another target, as in the volume of a ConfigMap.
-pub async fn watch(path: &Path, changes: &Notify) -> Infallible {
-    let mut known = version(path);
+pub async fn watch(paths: Vec<&Path>, changes: &Notify) -> Infallible {
+    let versions = || Vec::from_iter(paths.iter().map(|path| version(path)));
+    let mut known = versions();
     loop {
         sleep(POLL_INTERVAL).await;
-        let now = version(path);
-        if std::mem::replace(&mut known, now) != now {
+        let now = versions();
+        if std::mem::replace(&mut known, now.clone()) != now {
             changes.notify_one();
         }
     }

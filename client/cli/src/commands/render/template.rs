@@ -1,21 +1,22 @@
-//! Renders a template with the keys of one moment.
+//! Renders templates with the keys of one moment.
 //!
 //! Only rendering shows which keys a template reads. A pass that meets new keys reads them one by one, so its
 //! result is dropped. The next pass begins with a snapshot of them all.
 
 use super::adapt::adapt;
+use super::binary::{self, Content};
 use super::functions::{self, Keys, Request};
 use super::mask::mask;
+use super::store::Store;
 use super::{filters, typed};
 use crate::args::RenderArgs;
-use crate::commands::follow;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_client::Group;
 use dtkv_client::selection::{Nodes, Selection};
 use minijinja::syntax::SyntaxConfig;
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior};
 use parking_lot::Mutex;
+use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -27,15 +28,17 @@ const PASSES_MAX: usize = 20;
 pub struct Template {
     name: String,
     environment: Environment<'static>,
+    allows_empty: bool,
 }
 
 pub struct Rendered {
-    pub text: String,
+    /// For each template.
+    pub contents: Vec<Vec<u8>>,
     pub snapshot: Nodes,
 }
 
-pub fn compile(text: &str, args: &RenderArgs) -> Result<Template, CommandError> {
-    let name = args.template.display().to_string();
+pub fn compile(path: &Path, text: &str, args: &RenderArgs) -> Result<Template, CommandError> {
+    let name = path.display().to_string();
     let explained = |error: Error| explain(&name, &error, &Nodes::default());
     let syntax =
         SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).keep_trailing_newline(true).build();
@@ -57,69 +60,91 @@ pub fn compile(text: &str, args: &RenderArgs) -> Result<Template, CommandError> 
     environment.template_from_named_str(&name, text).map_err(explained)?;
     let adapted = adapt(text, syntax).map_err(explained)?;
     environment.add_template_owned(name.clone(), adapted).map_err(explained)?;
-    Ok(Template { name, environment })
+    Ok(Template { name, environment, allows_empty: args.allow_empty })
 }
 
-/// `wanted` has the keys that the template is expected to read, and afterwards those that it has read.
+/// `wanted` has the keys that the templates are expected to read, and afterwards those that they have read.
 pub async fn render(
-    template: &Template,
-    group: &Group,
+    templates: &[Template],
+    store: &Store,
     wanted: &mut Selection,
 ) -> Result<Rendered, CommandError> {
     for _ in 0..PASSES_MAX {
-        let (known, snapshot) = match follow::read(group, wanted).await {
+        let (known, snapshot) = match store.read(wanted).await {
             Ok(snapshot) => (wanted.clone(), snapshot),
             // The template may no longer read the key that was refused. If it does, the pass fails with its line.
             Err(error) if error.exit == Exit::Refused && wanted.iter().len() > 0 => Default::default(),
             Err(error) => return Err(error),
         };
-        let (result, keys) = pass(template, group, known, snapshot).await?;
-        *wanted = keys.wanted;
+        let (requester, mut requests) = mpsc::unbounded_channel::<Request>();
+        let keys = Arc::new(Mutex::new(Keys::new(known, snapshot, requester)));
+        let mut results = Vec::new();
+        for template in templates {
+            results.push(run(template, store, &keys, &mut requests).await?);
+            if results.last().is_some_and(Result::is_err) {
+                break;
+            }
+        }
+        let mut keys = std::mem::take(&mut *keys.lock());
+        *wanted = std::mem::take(&mut keys.wanted);
         if keys.is_mixed && !keys.has_failed_to_read {
             continue;
         }
-        return match result {
-            Ok(text) => Ok(Rendered { text, snapshot: keys.snapshot }),
-            Err(error) => Err(match keys.failure {
-                Some(CommandError { exit, message }) => {
-                    // A value may have been taken for a key.
-                    let message = mask(&message, &keys.snapshot);
-                    CommandError { exit, message }.at(place(&template.name, &error))
-                }
-                None => explain(&template.name, &error, &keys.snapshot),
-            }),
-        };
+        let contents =
+            templates.iter().zip(results).map(|(template, result)| template.content(result, &keys));
+        return Ok(Rendered { contents: contents.collect::<Result<_, _>>()?, snapshot: keys.snapshot });
     }
     // This names the cause if the keys exceed a limit only together.
-    follow::read(group, wanted).await?;
+    store.read(wanted).await?;
     Err(CommandError::failed(format!(
         "the template read other keys in each of {PASSES_MAX} passes; read their directory with ls or tree first"
     )))
 }
 
 /// Runs the template on a thread of its own, and reads the keys that it asks for.
-async fn pass(
+async fn run(
     template: &Template,
-    group: &Group,
-    known: Selection,
-    snapshot: Nodes,
-) -> Result<(Result<String, Error>, Keys), CommandError> {
-    let (store, mut requests) = mpsc::unbounded_channel::<Request>();
-    let keys = Arc::new(Mutex::new(Keys::new(known, snapshot, store)));
+    store: &Store,
+    keys: &Arc<Mutex<Keys>>,
+    requests: &mut mpsc::UnboundedReceiver<Request>,
+) -> Result<Result<Content, Error>, CommandError> {
     let (name, mut environment) = (template.name.clone(), template.environment.clone());
-    functions::add(&mut environment, &keys);
-    let mut thread = tokio::task::spawn_blocking(move || environment.get_template(&name)?.render(()));
+    functions::add(&mut environment, keys);
+    let mut thread =
+        tokio::task::spawn_blocking(move || binary::capture(|| environment.get_template(&name)?.render(())));
     let result = loop {
         tokio::select! {
             result = &mut thread => break result,
             Some((wanted, answer)) = requests.recv() => {
-                let _ = answer.send(follow::read(group, &wanted).await);
+                let _ = answer.send(store.read(&wanted).await);
             }
         }
     };
-    let result = result.map_err(|_| CommandError::failed("the template engine failed; please report it"))?;
-    let keys = std::mem::take(&mut *keys.lock());
-    Ok((result, keys))
+    result.map_err(|_| CommandError::failed("the template engine failed; please report it"))
+}
+
+impl Template {
+    fn content(&self, result: Result<Content, Error>, keys: &Keys) -> Result<Vec<u8>, CommandError> {
+        let (is_empty, content) = match (result, &keys.failure) {
+            (Ok(Content::Text(text)), _) => (text.trim().is_empty(), text.into_bytes()),
+            (Ok(Content::Binary(bytes)), _) => (bytes.is_empty(), bytes.into()),
+            (Ok(Content::Mixed), _) => {
+                let message = "bytes must be the whole result; print them alone, or apply b64encode";
+                return Err(CommandError::usage(message).at(&self.name));
+            }
+            (Err(error), Some(CommandError { exit, message })) => {
+                // A value may have been taken for a key.
+                let message = mask(message, &keys.snapshot);
+                return Err(CommandError { exit: *exit, message }.at(place(&self.name, &error)));
+            }
+            (Err(error), None) => return Err(explain(&self.name, &error, &keys.snapshot)),
+        };
+        if is_empty && !self.allows_empty {
+            let message = "the result is empty; if that is right, add --allow-empty";
+            return Err(CommandError::refused(message).at(&self.name));
+        }
+        Ok(content)
+    }
 }
 
 fn place(name: &str, error: &Error) -> String {

@@ -51,7 +51,7 @@ impl Fallback {
         let source = json!({
             "endpoints": BTreeSet::from_iter(&settings.endpoints),
             "store": settings.keyspace.as_ref().map_or(json!(settings.group), |name| json!(name)),
-            "env": Vec::from_iter(args.env.iter().map(|directory| &directory.0)),
+            "env": Vec::from_iter(args.directories.iter().map(|directory| &directory.key)),
             "key": Vec::from_iter(args.key.iter().map(|(name, key)| (name, &key.0))),
             "prefix": args.prefix,
             "keep_case": args.keep_case,

@@ -23,8 +23,10 @@ type Sources<'a> = BTreeMap<String, (&'a Bytes, &'a Bytes)>;
 
 pub fn from(snapshot: &Nodes, args: &RunArgs) -> Result<Variables, String> {
     let mut sources = Sources::new();
-    for directory in &args.env {
-        sources.extend(of_directory(snapshot, directory.0.as_bytes(), args)?);
+    for directory in &args.directories {
+        if !directory.is_optional || snapshot.get(directory.key.as_bytes()).is_some() {
+            sources.extend(of_directory(snapshot, directory.key.as_bytes(), args)?);
+        }
     }
     for (name, key) in &args.key {
         let shown = name_of(key.0.as_bytes());
@@ -33,7 +35,7 @@ pub fn from(snapshot: &Nodes, args: &RunArgs) -> Result<Variables, String> {
         let value = node.value.as_ref().ok_or(format!("{shown} is a directory; name it with --env"))?;
         sources.insert(name.clone(), (&node.key, value));
     }
-    if sources.is_empty() {
+    if sources.is_empty() && args.directories.iter().any(|directory| !directory.is_optional) {
         return Err("there is no value below the directories of --env; create one".into());
     }
     let mut bytes = 0;
