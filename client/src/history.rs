@@ -27,8 +27,10 @@ use crate::retry::{self, Next};
 use crate::v1::moment::At;
 use crate::v1::{self, Code};
 use bytes::Bytes;
+use dtkv_contract::history::continuation_until;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tonic::{Request, Response, Status};
 
@@ -57,16 +59,17 @@ impl Moment {
     }
 
     fn to_message(self) -> Option<v1::Moment> {
-        let since_epoch = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default();
         let at = match self {
             Moment::Now => None,
             Moment::Index(index) => Some(At::Index(index)),
-            Moment::Time(time) => {
-                Some(At::TimeMs(since_epoch(time).as_millis().try_into().unwrap_or(u64::MAX)))
-            }
+            Moment::Time(time) => Some(At::TimeMs(unix_ms(time))),
         };
         Some(v1::Moment { at })
     }
+}
+
+fn unix_ms(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 /// Which changes to read. By default: those of the key itself, with their values.
@@ -96,6 +99,28 @@ impl HistoryOptions {
     #[must_use]
     pub fn limit(self, limit: u32) -> HistoryOptions {
         HistoryOptions(v1::ListChangesRequest { limit, ..self.0 })
+    }
+
+    /// Returns a write that has more than this many of the selected changes as one, with its counts in `folded`; 0 = never.
+    /// Nodes up to 0.25.0 ignore it.
+    #[must_use]
+    pub fn fold_above(self, fold_above: u32) -> HistoryOptions {
+        HistoryOptions(v1::ListChangesRequest { fold_above, ..self.0 })
+    }
+
+    /// Only the changes with these indexes; that of a folded write unfolds it. Across partitions, each shard compares its
+    /// own indexes. Nodes up to 0.25.0 ignore it.
+    #[must_use]
+    pub fn indexes(self, indexes: RangeInclusive<u64>) -> HistoryOptions {
+        // In the request, 0 means no bound. No change has the index 1, because the history is turned on before it.
+        let (index_min, index_max) = (*indexes.start(), (*indexes.end()).max(1));
+        HistoryOptions(v1::ListChangesRequest { index_min, index_max, ..self.0 })
+    }
+
+    /// Begins with the last change up to this time. It replaces a continuation, and the next one replaces it.
+    #[must_use]
+    pub fn until(self, time: SystemTime) -> HistoryOptions {
+        self.after(continuation_until(unix_ms(time)))
     }
 
     /// Continues after the page that had this continuation.

@@ -5,6 +5,7 @@ use crate::limits::TTL_MS_MAX;
 use crate::owner_label::printable;
 use crate::v1::key_state::{Gap, Kind};
 use crate::v1::{HistoryLimits, KeyState, Keyspace};
+use bytes::Bytes;
 
 /// All nodes must know this data format before a keyspace keeps a history.
 pub const DATA_FORMAT: u32 = 9;
@@ -95,6 +96,12 @@ impl KeyState {
             ),
         })
     }
+}
+
+/// The continuation with which a list of changes begins at this time. It is the position of a change: the time and the
+/// index, both inverted so that the newest sorts first, and an empty key.
+pub fn continuation_until(time_ms: u64) -> Bytes {
+    [(!time_ms).to_be_bytes(), (!u64::MAX).to_be_bytes()].concat().into()
 }
 
 /// Checks the length of a reason.

@@ -641,7 +641,7 @@ func (x Failure_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Failure_Reason.Descriptor instead.
 func (Failure_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{50, 0}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{51, 0}
 }
 
 // Identifies the client of a write: the owner of its temporary nodes and locks. A sequence makes the
@@ -3763,7 +3763,14 @@ type ListChangesRequest struct {
 	// Only the changes that have removed a key.
 	RemovalsOnly bool `protobuf:"varint,8,opt,name=removals_only,json=removalsOnly,proto3" json:"removals_only,omitempty"`
 	// Asks for `is_removal_too_large`.
-	CheckRemoval  bool `protobuf:"varint,9,opt,name=check_removal,json=checkRemoval,proto3" json:"check_removal,omitempty"`
+	CheckRemoval bool `protobuf:"varint,9,opt,name=check_removal,json=checkRemoval,proto3" json:"check_removal,omitempty"`
+	// A write that has more than this many of the selected changes is returned as one, with `folded`; 0 = never.
+	// Releases up to 0.25.0 ignore this field and the following ones.
+	FoldAbove uint32 `protobuf:"varint,10,opt,name=fold_above,json=foldAbove,proto3" json:"fold_above,omitempty"`
+	// Only the changes with at least and at most this index; 0 = no bound. To unfold a write, set both to its index.
+	// Across partitions, each shard compares its own indexes.
+	IndexMin      uint64 `protobuf:"varint,11,opt,name=index_min,json=indexMin,proto3" json:"index_min,omitempty"`
+	IndexMax      uint64 `protobuf:"varint,12,opt,name=index_max,json=indexMax,proto3" json:"index_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3859,6 +3866,27 @@ func (x *ListChangesRequest) GetCheckRemoval() bool {
 		return x.CheckRemoval
 	}
 	return false
+}
+
+func (x *ListChangesRequest) GetFoldAbove() uint32 {
+	if x != nil {
+		return x.FoldAbove
+	}
+	return 0
+}
+
+func (x *ListChangesRequest) GetIndexMin() uint64 {
+	if x != nil {
+		return x.IndexMin
+	}
+	return 0
+}
+
+func (x *ListChangesRequest) GetIndexMax() uint64 {
+	if x != nil {
+		return x.IndexMax
+	}
+	return 0
 }
 
 type ListChangesResponse struct {
@@ -3978,9 +4006,11 @@ type KeyChange struct {
 	// The caller. Empty for a write that was in flight when the history was turned on.
 	Author *OwnerLabel `protobuf:"bytes,4,opt,name=author,proto3" json:"author,omitempty"`
 	// As the caller has given it in `dtkv-reason`.
-	Reason        string    `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	Before        *KeyState `protobuf:"bytes,6,opt,name=before,proto3" json:"before,omitempty"`
-	After         *KeyState `protobuf:"bytes,7,opt,name=after,proto3" json:"after,omitempty"`
+	Reason string    `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	Before *KeyState `protobuf:"bytes,6,opt,name=before,proto3" json:"before,omitempty"`
+	After  *KeyState `protobuf:"bytes,7,opt,name=after,proto3" json:"after,omitempty"`
+	// Set if this stands for all selected changes of the write. `key` is then the first of them, and both states are UNKNOWN.
+	Folded        *FoldedWrite `protobuf:"bytes,8,opt,name=folded,proto3" json:"folded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4064,6 +4094,83 @@ func (x *KeyChange) GetAfter() *KeyState {
 	return nil
 }
 
+func (x *KeyChange) GetFolded() *FoldedWrite {
+	if x != nil {
+		return x.Folded
+	}
+	return nil
+}
+
+// Counts what one write has done to the keys that a request has selected.
+type FoldedWrite struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The deepest key that has all of them at or below it; empty for the root.
+	Directory     []byte `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
+	Created       uint32 `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
+	Changed       uint32 `protobuf:"varint,3,opt,name=changed,proto3" json:"changed,omitempty"`
+	Removed       uint32 `protobuf:"varint,4,opt,name=removed,proto3" json:"removed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FoldedWrite) Reset() {
+	*x = FoldedWrite{}
+	mi := &file_dtkv_v1_kv_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FoldedWrite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FoldedWrite) ProtoMessage() {}
+
+func (x *FoldedWrite) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_kv_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FoldedWrite.ProtoReflect.Descriptor instead.
+func (*FoldedWrite) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *FoldedWrite) GetDirectory() []byte {
+	if x != nil {
+		return x.Directory
+	}
+	return nil
+}
+
+func (x *FoldedWrite) GetCreated() uint32 {
+	if x != nil {
+		return x.Created
+	}
+	return 0
+}
+
+func (x *FoldedWrite) GetChanged() uint32 {
+	if x != nil {
+		return x.Changed
+	}
+	return 0
+}
+
+func (x *FoldedWrite) GetRemoved() uint32 {
+	if x != nil {
+		return x.Removed
+	}
+	return 0
+}
+
 type GetAtRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	GroupId       uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
@@ -4076,7 +4183,7 @@ type GetAtRequest struct {
 
 func (x *GetAtRequest) Reset() {
 	*x = GetAtRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[42]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4088,7 +4195,7 @@ func (x *GetAtRequest) String() string {
 func (*GetAtRequest) ProtoMessage() {}
 
 func (x *GetAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[42]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4101,7 +4208,7 @@ func (x *GetAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAtRequest.ProtoReflect.Descriptor instead.
 func (*GetAtRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetAtRequest) GetGroupId() uint32 {
@@ -4149,7 +4256,7 @@ type ListAtRequest struct {
 
 func (x *ListAtRequest) Reset() {
 	*x = ListAtRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[43]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4161,7 +4268,7 @@ func (x *ListAtRequest) String() string {
 func (*ListAtRequest) ProtoMessage() {}
 
 func (x *ListAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[43]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4174,7 +4281,7 @@ func (x *ListAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAtRequest.ProtoReflect.Descriptor instead.
 func (*ListAtRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{43}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListAtRequest) GetGroupId() uint32 {
@@ -4251,7 +4358,7 @@ type DiffRequest struct {
 
 func (x *DiffRequest) Reset() {
 	*x = DiffRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[44]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4263,7 +4370,7 @@ func (x *DiffRequest) String() string {
 func (*DiffRequest) ProtoMessage() {}
 
 func (x *DiffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[44]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4276,7 +4383,7 @@ func (x *DiffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRequest.ProtoReflect.Descriptor instead.
 func (*DiffRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{44}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DiffRequest) GetGroupId() uint32 {
@@ -4350,7 +4457,7 @@ type DiffResponse struct {
 
 func (x *DiffResponse) Reset() {
 	*x = DiffResponse{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[45]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4469,7 @@ func (x *DiffResponse) String() string {
 func (*DiffResponse) ProtoMessage() {}
 
 func (x *DiffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[45]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4482,7 @@ func (x *DiffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffResponse.ProtoReflect.Descriptor instead.
 func (*DiffResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{45}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DiffResponse) GetIndex() uint64 {
@@ -4418,7 +4525,7 @@ type ForgetHistoryRequest struct {
 
 func (x *ForgetHistoryRequest) Reset() {
 	*x = ForgetHistoryRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[46]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4430,7 +4537,7 @@ func (x *ForgetHistoryRequest) String() string {
 func (*ForgetHistoryRequest) ProtoMessage() {}
 
 func (x *ForgetHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[46]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4443,7 +4550,7 @@ func (x *ForgetHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ForgetHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{46}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ForgetHistoryRequest) GetGroupId() uint32 {
@@ -4477,7 +4584,7 @@ type ForgetHistoryResponse struct {
 
 func (x *ForgetHistoryResponse) Reset() {
 	*x = ForgetHistoryResponse{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[47]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4489,7 +4596,7 @@ func (x *ForgetHistoryResponse) String() string {
 func (*ForgetHistoryResponse) ProtoMessage() {}
 
 func (x *ForgetHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[47]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4502,7 +4609,7 @@ func (x *ForgetHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ForgetHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{47}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ForgetHistoryResponse) GetCount() uint64 {
@@ -4542,7 +4649,7 @@ type Frame struct {
 
 func (x *Frame) Reset() {
 	*x = Frame{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[48]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4554,7 +4661,7 @@ func (x *Frame) String() string {
 func (*Frame) ProtoMessage() {}
 
 func (x *Frame) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[48]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4567,7 +4674,7 @@ func (x *Frame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Frame.ProtoReflect.Descriptor instead.
 func (*Frame) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{48}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Frame) GetId() uint64 {
@@ -4661,7 +4768,7 @@ type FrameReply struct {
 
 func (x *FrameReply) Reset() {
 	*x = FrameReply{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[49]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4673,7 +4780,7 @@ func (x *FrameReply) String() string {
 func (*FrameReply) ProtoMessage() {}
 
 func (x *FrameReply) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[49]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4686,7 +4793,7 @@ func (x *FrameReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameReply.ProtoReflect.Descriptor instead.
 func (*FrameReply) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{49}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *FrameReply) GetId() uint64 {
@@ -4791,7 +4898,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[50]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4803,7 +4910,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[50]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4816,7 +4923,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{50}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Failure) GetReason() Failure_Reason {
@@ -4874,7 +4981,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[51]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4886,7 +4993,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[51]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4899,7 +5006,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{51}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *NodeAddress) GetNodeId() uint64 {
@@ -4939,7 +5046,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[52]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4951,7 +5058,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[52]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4964,7 +5071,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{52}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *WatchRequest) GetCreate() []*WatchCreate {
@@ -5015,7 +5122,7 @@ type WatchCreate struct {
 
 func (x *WatchCreate) Reset() {
 	*x = WatchCreate{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[53]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5027,7 +5134,7 @@ func (x *WatchCreate) String() string {
 func (*WatchCreate) ProtoMessage() {}
 
 func (x *WatchCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[53]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5040,7 +5147,7 @@ func (x *WatchCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCreate.ProtoReflect.Descriptor instead.
 func (*WatchCreate) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{53}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *WatchCreate) GetWatchId() uint32 {
@@ -5126,7 +5233,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[54]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5138,7 +5245,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[54]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5151,7 +5258,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{54}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *WatchResponse) GetBytes() uint32 {
@@ -5217,7 +5324,7 @@ type WatchOpened struct {
 
 func (x *WatchOpened) Reset() {
 	*x = WatchOpened{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[55]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5229,7 +5336,7 @@ func (x *WatchOpened) String() string {
 func (*WatchOpened) ProtoMessage() {}
 
 func (x *WatchOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[55]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5242,7 +5349,7 @@ func (x *WatchOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchOpened.ProtoReflect.Descriptor instead.
 func (*WatchOpened) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{55}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *WatchOpened) GetProgressIntervalMs() uint32 {
@@ -5279,7 +5386,7 @@ type WatchCreated struct {
 
 func (x *WatchCreated) Reset() {
 	*x = WatchCreated{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[56]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5291,7 +5398,7 @@ func (x *WatchCreated) String() string {
 func (*WatchCreated) ProtoMessage() {}
 
 func (x *WatchCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[56]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5304,7 +5411,7 @@ func (x *WatchCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCreated.ProtoReflect.Descriptor instead.
 func (*WatchCreated) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{56}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *WatchCreated) GetWatchId() uint32 {
@@ -5348,7 +5455,7 @@ type WatchEnded struct {
 
 func (x *WatchEnded) Reset() {
 	*x = WatchEnded{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[57]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5360,7 +5467,7 @@ func (x *WatchEnded) String() string {
 func (*WatchEnded) ProtoMessage() {}
 
 func (x *WatchEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[57]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5373,7 +5480,7 @@ func (x *WatchEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEnded.ProtoReflect.Descriptor instead.
 func (*WatchEnded) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{57}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *WatchEnded) GetWatchIds() []uint32 {
@@ -5425,7 +5532,7 @@ type WatchProgress struct {
 
 func (x *WatchProgress) Reset() {
 	*x = WatchProgress{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[58]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5437,7 +5544,7 @@ func (x *WatchProgress) String() string {
 func (*WatchProgress) ProtoMessage() {}
 
 func (x *WatchProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[58]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5450,7 +5557,7 @@ func (x *WatchProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchProgress.ProtoReflect.Descriptor instead.
 func (*WatchProgress) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{58}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *WatchProgress) GetGroupId() uint32 {
@@ -5490,7 +5597,7 @@ type WatchStateRequest struct {
 
 func (x *WatchStateRequest) Reset() {
 	*x = WatchStateRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[59]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5502,7 +5609,7 @@ func (x *WatchStateRequest) String() string {
 func (*WatchStateRequest) ProtoMessage() {}
 
 func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[59]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5515,7 +5622,7 @@ func (x *WatchStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateRequest.ProtoReflect.Descriptor instead.
 func (*WatchStateRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{59}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WatchStateRequest) GetGroupId() uint32 {
@@ -5558,7 +5665,7 @@ type WatchedKey struct {
 
 func (x *WatchedKey) Reset() {
 	*x = WatchedKey{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[60]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5570,7 +5677,7 @@ func (x *WatchedKey) String() string {
 func (*WatchedKey) ProtoMessage() {}
 
 func (x *WatchedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[60]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5583,7 +5690,7 @@ func (x *WatchedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedKey.ProtoReflect.Descriptor instead.
 func (*WatchedKey) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{60}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WatchedKey) GetKey() []byte {
@@ -5616,7 +5723,7 @@ type WatchStateResponse struct {
 
 func (x *WatchStateResponse) Reset() {
 	*x = WatchStateResponse{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[61]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5628,7 +5735,7 @@ func (x *WatchStateResponse) String() string {
 func (*WatchStateResponse) ProtoMessage() {}
 
 func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[61]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5641,7 +5748,7 @@ func (x *WatchStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStateResponse.ProtoReflect.Descriptor instead.
 func (*WatchStateResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{61}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WatchStateResponse) GetStates() []*WatchedState {
@@ -5691,7 +5798,7 @@ type WatchedState struct {
 
 func (x *WatchedState) Reset() {
 	*x = WatchedState{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[62]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5703,7 +5810,7 @@ func (x *WatchedState) String() string {
 func (*WatchedState) ProtoMessage() {}
 
 func (x *WatchedState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[62]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5716,7 +5823,7 @@ func (x *WatchedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedState.ProtoReflect.Descriptor instead.
 func (*WatchedState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{62}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchedState) GetKey() []byte {
@@ -5779,7 +5886,7 @@ type WatchEventsRequest struct {
 
 func (x *WatchEventsRequest) Reset() {
 	*x = WatchEventsRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[63]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5791,7 +5898,7 @@ func (x *WatchEventsRequest) String() string {
 func (*WatchEventsRequest) ProtoMessage() {}
 
 func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[63]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5804,7 +5911,7 @@ func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEventsRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{63}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WatchEventsRequest) GetGroupId() uint32 {
@@ -5858,7 +5965,7 @@ type WatchCursor struct {
 
 func (x *WatchCursor) Reset() {
 	*x = WatchCursor{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[64]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5870,7 +5977,7 @@ func (x *WatchCursor) String() string {
 func (*WatchCursor) ProtoMessage() {}
 
 func (x *WatchCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[64]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5883,7 +5990,7 @@ func (x *WatchCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCursor.ProtoReflect.Descriptor instead.
 func (*WatchCursor) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{64}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WatchCursor) GetIndex() uint64 {
@@ -5923,7 +6030,7 @@ type WatchEventsResponse struct {
 
 func (x *WatchEventsResponse) Reset() {
 	*x = WatchEventsResponse{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[65]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5935,7 +6042,7 @@ func (x *WatchEventsResponse) String() string {
 func (*WatchEventsResponse) ProtoMessage() {}
 
 func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[65]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5948,7 +6055,7 @@ func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEventsResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{65}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WatchEventsResponse) GetEvents() []*WatchedEvent {
@@ -6005,7 +6112,7 @@ type WatchedEvent struct {
 
 func (x *WatchedEvent) Reset() {
 	*x = WatchedEvent{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[66]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6017,7 +6124,7 @@ func (x *WatchedEvent) String() string {
 func (*WatchedEvent) ProtoMessage() {}
 
 func (x *WatchedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[66]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6030,7 +6137,7 @@ func (x *WatchedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedEvent.ProtoReflect.Descriptor instead.
 func (*WatchedEvent) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{66}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *WatchedEvent) GetKind() EventKind {
@@ -6112,7 +6219,7 @@ type WatchEnd struct {
 
 func (x *WatchEnd) Reset() {
 	*x = WatchEnd{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[67]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6124,7 +6231,7 @@ func (x *WatchEnd) String() string {
 func (*WatchEnd) ProtoMessage() {}
 
 func (x *WatchEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[67]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6137,7 +6244,7 @@ func (x *WatchEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEnd.ProtoReflect.Descriptor instead.
 func (*WatchEnd) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{67}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *WatchEnd) GetCode() Code {
@@ -6176,7 +6283,7 @@ type WatchKeyspaceRequest struct {
 
 func (x *WatchKeyspaceRequest) Reset() {
 	*x = WatchKeyspaceRequest{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[68]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6188,7 +6295,7 @@ func (x *WatchKeyspaceRequest) String() string {
 func (*WatchKeyspaceRequest) ProtoMessage() {}
 
 func (x *WatchKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[68]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6201,7 +6308,7 @@ func (x *WatchKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*WatchKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{68}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *WatchKeyspaceRequest) GetKeys() [][]byte {
@@ -6252,7 +6359,7 @@ type WatchKeyspaceResponse struct {
 
 func (x *WatchKeyspaceResponse) Reset() {
 	*x = WatchKeyspaceResponse{}
-	mi := &file_dtkv_v1_kv_proto_msgTypes[69]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6264,7 +6371,7 @@ func (x *WatchKeyspaceResponse) String() string {
 func (*WatchKeyspaceResponse) ProtoMessage() {}
 
 func (x *WatchKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_kv_proto_msgTypes[69]
+	mi := &file_dtkv_v1_kv_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6277,7 +6384,7 @@ func (x *WatchKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*WatchKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{69}
+	return file_dtkv_v1_kv_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *WatchKeyspaceResponse) GetEvents() []*WatchedEvent {
@@ -6602,7 +6709,7 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12,\n" +
 	"\x0flowest_sequence\x18\x04 \x01(\x04H\x00R\x0elowestSequence\x88\x01\x01B\x12\n" +
-	"\x10_lowest_sequence\"\xb8\x02\n" +
+	"\x10_lowest_sequence\"\x91\x03\n" +
 	"\x12ListChangesRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x126\n" +
@@ -6612,7 +6719,12 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12\x1c\n" +
 	"\trecursive\x18\a \x01(\bR\trecursive\x12#\n" +
 	"\rremovals_only\x18\b \x01(\bR\fremovalsOnly\x12#\n" +
-	"\rcheck_removal\x18\t \x01(\bR\fcheckRemoval\"\xb0\x02\n" +
+	"\rcheck_removal\x18\t \x01(\bR\fcheckRemoval\x12\x1d\n" +
+	"\n" +
+	"fold_above\x18\n" +
+	" \x01(\rR\tfoldAbove\x12\x1b\n" +
+	"\tindex_min\x18\v \x01(\x04R\bindexMin\x12\x1b\n" +
+	"\tindex_max\x18\f \x01(\x04R\bindexMax\"\xb0\x02\n" +
 	"\x13ListChangesResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12,\n" +
 	"\achanges\x18\x02 \x03(\v2\x12.dtkv.v1.KeyChangeR\achanges\x12\"\n" +
@@ -6623,7 +6735,7 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"horizon_ms\x18\x06 \x01(\x04R\thorizonMs\x12/\n" +
 	"\x14is_removal_too_large\x18\a \x01(\bR\x11isRemovalTooLarge\x12\x15\n" +
 	"\x06now_ms\x18\b \x01(\x04R\x05nowMsB\t\n" +
-	"\a_lag_ms\"\xe5\x01\n" +
+	"\a_lag_ms\"\x93\x02\n" +
 	"\tKeyChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x17\n" +
@@ -6631,7 +6743,13 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\x06author\x18\x04 \x01(\v2\x13.dtkv.v1.OwnerLabelR\x06author\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12)\n" +
 	"\x06before\x18\x06 \x01(\v2\x11.dtkv.v1.KeyStateR\x06before\x12'\n" +
-	"\x05after\x18\a \x01(\v2\x11.dtkv.v1.KeyStateR\x05after\"\x9c\x01\n" +
+	"\x05after\x18\a \x01(\v2\x11.dtkv.v1.KeyStateR\x05after\x12,\n" +
+	"\x06folded\x18\b \x01(\v2\x14.dtkv.v1.FoldedWriteR\x06folded\"y\n" +
+	"\vFoldedWrite\x12\x1c\n" +
+	"\tdirectory\x18\x01 \x01(\fR\tdirectory\x12\x18\n" +
+	"\acreated\x18\x02 \x01(\rR\acreated\x12\x18\n" +
+	"\achanged\x18\x03 \x01(\rR\achanged\x12\x18\n" +
+	"\aremoved\x18\x04 \x01(\rR\aremoved\"\x9c\x01\n" +
 	"\fGetAtRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x126\n" +
@@ -6951,7 +7069,7 @@ func file_dtkv_v1_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_dtkv_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_dtkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_dtkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_dtkv_v1_kv_proto_goTypes = []any{
 	(Code)(0),                     // 0: dtkv.v1.Code
 	(Consistency)(0),              // 1: dtkv.v1.Consistency
@@ -7003,34 +7121,35 @@ var file_dtkv_v1_kv_proto_goTypes = []any{
 	(*ListChangesRequest)(nil),    // 47: dtkv.v1.ListChangesRequest
 	(*ListChangesResponse)(nil),   // 48: dtkv.v1.ListChangesResponse
 	(*KeyChange)(nil),             // 49: dtkv.v1.KeyChange
-	(*GetAtRequest)(nil),          // 50: dtkv.v1.GetAtRequest
-	(*ListAtRequest)(nil),         // 51: dtkv.v1.ListAtRequest
-	(*DiffRequest)(nil),           // 52: dtkv.v1.DiffRequest
-	(*DiffResponse)(nil),          // 53: dtkv.v1.DiffResponse
-	(*ForgetHistoryRequest)(nil),  // 54: dtkv.v1.ForgetHistoryRequest
-	(*ForgetHistoryResponse)(nil), // 55: dtkv.v1.ForgetHistoryResponse
-	(*Frame)(nil),                 // 56: dtkv.v1.Frame
-	(*FrameReply)(nil),            // 57: dtkv.v1.FrameReply
-	(*Failure)(nil),               // 58: dtkv.v1.Failure
-	(*NodeAddress)(nil),           // 59: dtkv.v1.NodeAddress
-	(*WatchRequest)(nil),          // 60: dtkv.v1.WatchRequest
-	(*WatchCreate)(nil),           // 61: dtkv.v1.WatchCreate
-	(*WatchResponse)(nil),         // 62: dtkv.v1.WatchResponse
-	(*WatchOpened)(nil),           // 63: dtkv.v1.WatchOpened
-	(*WatchCreated)(nil),          // 64: dtkv.v1.WatchCreated
-	(*WatchEnded)(nil),            // 65: dtkv.v1.WatchEnded
-	(*WatchProgress)(nil),         // 66: dtkv.v1.WatchProgress
-	(*WatchStateRequest)(nil),     // 67: dtkv.v1.WatchStateRequest
-	(*WatchedKey)(nil),            // 68: dtkv.v1.WatchedKey
-	(*WatchStateResponse)(nil),    // 69: dtkv.v1.WatchStateResponse
-	(*WatchedState)(nil),          // 70: dtkv.v1.WatchedState
-	(*WatchEventsRequest)(nil),    // 71: dtkv.v1.WatchEventsRequest
-	(*WatchCursor)(nil),           // 72: dtkv.v1.WatchCursor
-	(*WatchEventsResponse)(nil),   // 73: dtkv.v1.WatchEventsResponse
-	(*WatchedEvent)(nil),          // 74: dtkv.v1.WatchedEvent
-	(*WatchEnd)(nil),              // 75: dtkv.v1.WatchEnd
-	(*WatchKeyspaceRequest)(nil),  // 76: dtkv.v1.WatchKeyspaceRequest
-	(*WatchKeyspaceResponse)(nil), // 77: dtkv.v1.WatchKeyspaceResponse
+	(*FoldedWrite)(nil),           // 50: dtkv.v1.FoldedWrite
+	(*GetAtRequest)(nil),          // 51: dtkv.v1.GetAtRequest
+	(*ListAtRequest)(nil),         // 52: dtkv.v1.ListAtRequest
+	(*DiffRequest)(nil),           // 53: dtkv.v1.DiffRequest
+	(*DiffResponse)(nil),          // 54: dtkv.v1.DiffResponse
+	(*ForgetHistoryRequest)(nil),  // 55: dtkv.v1.ForgetHistoryRequest
+	(*ForgetHistoryResponse)(nil), // 56: dtkv.v1.ForgetHistoryResponse
+	(*Frame)(nil),                 // 57: dtkv.v1.Frame
+	(*FrameReply)(nil),            // 58: dtkv.v1.FrameReply
+	(*Failure)(nil),               // 59: dtkv.v1.Failure
+	(*NodeAddress)(nil),           // 60: dtkv.v1.NodeAddress
+	(*WatchRequest)(nil),          // 61: dtkv.v1.WatchRequest
+	(*WatchCreate)(nil),           // 62: dtkv.v1.WatchCreate
+	(*WatchResponse)(nil),         // 63: dtkv.v1.WatchResponse
+	(*WatchOpened)(nil),           // 64: dtkv.v1.WatchOpened
+	(*WatchCreated)(nil),          // 65: dtkv.v1.WatchCreated
+	(*WatchEnded)(nil),            // 66: dtkv.v1.WatchEnded
+	(*WatchProgress)(nil),         // 67: dtkv.v1.WatchProgress
+	(*WatchStateRequest)(nil),     // 68: dtkv.v1.WatchStateRequest
+	(*WatchedKey)(nil),            // 69: dtkv.v1.WatchedKey
+	(*WatchStateResponse)(nil),    // 70: dtkv.v1.WatchStateResponse
+	(*WatchedState)(nil),          // 71: dtkv.v1.WatchedState
+	(*WatchEventsRequest)(nil),    // 72: dtkv.v1.WatchEventsRequest
+	(*WatchCursor)(nil),           // 73: dtkv.v1.WatchCursor
+	(*WatchEventsResponse)(nil),   // 74: dtkv.v1.WatchEventsResponse
+	(*WatchedEvent)(nil),          // 75: dtkv.v1.WatchedEvent
+	(*WatchEnd)(nil),              // 76: dtkv.v1.WatchEnd
+	(*WatchKeyspaceRequest)(nil),  // 77: dtkv.v1.WatchKeyspaceRequest
+	(*WatchKeyspaceResponse)(nil), // 78: dtkv.v1.WatchKeyspaceResponse
 }
 var file_dtkv_v1_kv_proto_depIdxs = []int32{
 	11,  // 0: dtkv.v1.Node.owner_label:type_name -> dtkv.v1.OwnerLabel
@@ -7101,104 +7220,105 @@ var file_dtkv_v1_kv_proto_depIdxs = []int32{
 	11,  // 65: dtkv.v1.KeyChange.author:type_name -> dtkv.v1.OwnerLabel
 	43,  // 66: dtkv.v1.KeyChange.before:type_name -> dtkv.v1.KeyState
 	43,  // 67: dtkv.v1.KeyChange.after:type_name -> dtkv.v1.KeyState
-	1,   // 68: dtkv.v1.GetAtRequest.consistency:type_name -> dtkv.v1.Consistency
-	42,  // 69: dtkv.v1.GetAtRequest.moment:type_name -> dtkv.v1.Moment
-	1,   // 70: dtkv.v1.ListAtRequest.consistency:type_name -> dtkv.v1.Consistency
-	42,  // 71: dtkv.v1.ListAtRequest.moment:type_name -> dtkv.v1.Moment
-	1,   // 72: dtkv.v1.DiffRequest.consistency:type_name -> dtkv.v1.Consistency
-	42,  // 73: dtkv.v1.DiffRequest.from:type_name -> dtkv.v1.Moment
-	42,  // 74: dtkv.v1.DiffRequest.to:type_name -> dtkv.v1.Moment
-	44,  // 75: dtkv.v1.DiffResponse.edits:type_name -> dtkv.v1.Edit
-	1,   // 76: dtkv.v1.Frame.consistency:type_name -> dtkv.v1.Consistency
-	58,  // 77: dtkv.v1.FrameReply.failure:type_name -> dtkv.v1.Failure
-	7,   // 78: dtkv.v1.Failure.reason:type_name -> dtkv.v1.Failure.Reason
-	59,  // 79: dtkv.v1.Failure.leader:type_name -> dtkv.v1.NodeAddress
-	61,  // 80: dtkv.v1.WatchRequest.create:type_name -> dtkv.v1.WatchCreate
-	2,   // 81: dtkv.v1.WatchCreate.mode:type_name -> dtkv.v1.WatchMode
-	3,   // 82: dtkv.v1.WatchCreate.kinds:type_name -> dtkv.v1.EventKind
-	63,  // 83: dtkv.v1.WatchResponse.opened:type_name -> dtkv.v1.WatchOpened
-	64,  // 84: dtkv.v1.WatchResponse.created:type_name -> dtkv.v1.WatchCreated
-	65,  // 85: dtkv.v1.WatchResponse.ended:type_name -> dtkv.v1.WatchEnded
-	66,  // 86: dtkv.v1.WatchResponse.progress:type_name -> dtkv.v1.WatchProgress
-	65,  // 87: dtkv.v1.WatchResponse.refused:type_name -> dtkv.v1.WatchEnded
-	0,   // 88: dtkv.v1.WatchEnded.code:type_name -> dtkv.v1.Code
-	58,  // 89: dtkv.v1.WatchEnded.failure:type_name -> dtkv.v1.Failure
-	68,  // 90: dtkv.v1.WatchStateRequest.keys:type_name -> dtkv.v1.WatchedKey
-	70,  // 91: dtkv.v1.WatchStateResponse.states:type_name -> dtkv.v1.WatchedState
-	75,  // 92: dtkv.v1.WatchStateResponse.end:type_name -> dtkv.v1.WatchEnd
-	72,  // 93: dtkv.v1.WatchEventsRequest.cursor:type_name -> dtkv.v1.WatchCursor
-	3,   // 94: dtkv.v1.WatchEventsRequest.kinds:type_name -> dtkv.v1.EventKind
-	74,  // 95: dtkv.v1.WatchEventsResponse.events:type_name -> dtkv.v1.WatchedEvent
-	72,  // 96: dtkv.v1.WatchEventsResponse.cursor:type_name -> dtkv.v1.WatchCursor
-	75,  // 97: dtkv.v1.WatchEventsResponse.end:type_name -> dtkv.v1.WatchEnd
-	3,   // 98: dtkv.v1.WatchedEvent.kind:type_name -> dtkv.v1.EventKind
-	0,   // 99: dtkv.v1.WatchEnd.code:type_name -> dtkv.v1.Code
-	3,   // 100: dtkv.v1.WatchKeyspaceRequest.kinds:type_name -> dtkv.v1.EventKind
-	74,  // 101: dtkv.v1.WatchKeyspaceResponse.events:type_name -> dtkv.v1.WatchedEvent
-	75,  // 102: dtkv.v1.WatchKeyspaceResponse.end:type_name -> dtkv.v1.WatchEnd
-	12,  // 103: dtkv.v1.Kv.Put:input_type -> dtkv.v1.PutRequest
-	14,  // 104: dtkv.v1.Kv.Get:input_type -> dtkv.v1.GetRequest
-	16,  // 105: dtkv.v1.Kv.List:input_type -> dtkv.v1.ListRequest
-	18,  // 106: dtkv.v1.Kv.Remove:input_type -> dtkv.v1.RemoveRequest
-	19,  // 107: dtkv.v1.Kv.Mkdir:input_type -> dtkv.v1.MkdirRequest
-	21,  // 108: dtkv.v1.Kv.BatchPut:input_type -> dtkv.v1.BatchPutRequest
-	23,  // 109: dtkv.v1.Kv.BatchGet:input_type -> dtkv.v1.BatchGetRequest
-	23,  // 110: dtkv.v1.Kv.BatchGetPage:input_type -> dtkv.v1.BatchGetRequest
-	26,  // 111: dtkv.v1.Kv.BatchRemove:input_type -> dtkv.v1.BatchRemoveRequest
-	27,  // 112: dtkv.v1.Kv.CompareAndSet:input_type -> dtkv.v1.CompareAndSetRequest
-	28,  // 113: dtkv.v1.Kv.UpdateTtl:input_type -> dtkv.v1.UpdateTtlRequest
-	29,  // 114: dtkv.v1.Kv.KeepAlive:input_type -> dtkv.v1.KeepAliveRequest
-	30,  // 115: dtkv.v1.Kv.DropOwner:input_type -> dtkv.v1.DropOwnerRequest
-	32,  // 116: dtkv.v1.Kv.ListOwned:input_type -> dtkv.v1.ListOwnedRequest
-	33,  // 117: dtkv.v1.Kv.TryLock:input_type -> dtkv.v1.TryLockRequest
-	35,  // 118: dtkv.v1.Kv.Unlock:input_type -> dtkv.v1.UnlockRequest
-	36,  // 119: dtkv.v1.Kv.UpdateLease:input_type -> dtkv.v1.UpdateLeaseRequest
-	39,  // 120: dtkv.v1.Kv.Txn:input_type -> dtkv.v1.TxnRequest
-	45,  // 121: dtkv.v1.Kv.Apply:input_type -> dtkv.v1.ApplyRequest
-	47,  // 122: dtkv.v1.Kv.ListChanges:input_type -> dtkv.v1.ListChangesRequest
-	50,  // 123: dtkv.v1.Kv.GetAt:input_type -> dtkv.v1.GetAtRequest
-	51,  // 124: dtkv.v1.Kv.ListAt:input_type -> dtkv.v1.ListAtRequest
-	52,  // 125: dtkv.v1.Kv.Diff:input_type -> dtkv.v1.DiffRequest
-	54,  // 126: dtkv.v1.Kv.ForgetHistory:input_type -> dtkv.v1.ForgetHistoryRequest
-	67,  // 127: dtkv.v1.Kv.WatchState:input_type -> dtkv.v1.WatchStateRequest
-	71,  // 128: dtkv.v1.Kv.WatchEvents:input_type -> dtkv.v1.WatchEventsRequest
-	76,  // 129: dtkv.v1.Kv.WatchKeyspace:input_type -> dtkv.v1.WatchKeyspaceRequest
-	60,  // 130: dtkv.v1.Kv.Watch:input_type -> dtkv.v1.WatchRequest
-	56,  // 131: dtkv.v1.Kv.Pipe:input_type -> dtkv.v1.Frame
-	13,  // 132: dtkv.v1.Kv.Put:output_type -> dtkv.v1.WriteResponse
-	15,  // 133: dtkv.v1.Kv.Get:output_type -> dtkv.v1.GetResponse
-	17,  // 134: dtkv.v1.Kv.List:output_type -> dtkv.v1.ListResponse
-	13,  // 135: dtkv.v1.Kv.Remove:output_type -> dtkv.v1.WriteResponse
-	13,  // 136: dtkv.v1.Kv.Mkdir:output_type -> dtkv.v1.WriteResponse
-	22,  // 137: dtkv.v1.Kv.BatchPut:output_type -> dtkv.v1.BatchWriteResponse
-	24,  // 138: dtkv.v1.Kv.BatchGet:output_type -> dtkv.v1.BatchGetResponse
-	24,  // 139: dtkv.v1.Kv.BatchGetPage:output_type -> dtkv.v1.BatchGetResponse
-	22,  // 140: dtkv.v1.Kv.BatchRemove:output_type -> dtkv.v1.BatchWriteResponse
-	13,  // 141: dtkv.v1.Kv.CompareAndSet:output_type -> dtkv.v1.WriteResponse
-	13,  // 142: dtkv.v1.Kv.UpdateTtl:output_type -> dtkv.v1.WriteResponse
-	31,  // 143: dtkv.v1.Kv.KeepAlive:output_type -> dtkv.v1.OwnedResponse
-	31,  // 144: dtkv.v1.Kv.DropOwner:output_type -> dtkv.v1.OwnedResponse
-	17,  // 145: dtkv.v1.Kv.ListOwned:output_type -> dtkv.v1.ListResponse
-	34,  // 146: dtkv.v1.Kv.TryLock:output_type -> dtkv.v1.LockResponse
-	13,  // 147: dtkv.v1.Kv.Unlock:output_type -> dtkv.v1.WriteResponse
-	34,  // 148: dtkv.v1.Kv.UpdateLease:output_type -> dtkv.v1.LockResponse
-	40,  // 149: dtkv.v1.Kv.Txn:output_type -> dtkv.v1.TxnResponse
-	46,  // 150: dtkv.v1.Kv.Apply:output_type -> dtkv.v1.ApplyResponse
-	48,  // 151: dtkv.v1.Kv.ListChanges:output_type -> dtkv.v1.ListChangesResponse
-	15,  // 152: dtkv.v1.Kv.GetAt:output_type -> dtkv.v1.GetResponse
-	17,  // 153: dtkv.v1.Kv.ListAt:output_type -> dtkv.v1.ListResponse
-	53,  // 154: dtkv.v1.Kv.Diff:output_type -> dtkv.v1.DiffResponse
-	55,  // 155: dtkv.v1.Kv.ForgetHistory:output_type -> dtkv.v1.ForgetHistoryResponse
-	69,  // 156: dtkv.v1.Kv.WatchState:output_type -> dtkv.v1.WatchStateResponse
-	73,  // 157: dtkv.v1.Kv.WatchEvents:output_type -> dtkv.v1.WatchEventsResponse
-	77,  // 158: dtkv.v1.Kv.WatchKeyspace:output_type -> dtkv.v1.WatchKeyspaceResponse
-	62,  // 159: dtkv.v1.Kv.Watch:output_type -> dtkv.v1.WatchResponse
-	57,  // 160: dtkv.v1.Kv.Pipe:output_type -> dtkv.v1.FrameReply
-	132, // [132:161] is the sub-list for method output_type
-	103, // [103:132] is the sub-list for method input_type
-	103, // [103:103] is the sub-list for extension type_name
-	103, // [103:103] is the sub-list for extension extendee
-	0,   // [0:103] is the sub-list for field type_name
+	50,  // 68: dtkv.v1.KeyChange.folded:type_name -> dtkv.v1.FoldedWrite
+	1,   // 69: dtkv.v1.GetAtRequest.consistency:type_name -> dtkv.v1.Consistency
+	42,  // 70: dtkv.v1.GetAtRequest.moment:type_name -> dtkv.v1.Moment
+	1,   // 71: dtkv.v1.ListAtRequest.consistency:type_name -> dtkv.v1.Consistency
+	42,  // 72: dtkv.v1.ListAtRequest.moment:type_name -> dtkv.v1.Moment
+	1,   // 73: dtkv.v1.DiffRequest.consistency:type_name -> dtkv.v1.Consistency
+	42,  // 74: dtkv.v1.DiffRequest.from:type_name -> dtkv.v1.Moment
+	42,  // 75: dtkv.v1.DiffRequest.to:type_name -> dtkv.v1.Moment
+	44,  // 76: dtkv.v1.DiffResponse.edits:type_name -> dtkv.v1.Edit
+	1,   // 77: dtkv.v1.Frame.consistency:type_name -> dtkv.v1.Consistency
+	59,  // 78: dtkv.v1.FrameReply.failure:type_name -> dtkv.v1.Failure
+	7,   // 79: dtkv.v1.Failure.reason:type_name -> dtkv.v1.Failure.Reason
+	60,  // 80: dtkv.v1.Failure.leader:type_name -> dtkv.v1.NodeAddress
+	62,  // 81: dtkv.v1.WatchRequest.create:type_name -> dtkv.v1.WatchCreate
+	2,   // 82: dtkv.v1.WatchCreate.mode:type_name -> dtkv.v1.WatchMode
+	3,   // 83: dtkv.v1.WatchCreate.kinds:type_name -> dtkv.v1.EventKind
+	64,  // 84: dtkv.v1.WatchResponse.opened:type_name -> dtkv.v1.WatchOpened
+	65,  // 85: dtkv.v1.WatchResponse.created:type_name -> dtkv.v1.WatchCreated
+	66,  // 86: dtkv.v1.WatchResponse.ended:type_name -> dtkv.v1.WatchEnded
+	67,  // 87: dtkv.v1.WatchResponse.progress:type_name -> dtkv.v1.WatchProgress
+	66,  // 88: dtkv.v1.WatchResponse.refused:type_name -> dtkv.v1.WatchEnded
+	0,   // 89: dtkv.v1.WatchEnded.code:type_name -> dtkv.v1.Code
+	59,  // 90: dtkv.v1.WatchEnded.failure:type_name -> dtkv.v1.Failure
+	69,  // 91: dtkv.v1.WatchStateRequest.keys:type_name -> dtkv.v1.WatchedKey
+	71,  // 92: dtkv.v1.WatchStateResponse.states:type_name -> dtkv.v1.WatchedState
+	76,  // 93: dtkv.v1.WatchStateResponse.end:type_name -> dtkv.v1.WatchEnd
+	73,  // 94: dtkv.v1.WatchEventsRequest.cursor:type_name -> dtkv.v1.WatchCursor
+	3,   // 95: dtkv.v1.WatchEventsRequest.kinds:type_name -> dtkv.v1.EventKind
+	75,  // 96: dtkv.v1.WatchEventsResponse.events:type_name -> dtkv.v1.WatchedEvent
+	73,  // 97: dtkv.v1.WatchEventsResponse.cursor:type_name -> dtkv.v1.WatchCursor
+	76,  // 98: dtkv.v1.WatchEventsResponse.end:type_name -> dtkv.v1.WatchEnd
+	3,   // 99: dtkv.v1.WatchedEvent.kind:type_name -> dtkv.v1.EventKind
+	0,   // 100: dtkv.v1.WatchEnd.code:type_name -> dtkv.v1.Code
+	3,   // 101: dtkv.v1.WatchKeyspaceRequest.kinds:type_name -> dtkv.v1.EventKind
+	75,  // 102: dtkv.v1.WatchKeyspaceResponse.events:type_name -> dtkv.v1.WatchedEvent
+	76,  // 103: dtkv.v1.WatchKeyspaceResponse.end:type_name -> dtkv.v1.WatchEnd
+	12,  // 104: dtkv.v1.Kv.Put:input_type -> dtkv.v1.PutRequest
+	14,  // 105: dtkv.v1.Kv.Get:input_type -> dtkv.v1.GetRequest
+	16,  // 106: dtkv.v1.Kv.List:input_type -> dtkv.v1.ListRequest
+	18,  // 107: dtkv.v1.Kv.Remove:input_type -> dtkv.v1.RemoveRequest
+	19,  // 108: dtkv.v1.Kv.Mkdir:input_type -> dtkv.v1.MkdirRequest
+	21,  // 109: dtkv.v1.Kv.BatchPut:input_type -> dtkv.v1.BatchPutRequest
+	23,  // 110: dtkv.v1.Kv.BatchGet:input_type -> dtkv.v1.BatchGetRequest
+	23,  // 111: dtkv.v1.Kv.BatchGetPage:input_type -> dtkv.v1.BatchGetRequest
+	26,  // 112: dtkv.v1.Kv.BatchRemove:input_type -> dtkv.v1.BatchRemoveRequest
+	27,  // 113: dtkv.v1.Kv.CompareAndSet:input_type -> dtkv.v1.CompareAndSetRequest
+	28,  // 114: dtkv.v1.Kv.UpdateTtl:input_type -> dtkv.v1.UpdateTtlRequest
+	29,  // 115: dtkv.v1.Kv.KeepAlive:input_type -> dtkv.v1.KeepAliveRequest
+	30,  // 116: dtkv.v1.Kv.DropOwner:input_type -> dtkv.v1.DropOwnerRequest
+	32,  // 117: dtkv.v1.Kv.ListOwned:input_type -> dtkv.v1.ListOwnedRequest
+	33,  // 118: dtkv.v1.Kv.TryLock:input_type -> dtkv.v1.TryLockRequest
+	35,  // 119: dtkv.v1.Kv.Unlock:input_type -> dtkv.v1.UnlockRequest
+	36,  // 120: dtkv.v1.Kv.UpdateLease:input_type -> dtkv.v1.UpdateLeaseRequest
+	39,  // 121: dtkv.v1.Kv.Txn:input_type -> dtkv.v1.TxnRequest
+	45,  // 122: dtkv.v1.Kv.Apply:input_type -> dtkv.v1.ApplyRequest
+	47,  // 123: dtkv.v1.Kv.ListChanges:input_type -> dtkv.v1.ListChangesRequest
+	51,  // 124: dtkv.v1.Kv.GetAt:input_type -> dtkv.v1.GetAtRequest
+	52,  // 125: dtkv.v1.Kv.ListAt:input_type -> dtkv.v1.ListAtRequest
+	53,  // 126: dtkv.v1.Kv.Diff:input_type -> dtkv.v1.DiffRequest
+	55,  // 127: dtkv.v1.Kv.ForgetHistory:input_type -> dtkv.v1.ForgetHistoryRequest
+	68,  // 128: dtkv.v1.Kv.WatchState:input_type -> dtkv.v1.WatchStateRequest
+	72,  // 129: dtkv.v1.Kv.WatchEvents:input_type -> dtkv.v1.WatchEventsRequest
+	77,  // 130: dtkv.v1.Kv.WatchKeyspace:input_type -> dtkv.v1.WatchKeyspaceRequest
+	61,  // 131: dtkv.v1.Kv.Watch:input_type -> dtkv.v1.WatchRequest
+	57,  // 132: dtkv.v1.Kv.Pipe:input_type -> dtkv.v1.Frame
+	13,  // 133: dtkv.v1.Kv.Put:output_type -> dtkv.v1.WriteResponse
+	15,  // 134: dtkv.v1.Kv.Get:output_type -> dtkv.v1.GetResponse
+	17,  // 135: dtkv.v1.Kv.List:output_type -> dtkv.v1.ListResponse
+	13,  // 136: dtkv.v1.Kv.Remove:output_type -> dtkv.v1.WriteResponse
+	13,  // 137: dtkv.v1.Kv.Mkdir:output_type -> dtkv.v1.WriteResponse
+	22,  // 138: dtkv.v1.Kv.BatchPut:output_type -> dtkv.v1.BatchWriteResponse
+	24,  // 139: dtkv.v1.Kv.BatchGet:output_type -> dtkv.v1.BatchGetResponse
+	24,  // 140: dtkv.v1.Kv.BatchGetPage:output_type -> dtkv.v1.BatchGetResponse
+	22,  // 141: dtkv.v1.Kv.BatchRemove:output_type -> dtkv.v1.BatchWriteResponse
+	13,  // 142: dtkv.v1.Kv.CompareAndSet:output_type -> dtkv.v1.WriteResponse
+	13,  // 143: dtkv.v1.Kv.UpdateTtl:output_type -> dtkv.v1.WriteResponse
+	31,  // 144: dtkv.v1.Kv.KeepAlive:output_type -> dtkv.v1.OwnedResponse
+	31,  // 145: dtkv.v1.Kv.DropOwner:output_type -> dtkv.v1.OwnedResponse
+	17,  // 146: dtkv.v1.Kv.ListOwned:output_type -> dtkv.v1.ListResponse
+	34,  // 147: dtkv.v1.Kv.TryLock:output_type -> dtkv.v1.LockResponse
+	13,  // 148: dtkv.v1.Kv.Unlock:output_type -> dtkv.v1.WriteResponse
+	34,  // 149: dtkv.v1.Kv.UpdateLease:output_type -> dtkv.v1.LockResponse
+	40,  // 150: dtkv.v1.Kv.Txn:output_type -> dtkv.v1.TxnResponse
+	46,  // 151: dtkv.v1.Kv.Apply:output_type -> dtkv.v1.ApplyResponse
+	48,  // 152: dtkv.v1.Kv.ListChanges:output_type -> dtkv.v1.ListChangesResponse
+	15,  // 153: dtkv.v1.Kv.GetAt:output_type -> dtkv.v1.GetResponse
+	17,  // 154: dtkv.v1.Kv.ListAt:output_type -> dtkv.v1.ListResponse
+	54,  // 155: dtkv.v1.Kv.Diff:output_type -> dtkv.v1.DiffResponse
+	56,  // 156: dtkv.v1.Kv.ForgetHistory:output_type -> dtkv.v1.ForgetHistoryResponse
+	70,  // 157: dtkv.v1.Kv.WatchState:output_type -> dtkv.v1.WatchStateResponse
+	74,  // 158: dtkv.v1.Kv.WatchEvents:output_type -> dtkv.v1.WatchEventsResponse
+	78,  // 159: dtkv.v1.Kv.WatchKeyspace:output_type -> dtkv.v1.WatchKeyspaceResponse
+	63,  // 160: dtkv.v1.Kv.Watch:output_type -> dtkv.v1.WatchResponse
+	58,  // 161: dtkv.v1.Kv.Pipe:output_type -> dtkv.v1.FrameReply
+	133, // [133:162] is the sub-list for method output_type
+	104, // [104:133] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_dtkv_v1_kv_proto_init() }
@@ -7239,17 +7359,17 @@ func file_dtkv_v1_kv_proto_init() {
 	}
 	file_dtkv_v1_kv_proto_msgTypes[38].OneofWrappers = []any{}
 	file_dtkv_v1_kv_proto_msgTypes[40].OneofWrappers = []any{}
-	file_dtkv_v1_kv_proto_msgTypes[45].OneofWrappers = []any{}
-	file_dtkv_v1_kv_proto_msgTypes[49].OneofWrappers = []any{}
-	file_dtkv_v1_kv_proto_msgTypes[53].OneofWrappers = []any{}
-	file_dtkv_v1_kv_proto_msgTypes[60].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[46].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[50].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[54].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[61].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_dtkv_v1_kv_proto_rawDesc), len(file_dtkv_v1_kv_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   70,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -16,7 +16,7 @@ mod timeline;
 pub(crate) use block::{Before, Value};
 pub(crate) use page::Room;
 pub use page::{Page, Paged, Query};
-pub use past::{Past, Unreadable};
+pub use past::{ChangeFilter, Past, Unreadable};
 pub use periods::Clocks;
 pub(crate) use stored::{Drained, interrupted};
 pub use timeline::Present;

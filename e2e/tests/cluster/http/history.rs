@@ -107,6 +107,12 @@ async fn records_who_and_why(curl: &Curl) -> Result<u64> {
     promise!(changes[2]["author"]["identity"] == "token:admin" && changes[2]["before"]["value"] == "one");
     let removals = all(curl, "history/?recursive&removals_only", "changes").await?;
     promise!(column(&removals, "/key") == json!(["app.old"]), "{removals:?}");
+    let folded = all(curl, "history/app?recursive&fold_above=1", "changes").await?;
+    let counts = json!({"key": "app", "created": 2, "changed": 0, "removed": 0});
+    promise!(folded.len() == 6 && folded[5]["folded"] == counts, "{folded:?}");
+    let unfolded =
+        all(curl, &format!("history/app?recursive&index={}", folded[5]["index"]), "changes").await?;
+    promise!(column(&unfolded, "/key") == json!(["app", "app.empty"]), "{unfolded:?}");
     Ok(good)
 }
 

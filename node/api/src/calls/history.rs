@@ -16,7 +16,7 @@ use dtkv_contract::v1::{self, Code, Consistency, KeyState, Moment};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1::{Forget, journal_step};
-use dtkv_node_machine::journal::{Clocks, Page, Past, Present, Query, Unreadable};
+use dtkv_node_machine::journal::{ChangeFilter, Clocks, Page, Past, Present, Query, Unreadable};
 use dtkv_node_machine::tree::Tree;
 use dtkv_node_raft::group::Group;
 use std::time::Instant;
@@ -216,8 +216,8 @@ impl Service {
         deadline: Instant,
         request: &v1::ListChangesRequest,
     ) -> Result<v1::ListChangesResponse, Failure> {
-        let v1::ListChangesRequest { limit, keys_only, recursive, removals_only, check_removal, .. } =
-            *request;
+        let v1::ListChangesRequest { limit, keys_only, recursive, check_removal, .. } = *request;
+        let filter = ChangeFilter::from(request);
         let mut reading = self.reading(request.group_id, request.consistency, deadline)?;
         let query = Query {
             key: request.key.clone(),
@@ -232,10 +232,10 @@ impl Service {
         let read = |tree: &Tree| (tree.past(), check_removal && tree.is_removal_too_large(&query.key));
         let (past, is_removal_too_large) = reading.take(&[], read).await?;
         let picking = query.clone();
-        let picked = reading.search(past, move |past| past.pick_changes(&picking, removals_only)).await?;
+        let picked = reading.search(past, move |past| past.pick_changes(&picking, filter)).await?;
         let (past, present) = reading.take_again(picked.items.iter().map(|change| &change.key))?;
         let complete = move |past: &Past| {
-            Ok((past.complete_changes(picked, &present, &query, removals_only)?, past.horizon()?))
+            Ok((past.complete_changes(picked, &present, &query, filter)?, past.horizon()?))
         };
         let (Page { items, next }, horizon) = reading.search(past, complete).await?;
         Ok(v1::ListChangesResponse {

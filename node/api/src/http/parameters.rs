@@ -76,6 +76,10 @@ parameters! {
     UNTIL = "until", Kind::Text;
     /// Only the changes that have removed a key.
     REMOVALS_ONLY = "removals_only", Kind::Flag;
+    /// A write that has more than this many of the selected changes is listed as one, with `folded`.
+    FOLD_ABOVE = "fold_above", Kind::Number(1, 10_000);
+    /// Only the changes with this index, which unfolds a write.
+    WRITE_INDEX = "index", Kind::Number(1, u64::MAX);
     /// Asks for `removal_too_large`.
     CHECK_REMOVAL = "check_removal", Kind::Flag;
     /// A full key that is left out, with everything below it. It can be given up to 1,000 times.

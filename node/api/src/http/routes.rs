@@ -112,7 +112,7 @@ routes! {
 
     /// Lists who has changed a key, when, why and how, the newest change first. Only a keyspace can keep a history.
     ListChanges: GET "/v1/groups/{group}/history/{key}"
-        [CONSISTENCY, KEYS_ONLY, RECURSIVE, LIMIT, AFTER, UNTIL, REMOVALS_ONLY, CHECK_REMOVAL]
+        [CONSISTENCY, KEYS_ONLY, RECURSIVE, LIMIT, AFTER, UNTIL, REMOVALS_ONLY, FOLD_ABOVE, WRITE_INDEX, CHECK_REMOVAL]
         history::list, Takes::Nothing => history::ChangePage;
     /// Lists the keys at or below a key that differ between two moments of the history.
     Diff: GET "/v1/groups/{group}/diff/{key}" [FROM_MOMENT.required(), TO_MOMENT, CONSISTENCY, KEYS_ONLY, LIMIT, AFTER]

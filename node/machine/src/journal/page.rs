@@ -176,26 +176,18 @@ impl<K: Ord + Copy, V> Selection<K, V> {
         self.items.last_key_value().filter(|_| self.is_cut).map(|(position, _)| *position)
     }
 
-    fn is_past_end(&self, position: K) -> bool {
-        self.end().is_some_and(|end| position > end)
+    /// Leaves out all later items, as if the page were full. It must have an item.
+    pub fn close(&mut self) {
+        self.is_cut = true;
     }
 
     /// Keeps an item that has the position already.
     pub fn add(&mut self, position: K, item: V, bytes: usize) {
-        if !self.is_past_end(position) && !self.items.contains_key(&position) {
-            self.replace(position, item, bytes);
-        }
-    }
-
-    /// Replaces such an item.
-    pub fn replace(&mut self, position: K, item: V, bytes: usize) {
-        if self.is_past_end(position) {
+        if self.end().is_some_and(|end| position > end) || self.items.contains_key(&position) {
             return;
         }
         self.room.take(bytes);
-        if let Some((_, bytes)) = self.items.insert(position, (item, bytes)) {
-            self.room.give_back(bytes);
-        }
+        self.items.insert(position, (item, bytes));
         while self.room.is_exceeded()
             && let Some((_, (_, bytes))) = self.items.pop_last()
         {

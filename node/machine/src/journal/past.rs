@@ -5,8 +5,11 @@
 
 mod changes;
 mod diff;
+mod entry;
 mod list;
 mod moment;
+
+pub use changes::ChangeFilter;
 
 use super::block::{Before, Block, Change, Value, fingerprint};
 use super::timeline::Timeline;

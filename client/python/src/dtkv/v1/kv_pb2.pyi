@@ -661,7 +661,7 @@ class ApplyResponse(_message.Message):
     def __init__(self, code: _Optional[_Union[Code, str]] = ..., index: _Optional[int] = ..., key: _Optional[bytes] = ..., lowest_sequence: _Optional[int] = ...) -> None: ...
 
 class ListChangesRequest(_message.Message):
-    __slots__ = ("group_id", "key", "consistency", "limit", "continuation", "keys_only", "recursive", "removals_only", "check_removal")
+    __slots__ = ("group_id", "key", "consistency", "limit", "continuation", "keys_only", "recursive", "removals_only", "check_removal", "fold_above", "index_min", "index_max")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
@@ -671,6 +671,9 @@ class ListChangesRequest(_message.Message):
     RECURSIVE_FIELD_NUMBER: _ClassVar[int]
     REMOVALS_ONLY_FIELD_NUMBER: _ClassVar[int]
     CHECK_REMOVAL_FIELD_NUMBER: _ClassVar[int]
+    FOLD_ABOVE_FIELD_NUMBER: _ClassVar[int]
+    INDEX_MIN_FIELD_NUMBER: _ClassVar[int]
+    INDEX_MAX_FIELD_NUMBER: _ClassVar[int]
     group_id: int
     key: bytes
     consistency: Consistency
@@ -680,7 +683,10 @@ class ListChangesRequest(_message.Message):
     recursive: bool
     removals_only: bool
     check_removal: bool
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ..., recursive: bool = ..., removals_only: bool = ..., check_removal: bool = ...) -> None: ...
+    fold_above: int
+    index_min: int
+    index_max: int
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ..., recursive: bool = ..., removals_only: bool = ..., check_removal: bool = ..., fold_above: _Optional[int] = ..., index_min: _Optional[int] = ..., index_max: _Optional[int] = ...) -> None: ...
 
 class ListChangesResponse(_message.Message):
     __slots__ = ("index", "changes", "continuation", "lag_ms", "horizon_index", "horizon_ms", "is_removal_too_large", "now_ms")
@@ -703,7 +709,7 @@ class ListChangesResponse(_message.Message):
     def __init__(self, index: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[KeyChange, _Mapping]]] = ..., continuation: _Optional[bytes] = ..., lag_ms: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_removal_too_large: bool = ..., now_ms: _Optional[int] = ...) -> None: ...
 
 class KeyChange(_message.Message):
-    __slots__ = ("key", "index", "time_ms", "author", "reason", "before", "after")
+    __slots__ = ("key", "index", "time_ms", "author", "reason", "before", "after", "folded")
     KEY_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     TIME_MS_FIELD_NUMBER: _ClassVar[int]
@@ -711,6 +717,7 @@ class KeyChange(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     BEFORE_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
+    FOLDED_FIELD_NUMBER: _ClassVar[int]
     key: bytes
     index: int
     time_ms: int
@@ -718,7 +725,20 @@ class KeyChange(_message.Message):
     reason: str
     before: KeyState
     after: KeyState
-    def __init__(self, key: _Optional[bytes] = ..., index: _Optional[int] = ..., time_ms: _Optional[int] = ..., author: _Optional[_Union[OwnerLabel, _Mapping]] = ..., reason: _Optional[str] = ..., before: _Optional[_Union[KeyState, _Mapping]] = ..., after: _Optional[_Union[KeyState, _Mapping]] = ...) -> None: ...
+    folded: FoldedWrite
+    def __init__(self, key: _Optional[bytes] = ..., index: _Optional[int] = ..., time_ms: _Optional[int] = ..., author: _Optional[_Union[OwnerLabel, _Mapping]] = ..., reason: _Optional[str] = ..., before: _Optional[_Union[KeyState, _Mapping]] = ..., after: _Optional[_Union[KeyState, _Mapping]] = ..., folded: _Optional[_Union[FoldedWrite, _Mapping]] = ...) -> None: ...
+
+class FoldedWrite(_message.Message):
+    __slots__ = ("directory", "created", "changed", "removed")
+    DIRECTORY_FIELD_NUMBER: _ClassVar[int]
+    CREATED_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_FIELD_NUMBER: _ClassVar[int]
+    directory: bytes
+    created: int
+    changed: int
+    removed: int
+    def __init__(self, directory: _Optional[bytes] = ..., created: _Optional[int] = ..., changed: _Optional[int] = ..., removed: _Optional[int] = ...) -> None: ...
 
 class GetAtRequest(_message.Message):
     __slots__ = ("group_id", "key", "consistency", "moment")

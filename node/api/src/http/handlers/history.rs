@@ -6,15 +6,16 @@ use crate::http::exchange::Exchange;
 use crate::http::key_edit::{KeyEdit, Values};
 use crate::http::moment::{self, PastRead};
 use crate::http::parameters::{
-    CHECK_REMOVAL, FROM_MOMENT, KEYS_ONLY, RECURSIVE, REMOVALS_ONLY, TO_MOMENT, UNTIL,
+    CHECK_REMOVAL, FOLD_ABOVE, FROM_MOMENT, KEYS_ONLY, RECURSIVE, REMOVALS_ONLY, TO_MOMENT, UNTIL,
+    WRITE_INDEX,
 };
 use crate::http::problem::ProblemDetails;
 use crate::http::reply::{self, Headers, HttpResult};
-use crate::http::tree_node::OwnerLabel;
+use crate::http::tree_node::{KeyName, OwnerLabel};
 use bytes::Bytes;
+use dtkv_contract::history::continuation_until;
 use dtkv_contract::v1;
 use dtkv_contract::v1::moment::At;
-use dtkv_node_machine::journal::Paged;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -44,6 +45,25 @@ struct KeyChange {
     author: Option<OwnerLabel>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
+    /// With `fold_above`: this stands for all selected changes of the write. `key` is the first of them, and both states are `unknown`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    folded: Option<FoldedWrite>,
+}
+
+/// Counts what one write has done to the selected keys. `key` is the deepest one that has all of them at or below it.
+#[derive(Serialize, JsonSchema)]
+struct FoldedWrite {
+    #[serde(flatten)]
+    directory: KeyName,
+    created: u32,
+    changed: u32,
+    removed: u32,
+}
+
+impl From<v1::FoldedWrite> for FoldedWrite {
+    fn from(v1::FoldedWrite { directory, created, changed, removed }: v1::FoldedWrite) -> FoldedWrite {
+        FoldedWrite { directory: KeyName::new(&directory), created, changed, removed }
+    }
 }
 
 /// The earliest moment that can be read.
@@ -77,13 +97,14 @@ pub struct Forgotten {
 
 impl KeyChange {
     fn new(change: v1::KeyChange, values: Values) -> KeyChange {
-        let v1::KeyChange { key, index, time_ms, author, reason, before, after } = change;
+        let v1::KeyChange { key, index, time_ms, author, reason, before, after, folded } = change;
         KeyChange {
             edit: KeyEdit::new(&v1::Edit { key, before, after }, values),
             index,
             time_ms,
             author: author.filter(|label| *label != v1::OwnerLabel::default()).as_ref().map(OwnerLabel::from),
             reason: Some(reason).filter(|reason| !reason.is_empty()),
+            folded: folded.map(FoldedWrite::from),
         }
     }
 }
@@ -94,6 +115,7 @@ fn values(exchange: &Exchange) -> Values {
 
 pub async fn list(exchange: Exchange) -> HttpResult {
     let (query, past) = (&exchange.query, PastRead::of(&exchange)?);
+    let index = query.number(WRITE_INDEX).unwrap_or(0);
     let request = v1::ListChangesRequest {
         group_id: exchange.group_id,
         key: exchange.key.clone(),
@@ -104,6 +126,9 @@ pub async fn list(exchange: Exchange) -> HttpResult {
         recursive: query.flag(RECURSIVE),
         removals_only: query.flag(REMOVALS_ONLY),
         check_removal: query.flag(CHECK_REMOVAL),
+        fold_above: query.number(FOLD_ABOVE).unwrap_or(0) as u32,
+        index_min: index,
+        index_max: index,
     };
     let found = exchange.call::<calls::ListChanges>(&request).await?;
     let page = ChangePage {
@@ -125,9 +150,7 @@ fn beginning(past: &PastRead<'_>) -> Result<Bytes, ProblemDetails> {
         Some(At::Index(_)) => {
             Err(ProblemDetails::invalid("give a time or an age, not an index").at(UNTIL.name))
         }
-        Some(At::TimeMs(time_ms)) if past.continuation.is_empty() => {
-            Ok(v1::KeyChange { time_ms, index: u64::MAX, ..Default::default() }.position())
-        }
+        Some(At::TimeMs(time_ms)) if past.continuation.is_empty() => Ok(continuation_until(time_ms)),
         _ => Ok(past.continuation.clone()),
     }
 }

@@ -1,16 +1,38 @@
 //! The changes of a key or a directory, the newest first. The journal has only what each key was before. So one search
 //! picks the changes of a page, and a second one finds what their keys were afterwards.
 
-use super::{Past, Unreadable, bytes_of, may_concern, state_before, unchanged};
-use crate::journal::block::{Before, Change};
+use super::entry::{self, Row};
+use super::{Past, Unreadable, may_concern, unchanged};
+use crate::journal::block::{Block, Change};
 use crate::journal::page::{POINT_BYTES, Page, Paged, Query, Selection, Sorted, key_at};
 use bytes::Bytes;
-use dtkv_contract::key::{covers, is_below};
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::v1::key_state::Kind;
-use dtkv_contract::v1::{KeyChange, KeyState, OwnerLabel, Shard};
-use dtkv_node_base::peer_v1::{Author, Point};
-use prost::Message;
+use dtkv_contract::v1::{KeyChange, KeyState, ListChangesRequest, Shard};
+use dtkv_node_base::peer_v1::Point;
+
+/// A folded write takes one row of a page, but the work of all its changes. So a page ends after this many of those.
+const FOLDED_CHANGES_MAX: usize = 100_000;
+
+/// Which of the changes of a key are listed, and how. By default all of them, each by itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ChangeFilter {
+    /// Only the changes that have removed a key.
+    pub removals_only: bool,
+    /// A write with more changes becomes one row; 0 = never.
+    pub fold_above: u32,
+    /// The lowest index.
+    pub index_min: u64,
+    /// The highest index; 0 = no bound.
+    pub index_max: u64,
+}
+
+impl From<&ListChangesRequest> for ChangeFilter {
+    fn from(request: &ListChangesRequest) -> ChangeFilter {
+        let ListChangesRequest { removals_only, fold_above, index_min, index_max, .. } = *request;
+        ChangeFilter { removals_only, fold_above, index_min, index_max }
+    }
+}
 
 /// Sorts like the position of a [`KeyChange`].
 type Position<'a> = ([u8; POINT_BYTES], Sorted<'a>);
@@ -34,7 +56,7 @@ impl Past {
     ///
     /// # Errors
     /// If the journal is off.
-    pub fn pick_changes(&self, query: &Query, removals_only: bool) -> Result<Page<KeyChange>, Unreadable> {
+    pub fn pick_changes(&self, query: &Query, filter: ChangeFilter) -> Result<Page<KeyChange>, Unreadable> {
         let horizon = self.horizon()?;
         let after = query.after.split_first_chunk().map(|(point, key)| (*point, key_at(key)));
         // Estimated times can change between two pages, so they count only after a change of another shard.
@@ -47,36 +69,47 @@ impl Past {
         };
         let after: Option<Position<'_>> =
             after.as_ref().map(|(point, key)| (comparable(*point), Sorted(key)));
-        let is_wanted = |change: &Change<'_>| {
-            concerns(change, query)
-                && (change.is_removal || !removals_only)
-                && change.at.index > horizon.index
+        let index_before = horizon.index.max(filter.index_min.saturating_sub(1));
+        let index_max = if filter.index_max == 0 { u64::MAX } else { filter.index_max };
+        let is_passed = |at: Point| {
+            at.index > index_max || after.is_some_and(|(point, _)| comparable(self.newest_first(at)) < point)
         };
-        let mut selection = Selection::<Position<'_>, Change<'_>>::new(query.limit);
-        for block in self.blocks_after(horizon.index).rev() {
-            if selection.end().is_some_and(|(end, _)| end < self.newest_first(block.last())) {
-                break;
+        let is_needed =
+            |block: &&Block| !is_passed(block.first()) && (query.recursive || may_concern(block, &query.key));
+        let is_wanted = |change: &Change<'_>| {
+            change.at.index > index_before && entry::concerns(change, query) && self.is_own(change.key)
+        };
+        let blocks = self.blocks_after(index_before).rev().filter(is_needed);
+        let mut changes =
+            blocks.flat_map(|block| Vec::from_iter(block.changes().filter(is_wanted)).into_iter().rev());
+
+        let mut selection = Selection::<Position<'_>, Row<'_>>::new(query.limit);
+        let (mut next_change, mut folded_changes) = (changes.next(), 0);
+        while let Some(Change { at, .. }) = next_change.filter(|_| selection.end().is_none()) {
+            // An entry can span several blocks.
+            let mut entry = Vec::new();
+            while let Some(change) = next_change.filter(|change| change.at.index == at.index) {
+                entry.push(change);
+                next_change = changes.next();
             }
-            let is_passed =
-                after.is_some_and(|(point, _)| comparable(self.newest_first(block.first())) < point);
-            if is_passed || !query.recursive && !may_concern(block, &query.key) {
+            if is_passed(at) {
                 continue;
             }
-            // Backwards, so that the first change of a key in an entry stays.
-            for change in Vec::from_iter(block.changes().filter(is_wanted)).into_iter().rev() {
-                let position = (self.newest_first(change.at), Sorted(change.key));
-                if Some((comparable(position.0), position.1)) > after && self.is_own(change.key) {
-                    selection.replace(
-                        position,
-                        change,
-                        change.author.len() + bytes_of(&change, query.keys_only),
-                    );
+            entry.reverse();
+            let point = self.newest_first(at);
+            for row in entry::rows(&entry, query, filter) {
+                if Some((comparable(point), Sorted(row.key()))) > after {
+                    folded_changes += row.folded_changes();
+                    let bytes = row.bytes(query.keys_only);
+                    selection.add((point, Sorted(row.key())), row, bytes);
                 }
+            }
+            if folded_changes >= FOLDED_CHANGES_MAX {
+                selection.close();
             }
         }
         let is_cut = selection.end().is_some();
-        let shown = selection.into_items().map(|(_, it)| Change { at: self.timeline.shown(it.at), ..it });
-        let items = Vec::from_iter(shown.map(|change| to_message(&change)));
+        let items = Vec::from_iter(selection.into_items().map(|(_, row)| row.into_message(&self.timeline)));
         let next = items.last().filter(|_| is_cut).map(Paged::position).unwrap_or_default();
         Ok(Page { items, next })
     }
@@ -90,12 +123,15 @@ impl Past {
         mut page: Page<KeyChange>,
         present: &[KeyState],
         query: &Query,
-        removals_only: bool,
+        filter: ChangeFilter,
     ) -> Result<Page<KeyChange>, Unreadable> {
         let horizon = self.horizon()?;
         let undone =
             self.undone(&Vec::from_iter(page.items.iter().map(|change| (&change.key[..], change.index))));
         for ((change, undone), present) in page.items.iter_mut().zip(undone).zip(present) {
+            if change.folded.is_some() {
+                continue;
+            }
             change.after = Some(undone.unwrap_or_else(|| unchanged(present)));
             for state in change.before.iter_mut().chain(&mut change.after).filter(|_| query.keys_only) {
                 state.value = Bytes::new();
@@ -104,28 +140,10 @@ impl Past {
         let is_absent = |state: &Option<KeyState>| state.as_ref().is_some_and(|it| it.kind() == Kind::Absent);
         page.items.retain(|change| match is_absent(&change.after) {
             _ if change.index <= horizon.index => false,
+            _ if change.folded.is_some() => true,
             true => !is_absent(&change.before),
-            false => !removals_only,
+            false => !filter.removals_only,
         });
         Ok(page.cut(query.limit))
-    }
-}
-
-/// The removal of an oversized directory stands for those of the keys in it.
-fn concerns(change: &Change<'_>, Query { key, recursive, .. }: &Query) -> bool {
-    let is_named = if *recursive { covers(key, change.key) } else { change.key == key };
-    is_named || matches!(change.before, Before::OversizedDirectory) && is_below(key, change.key)
-}
-
-fn to_message(change: &Change<'_>) -> KeyChange {
-    let Author { label, reason } = Author::decode(change.author).unwrap_or_default();
-    KeyChange {
-        key: Bytes::copy_from_slice(change.key),
-        index: change.at.index,
-        time_ms: change.at.time_ms,
-        author: OwnerLabel::decode(label).ok(),
-        reason,
-        before: Some(state_before(change)),
-        after: None,
     }
 }

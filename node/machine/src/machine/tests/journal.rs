@@ -1,11 +1,12 @@
 //! The journal: its limits, its gaps and its records. `model` compares what it returns with copies of the tree.
 
+mod changes;
 mod clocks;
 mod model;
 
 use super::shards::{map, shard};
 use super::*;
-use crate::journal::{Clocks, Page, Present, Query, Unreadable};
+use crate::journal::{ChangeFilter, Clocks, Page, Present, Query, Unreadable};
 use dtkv_contract::history::REMOVED_NODES_MAX;
 use dtkv_contract::v1::moment::At;
 use dtkv_contract::v1::{Edit, KeyChange, Moment, Node};
@@ -89,10 +90,18 @@ fn list_page(machine: &Machine, query: &Query, at: At) -> Result<Page<Node>, Unr
 }
 
 fn changes_page(machine: &Machine, query: &Query) -> Result<Page<KeyChange>, Unreadable> {
+    filtered_page(machine, query, ChangeFilter::default())
+}
+
+fn filtered_page(
+    machine: &Machine,
+    query: &Query,
+    filter: ChangeFilter,
+) -> Result<Page<KeyChange>, Unreadable> {
     let past = machine.tree.past();
-    let picked = past.pick_changes(query, false)?;
+    let picked = past.pick_changes(query, filter)?;
     let present = Vec::from_iter(picked.items.iter().map(|change| machine.tree.key_state(&change.key)));
-    past.complete_changes(picked, &present, query, false)
+    past.complete_changes(picked, &present, query, filter)
 }
 
 fn diff_page(machine: &Machine, query: &Query, [from, to]: [Moment; 2]) -> Result<Page<Edit>, Unreadable> {

@@ -227,6 +227,7 @@ impl World {
         for ((_, before), (point, after)) in self.copies.iter().zip(&self.copies[1..]) {
             let own = Vec::from_iter(changes.iter().filter(|change| change.index == point.index));
             for change in &own {
+                assert!(covers(key.as_bytes(), &change.key), "{change:?} is outside of {key}");
                 assert_eq!((change.time_ms, &change.reason), (point.time_ms, &point.index.to_string()));
                 assert!(self.agrees(&change.before, &change.key, before), "{change:?}");
                 assert!(self.agrees(&change.after, &change.key, after), "{change:?}");

@@ -4,7 +4,7 @@ use super::*;
 use dtkv_contract::v1::{Code, Keyspace};
 use dtkv_node_base::disk_format::FORMAT_VERSION;
 use dtkv_node_base::peer_v1::{Author, JournalStep, NewLimits, journal_step};
-use dtkv_node_machine::journal::Query;
+use dtkv_node_machine::journal::{ChangeFilter, Query};
 use dtkv_node_machine::machine::Machine;
 use dtkv_node_machine::tree::ApplyContext;
 use prost::Message;
@@ -148,7 +148,7 @@ fn written_by(author: &'static str) -> ShardNote {
 /// The index, the key and the author of every change in the history.
 fn authors(machine: &Machine) -> Vec<(u64, Bytes, String)> {
     let query = Query { recursive: true, ..Query::default() };
-    let changes = machine.tree.past().pick_changes(&query, false).unwrap().items;
+    let changes = machine.tree.past().pick_changes(&query, ChangeFilter::default()).unwrap().items;
     let mut authors = Vec::from_iter(changes.into_iter().map(|it| (it.index, it.key, it.reason)));
     authors.sort();
     authors
