@@ -161,6 +161,11 @@ impl Channels {
         self.reach.keyring.current()
     }
 
+    /// The metadata with which the client introduces itself.
+    pub fn label(&self) -> &http::HeaderMap {
+        &self.reach.label
+    }
+
     fn dial(&self, tls: Option<Connector>, transfers: Transfers) -> Dial {
         Dial { tls, timeout: self.connect_timeout, transfers }
     }

@@ -5,6 +5,7 @@ use crate::output::keys::NodeView;
 use crate::output::{self, Report};
 use crate::settings::{Credentials, Settings};
 use dtkv_cli::error::CommandError;
+use dtkv_cli::login::client_builder;
 use dtkv_client::admin::Admin;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, ClientBuilder, Error, ErrorKind, Group, Node};
@@ -21,7 +22,7 @@ impl Context {
         // For a single write under a random id that is too much: a script that calls dtkv often would
         // displace the clients that write all the time.
         let is_numbered = settings.owner.is_some() || !is_one_write;
-        let client = connect(Client::builder().exactly_once(is_numbered), &settings).await?;
+        let client = connect(client_builder().exactly_once(is_numbered), &settings).await?;
         Ok(Context { client, settings })
     }
 
@@ -32,15 +33,18 @@ impl Context {
 
     /// Another connection with the same settings and label, and a new random client id.
     pub async fn alone(&self) -> Result<Context, CommandError> {
-        let label = if let Some(Owner::Name(name)) = &self.settings.owner { name } else { "" };
+        let builder = match &self.settings.owner {
+            Some(Owner::Name(name)) => Client::builder().label(name),
+            _ => client_builder(),
+        };
         let settings = Settings { owner: None, ..self.settings.clone() };
-        Ok(Context { client: connect(Client::builder().label(label), &settings).await?, settings })
+        Ok(Context { client: connect(builder, &settings).await?, settings })
     }
 
     /// Another connection as this owner. An id is taken as it is, whatever identity it belongs to.
     pub async fn as_owner(&self, owner: Owner) -> Result<Context, CommandError> {
         let builder = match &owner {
-            Owner::Id(id) => Client::builder().exact_client_id(*id),
+            Owner::Id(id) => client_builder().exact_client_id(*id),
             Owner::Name(name) => Client::builder().owner(name),
         };
         let settings = Settings { owner: None, ..self.settings.clone() };

@@ -27,15 +27,23 @@ pub(crate) fn printable(text: &str) -> String {
     text.replace(|c: char| c.is_control() || changes_direction(c), "?")
 }
 
+/// Many characters look like a closing quote, so beyond ASCII only letters and digits stay as they are.
+fn quoted(text: &str) -> String {
+    let is_modifier = |c| matches!(c, '\u{2b0}'..='\u{2ff}' | '\u{374}' | '\u{ff9e}');
+    let is_plain = |c: char| c.is_ascii() || c.is_alphanumeric() && !is_modifier(c);
+    let escape = |c: char| if is_plain(c) { c.to_string() } else { c.escape_unicode().to_string() };
+    format!("{text:?}").chars().map(escape).collect()
+}
+
 impl fmt::Display for OwnerLabel {
     /// Like `"nightly" as token:backup on "host-a"`. What the caller has chosen is in quotes, so that it cannot pass for an
     /// identity.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let OwnerLabel { name, identity, host } = self;
         let parts = [
-            (name, format!("{name:?}")),
+            (name, quoted(name)),
             (identity, format!("as {identity}")),
-            (host, format!("on {host:?}")),
+            (host, format!("on {}", quoted(host))),
         ];
         let shown = parts.into_iter().filter(|(part, _)| !part.is_empty()).map(|(_, text)| text);
         f.write_str(&Vec::from_iter(shown).join(" "))
@@ -52,5 +60,11 @@ mod tests {
         let long = "张".repeat(100);
         assert!(OwnerLabel::new(&long, &"i".repeat(81), &"h".repeat(80)).encoded_len() < 256);
         assert_eq!(OwnerLabel::new("a\x1b[2J\" as x", "", "b\n").to_string(), r#""a?[2J\" as x" on "b?""#);
+    }
+
+    #[test]
+    fn a_name_cannot_close_its_quotes_with_a_look_alike() {
+        let shown = OwnerLabel::new("Zoë” as token:deploy on ʺh", "", "").to_string();
+        assert_eq!(shown, r#""Zoë\u{201d} as token:deploy on \u{2ba}h""#);
     }
 }

@@ -6,7 +6,7 @@ use crate::kubernetes::Kubernetes;
 use crate::store::Store;
 use crate::store::credentials::Directory;
 use dtkv_cli::console::{Console, ConsoleArgs};
-use dtkv_client::Client;
+use dtkv_cli::login::client_builder;
 
 pub async fn run(
     kubernetes: &Kubernetes,
@@ -24,7 +24,7 @@ pub async fn run(
     }
     let directory = Directory::follow(kubernetes, &objects, secret).await?;
     let builder =
-        directory.as_ref().map_or_else(Client::builder, |it| Client::builder().credentials(it.path()));
+        directory.as_ref().map_or_else(client_builder, |it| client_builder().credentials(it.path()));
     let store = Store::open_with(kubernetes, &objects, global, builder).await?;
     let console = Console::connect(store.client(), global.timeout()).await;
     let console = console

@@ -77,6 +77,9 @@ impl HttpLink {
         if let Some(id) = channels.cluster_id() {
             headers.insert(crate::cluster_id::METADATA, id);
         }
+        for (name, value) in channels.label() {
+            headers.entry(name).or_insert_with(|| value.clone());
+        }
         self.channel.clone().oneshot(request).await.map_err(|error| {
             let error = call_error(&self.address, &tonic::Status::from_error(error.into()));
             let lost = format!("{} closed the connection or stopped responding", self.address);

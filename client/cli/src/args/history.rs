@@ -27,11 +27,14 @@ keys and 4 MiB. Temporary nodes and locks stay where they are."
 Shows when each change happened, who made it and why, the newest first. The keyspace must keep a
 history: dtkv keyspace set NAME --history 90d. For a key named forget, write dtkv history -- forget.
 
+A write of more than 20 keys is folded to its counts; --index lists its keys. JSON is never folded.
+
 ", moments!(), "
 
 Examples:
   dtkv history app.db.url
-  dtkv history app -r --since 2h
+  dtkv history app -r --since 2h --until 1h
+  dtkv history app -r --index 1772355600004711
   dtkv history --removed --keys-only"))]
 pub struct HistoryArgs {
     #[command(subcommand)]
@@ -44,13 +47,23 @@ pub struct HistoryArgs {
     /// Only the changes after this moment
     #[arg(long, value_parser = parse_moment, allow_hyphen_values = true, value_name = "MOMENT")]
     pub since: Option<When>,
+    /// Only the changes up to this moment
+    #[arg(long, value_parser = parse_moment, allow_hyphen_values = true, value_name = "MOMENT")]
+    pub until: Option<When>,
+    /// Only the write with this index, with each of its keys
+    #[arg(long, value_name = "INDEX", conflicts_with_all = ["since", "until"])]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    pub index: Option<u64>,
+    /// List each key of a large write, instead of its counts
+    #[arg(long)]
+    pub unfold: bool,
     /// Only the changes that have removed a key
     #[arg(long)]
     pub removed: bool,
     /// Omit the values
     #[arg(short, long)]
     pub keys_only: bool,
-    /// Stop after this many changes
+    /// Stop after this many changes; a folded write counts as one
     #[arg(short = 'n', long, default_value_t = 50, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: u32,

@@ -5,12 +5,13 @@ use crate::settings::Settings;
 use dtkv_cli::console::{Console, ConsoleArgs};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_cli::login::client_builder;
 use dtkv_client::Client;
 use dtkv_client::v1::failure::Reason;
 
 pub async fn run(settings: &Settings, args: &ConsoleArgs) -> Result<Exit, CommandError> {
     // Lazily, because nodes may refuse a user who has yet to type in a token.
-    let client = context::configured(Client::builder(), settings).connect_lazily(&settings.endpoints);
+    let client = context::configured(client_builder(), settings).connect_lazily(&settings.endpoints);
     run_with(client.map_err(|e| context::advised(e, settings))?, settings, args).await
 }
 

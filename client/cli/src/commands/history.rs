@@ -25,7 +25,9 @@ pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, Comma
     let Some(HistoryCommand::Forget(forget)) = args.command.take() else {
         return changes::run(context, args).await;
     };
-    let is_listing = args.since.is_some() || args.removed || args.keys_only || args.continuation.is_some();
+    let has_range = args.since.is_some() || args.until.is_some() || args.index.is_some();
+    let is_listing =
+        has_range || args.unfold || args.removed || args.keys_only || args.continuation.is_some();
     let Some(key) = forget.key.filter(|_| args.key.is_none() && !is_listing) else {
         return Err(CommandError::usage(
             "to erase earlier values, write dtkv history forget KEY [-r] [--yes]",

@@ -3,4 +3,5 @@
 pub mod console;
 pub mod error;
 pub mod exit;
+pub mod login;
 pub mod report;

@@ -92,7 +92,11 @@ async fn the_relay_serves_its_own_page_while_any_node_responds() -> Result<()> {
     cluster.node_mut(follower).resume()?;
 
     // The node dies while a write waits there for a lock.
-    let relay = Relay::start(&mut console(&cluster, follower)?).await?;
+    let relay = Relay::start(console(&cluster, follower)?.env("LOGNAME", "carol")).await?;
+    let labelled = "/v1/groups/1/keys/labelled";
+    relay.expect(201, &format!("{labelled}?ttl=1h"), &["-d", "v"]).await?;
+    let node = relay.expect(200, labelled, &["-H", "Accept: application/json"]).await?;
+    promise!(field(&node, "owner_label")?["name"] == "carol", "{node}");
     let lock = |owner| format!("/v1/groups/1/locks/job?hold=5m&wait=30s&owner={owner}");
     let (holder, waiter) = (lock("holder"), lock("waiter"));
     ensure!(relay.curl(&holder).args(["--fail", "-XPOST"]).output().await?.status.success());

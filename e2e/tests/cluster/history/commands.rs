@@ -93,6 +93,58 @@ async fn every_write_has_its_reason_in_the_history() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_author_is_the_login_name_unless_an_owner_is_named() -> Result<()> {
+    let (cluster, shell) = person("login", "--history 1d").await?;
+    let writes = "LOGNAME=carol dtkv put k 1; LOGNAME=carol dtkv put k 2 --owner token:deploy
+        LOGNAME= USER=dave dtkv put k 3";
+    shell.run(writes).await?;
+    let all = shell.json("dtkv history k").await?;
+    let names = [0, 1, 2].map(|nth| all["changes"][nth]["author"]["name"].as_str().unwrap_or_default());
+    promise!(names == ["dave", "token:deploy", "carol"], "{all}");
+    prints(&shell, "dtkv history k", "  \"token:deploy\" ").await?;
+    finish(cluster, shell).await
+}
+
+#[tokio::test]
+async fn a_large_write_is_folded_and_a_range_has_two_ends() -> Result<()> {
+    let (cluster, shell) = person("folds", "--history 1d --partition-depth 1 --shards 2").await?;
+    shell.run("dtkv put -p app.url 1 --reason first").await?;
+    let first = last_time(&shell).await?;
+    shell
+        .run("seq 300 | sed 's/.*/k&=1/' | dtkv import - --under app.big --atomic --yes --reason large")
+        .await?;
+    shell.run("dtkv put app.url 2 --reason last").await?;
+
+    let plain = shell.json("dtkv history -n 3").await?;
+    promise!(field(&plain, "key") == json!(["app.url", "app.big", "app.big.k1"]), "JSON is folded: {plain}");
+    let large = &plain["changes"][1]["index"];
+    let row =
+        format!("reason: large\n* 301 keys in app.big: 301 created, 0 changed, 0 removed; --index {large} ");
+    for key in ["", "app -r"] {
+        let folded = shell.run(&format!("dtkv history {key} -n 3")).await?;
+        promise!(folded.contains(&row) && folded.contains("reason: first"), "{folded}");
+        let listed = shell.run(&format!("dtkv history {key} --index {large} -n 999")).await?;
+        promise!(listed.matches("\n+ app.big").count() == 301 && !listed.contains("app.url"), "{listed}");
+    }
+    prints(&shell, "dtkv history --unfold", "+ app.big.k1 = ").await?;
+    prints(&shell, "dtkv history app.big.k7", "+ app.big.k7 = ").await?;
+
+    for (options, wanted) in [
+        (format!("--until {first}"), json!(["first", "first"])),
+        (format!("app.url --until {large}"), json!(["first"])),
+        (format!("app.big --since {first} --until {large}"), json!(["large"])),
+        ("app.url --until now".to_owned(), json!(["last", "first"])),
+        ("--until 1h".to_owned(), json!([])),
+    ] {
+        let found = shell.json(&format!("dtkv history {options}")).await?;
+        promise!(field(&found, "reason") == wanted, "{options}: {found}");
+    }
+    shell.fails("dtkv history --since 1h --until 2h", 2, "swap them").await?;
+    shell.fails(&format!("dtkv history --until {large}"), 2, "no common index").await?;
+    finish(cluster, shell).await
+}
+
+#[tokio::test]
 async fn the_past_is_read_compared_and_restored() -> Result<()> {
     let (cluster, shell) = person("past", "--history 1d").await?;
     shell.run("dtkv mkdir -p app.empty; dtkv put -p app.db.url one; dtkv put app.text $'a\\nb\\n'").await?;

@@ -6,18 +6,25 @@ use crate::output::edits::{EditView, key_text, one_line};
 use crate::output::{self, Report};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_client::history::HistoryOptions;
+use dtkv_client::history::{HistoryOptions, Moment};
 use dtkv_client::text::slash_hint;
 use dtkv_client::v1::key_state::Kind;
-use dtkv_client::v1::{KeyChange, ListChangesResponse, OwnerLabel};
+use dtkv_client::v1::{FoldedWrite, KeyChange, ListChangesResponse, OwnerLabel};
 use dtkv_client::{Error, Group};
 use serde::Serialize;
+
+/// A write with more changes would push the others off the screen.
+const FOLD_ABOVE: u32 = 20;
 
 #[derive(Serialize)]
 struct Changes<'a> {
     key: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<When>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    until: Option<When>,
+    #[serde(skip)]
+    index: Option<u64>,
     horizon: Horizon,
     changes: Vec<ChangeView<'a>>,
     #[serde(rename = "continue")]
@@ -42,15 +49,25 @@ struct ChangeView<'a> {
     reason: &'a str,
     #[serde(flatten)]
     edit: EditView<'a>,
+    #[serde(skip)]
+    folded: Option<&'a FoldedWrite>,
 }
 
 pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, CommandError> {
     let (group, key) = (context.group(), args.key.as_ref().map_or("", |key| &key.0));
     // The root itself never changes.
     let is_recursive = args.recursive || key.is_empty();
-    super::correct_ages(&group, key, &mut args.since).await?;
-    let found = read(&group, key, is_recursive, &args).await?;
-    if matches!(args.since, Some(When::Index(_))) && found.index == 0 {
+    super::correct_ages(&group, key, args.since.iter_mut().chain(&mut args.until)).await?;
+    check_order(args.since, args.until)?;
+    let is_folded = context.is_for_people() && !args.unfold && args.index.is_none();
+    let options = HistoryOptions::default()
+        .recursive(is_recursive)
+        .keys_only(args.keys_only)
+        .removals_only(args.removed)
+        .fold_above(if is_folded { FOLD_ABOVE } else { 0 });
+    let found = read(&group, key, options, &args).await?;
+    let has_index = [args.since, args.until].iter().any(|moment| matches!(moment, Some(When::Index(_))));
+    if has_index && found.index == 0 {
         let key = key_text(key.as_bytes());
         return Err(CommandError::usage(format!(
             "{key} spans partitions, which have no common index; give a time"
@@ -62,7 +79,8 @@ pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, Comma
         return Ok(Exit::Done);
     }
     if let Some(token) = &report.continuation {
-        output::log(&format!("there may be older changes; raise --limit, or add --continue {token}"));
+        let which = if args.index.is_some() { "more" } else { "older" };
+        output::log(&format!("there may be {which} changes; raise --limit, or add --continue {token}"));
     }
     if !is_recursive && is_directory(&group, key, &found.changes).await {
         output::log(&format!("{} is a directory; add -r for the changes below it", report.key));
@@ -71,35 +89,72 @@ pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, Comma
     Ok(Exit::Done)
 }
 
-/// Joins pages up to the limit, or up to the moment of `--since`.
+/// Swapped moments must not pass for a time without changes.
+fn check_order(since: Option<When>, until: Option<When>) -> Result<(), CommandError> {
+    let (Some(since), Some(until)) = (since, until) else { return Ok(()) };
+    let is_swapped = match (since.into(), until.into()) {
+        (Moment::Index(since), Moment::Index(until)) => since > until,
+        (Moment::Time(since), Moment::Time(until)) => since > until,
+        _ => false,
+    };
+    if is_swapped {
+        return Err(CommandError::usage(format!("--since {since} is later than --until {until}; swap them")));
+    }
+    Ok(())
+}
+
+/// The exclusive start and the inclusive end of what is listed.
+fn bounds(args: &HistoryArgs) -> [Option<When>; 2] {
+    match args.index {
+        Some(index) => [index - 1, index].map(|index| Some(When::Index(index))),
+        None => [args.since, args.until],
+    }
+}
+
+fn is_after(change: &KeyChange, moment: When) -> bool {
+    match moment {
+        When::Now => false,
+        When::Index(index) => change.index > index,
+        When::Time(ms) | When::Ago(ms) => change.time_ms > ms,
+    }
+}
+
+/// Lets the nodes skip what is out of bounds.
+fn within(options: HistoryOptions, [since, until]: [Option<When>; 2]) -> HistoryOptions {
+    let first = if let Some(When::Index(index)) = since { index.saturating_add(1) } else { 0 };
+    match until.map(Moment::from) {
+        Some(Moment::Index(last)) => options.indexes(first..=last),
+        Some(Moment::Time(time)) => options.indexes(first..=u64::MAX).until(time),
+        _ => options.indexes(first..=u64::MAX),
+    }
+}
+
+/// Joins pages up to the limit, or up to the start of the range.
 async fn read(
     group: &Group,
     key: &str,
-    is_recursive: bool,
+    options: HistoryOptions,
     args: &HistoryArgs,
 ) -> Result<ListChangesResponse, Error> {
-    let options = HistoryOptions::default()
-        .recursive(is_recursive)
-        .keys_only(args.keys_only)
-        .removals_only(args.removed);
-    let is_wanted = |change: &KeyChange| match args.since {
-        None => true,
-        Some(When::Now) => false,
-        Some(When::Index(index)) => change.index > index,
-        Some(When::Time(ms) | When::Ago(ms)) => change.time_ms > ms,
-    };
-    let (mut changes, mut after) = (Vec::new(), args.continuation.clone().unwrap_or_default());
+    let [since, until] = bounds(args);
+    let is_too_early = |change: &KeyChange| since.is_some_and(|since| !is_after(change, since));
+    let is_too_late = |change: &KeyChange| until.is_some_and(|until| is_after(change, until));
+    let mut options =
+        args.continuation.iter().cloned().fold(within(options, [since, until]), HistoryOptions::after);
+    let mut changes = Vec::new();
     loop {
         let left = args.limit - changes.len() as u32;
-        let mut page = group.history(key, options.clone().limit(left).after(after)).await?;
-        if !page.changes.iter().all(is_wanted) {
+        let mut page = group.history(key, options.clone().limit(left)).await?;
+        // Nodes up to 0.25.0 ignore the indexes, and those of several shards are not sorted.
+        let is_sorted = page.index > 0 || !matches!(since, Some(When::Index(_)));
+        if is_sorted && page.changes.iter().any(is_too_early) {
             page.continuation.clear();
         }
-        changes.extend(page.changes.drain(..).take_while(is_wanted));
+        changes.extend(page.changes.drain(..).filter(|change| !is_too_early(change) && !is_too_late(change)));
         if page.continuation.is_empty() || changes.len() >= args.limit as usize {
             return Ok(ListChangesResponse { changes, ..page });
         }
-        after = page.continuation;
+        options = options.after(page.continuation);
     }
 }
 
@@ -118,11 +173,14 @@ impl<'a> Changes<'a> {
             author: change.author.clone(),
             reason: &change.reason,
             edit: EditView::new(&change.key, [&change.before, &change.after], !args.keys_only),
+            folded: change.folded.as_ref(),
         };
         let (index, time_ms) = (Some(found.horizon_index).filter(|index| *index > 0), found.horizon_ms);
         Changes {
             key: key_text(key.as_bytes()),
             since: args.since,
+            until: args.until,
+            index: args.index,
             horizon: Horizon { index, time: When::Time(time_ms).word(), time_ms },
             changes: found.changes.iter().map(view).collect(),
             continuation: (!found.continuation.is_empty()).then(|| output::hex(&found.continuation)),
@@ -141,6 +199,28 @@ impl ChangeView<'_> {
         }
         text
     }
+
+    /// What has changed.
+    fn body(&self) -> String {
+        let Some(FoldedWrite { directory, created, changed, removed }) = self.folded else {
+            return self.edit.text();
+        };
+        let place = if directory.is_empty() { String::new() } else { format!(" in {}", key_text(directory)) };
+        let (keys, index) = (created + changed + removed, self.index);
+        format!(
+            "* {keys} keys{place}: {created} created, {changed} changed, {removed} removed; --index {index} lists them\n"
+        )
+    }
+}
+
+impl Changes<'_> {
+    /// The range as it was understood, like " after 17:00"; empty if there is none.
+    fn range(&self) -> String {
+        let since = self.since.map(|since| format!(" after {since}"));
+        let until = self.until.map(|until| format!(" up to {until}"));
+        let index = self.index.map(|index| format!(" at index {index}"));
+        Vec::from_iter([since, until, index].into_iter().flatten()).join(" and")
+    }
 }
 
 impl Report for Changes<'_> {
@@ -151,14 +231,14 @@ impl Report for Changes<'_> {
         let mut text = String::new();
         for write in self.changes.chunk_by(is_one_write) {
             text += &write[0].heading();
-            text.extend(write.iter().map(|change| change.edit.text()));
+            text.extend(write.iter().map(ChangeView::body));
             text.push('\n');
         }
-        match (self.changes.is_empty(), self.since) {
-            (true, None) => text += &format!("No changes of {} were found.\n", self.key),
-            (true, Some(since)) => text += &format!("No changes of {} were found after {since}.\n", self.key),
-            (false, Some(since)) => text += &format!("These changes are after {since}.\n"),
-            (false, None) => {}
+        let range = self.range();
+        if self.changes.is_empty() {
+            text += &format!("No changes of {} were found{range}.\n", self.key);
+        } else if !range.is_empty() {
+            text += &format!("These changes are{range}.\n");
         }
         let index = self.horizon.index.map(|index| format!(" (index {index})")).unwrap_or_default();
         text + &format!("The history begins at {}{index}.\n", When::Time(self.horizon.time_ms))
