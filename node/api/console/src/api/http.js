@@ -1,12 +1,14 @@
 // Requests to the node that served this page, and their failures.
 
+/** @import { KeyName } from "./types.js" */
 import { toHex } from "../lib/bytes.js";
 import { sleep } from "../lib/tasks.js";
 import { storedToken } from "./token.js";
 
 /**
  * @typedef {{ method?: string, headers?: Record<string, string>, body?: BodyInit, signal?: AbortSignal }} Options
- * @typedef {{ status: number, code: string, detail: string, outcome: "did_not_happen" | "unknown" | "partial" }} Failure
+ * @typedef {"did_not_happen" | "unknown" | "partial"} Outcome
+ * @typedef {{ status: number, code: string, detail: string, outcome: Outcome, missing?: KeyName[] }} Failure
  */
 
 /** A node that works answers within its own timeout of 5 s. The rest is for slow networks. */
@@ -33,9 +35,11 @@ let isOtherCluster = false;
 
 export class ApiError extends Error {
   /** @param {Failure} failure */
-  constructor({ status, code, detail, outcome }) {
+  constructor({ status, code, detail, outcome, missing = [] }) {
     super(detail);
     this.code = code;
+    /** The keys that a restore must leave out, because the history lacks their values. */
+    this.missing = missing;
     this.isUnreachable = status === 0;
     this.isTransient = status === 0 || status === 429 || (status >= 500 && code !== "QUOTA_EXCEEDED");
     this.lacksQuorum = ["GROUP_NOT_READY", "NOT_LEADER", "TIMEOUT"].includes(code);

@@ -18,8 +18,8 @@ import { watch } from "./watch.js";
  * A directory above the partitions `isImplicit`: it has children, but neither a count of them nor indexes.
  * @typedef {KeyNode & { key: Key, expiresAt?: number, isImplicit: boolean }} Entry
  * @typedef {Entry & KeyPage & { children: Entry[], isStale: boolean }} Listing
- * @typedef {Record<string, Key | number | boolean | undefined>} Query
- *   `next` takes the token of a page.
+ * @typedef {Record<string, Key | Key[] | number | boolean | undefined>} Query
+ *   `next` takes the token of a page. A list repeats its parameter.
  * @typedef {"rollback" | "copy" | "move"} PlanCall
  * @typedef {{ since?: number }} Staleness
  *   When the data was last known to be current, on the clock of the cluster.
@@ -259,8 +259,9 @@ export class Store {
     // The browser would resolve a key like ".." to another path.
     if (key) checkKey(key);
     const parameters = Object.entries(query)
-      .filter(([, value]) => value)
-      .map(([name, value]) => (value === true ? name : `${name}=${encodeKey(String(value))}`))
+      .flatMap(([name, values]) => [values].flat().map((value) => ({ name, value })))
+      .filter(({ value }) => value)
+      .map(({ name, value }) => (value === true ? name : `${name}=${encodeKey(String(value))}`))
       .concat(next ? `after=${next}` : [])
       .join("&");
     return `${kindOf(this.space)}s/${this.space}/${collection}/${encodeKey(key)}${parameters && `?${parameters}`}`;

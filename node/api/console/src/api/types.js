@@ -13,7 +13,7 @@
  * @property {number} update_time_ms
  * @property {number} [child_count]
  * @property {string} [owner]
- * @property {{ name?: string, identity?: string, host?: string }} [owner_label]
+ * @property {Label} [owner_label]
  * @property {number} [lag_ms]
  * @property {number} [ttl_remaining_ms]
  * @property {number} [ticket]
@@ -35,9 +35,12 @@
  * @typedef {Pick<KeyNode, "value" | "value_base64">} ValueText
  * @typedef {ValueText & { kind: "absent" | "value" | "dir" | "unknown" | "temporary", gap?: string }} KeyState
  * @typedef {KeyName & { action: string, before: KeyState, after: KeyState }} KeyEdit
- * @typedef {KeyEdit & { index: number, time_ms: number, author?: KeyNode["owner_label"], reason?: string }} KeyChange
+ * @typedef {{ name?: string, identity?: string, host?: string }} Label
+ * @typedef {KeyName & Record<"created" | "changed" | "removed", number>} FoldedWrite
+ * @typedef {{ index: number, time_ms: number, author?: Label, reason?: string }} Write
+ * @typedef {KeyEdit & Write & { folded?: FoldedWrite }} KeyChange
  * @typedef {{ changes: KeyChange[], next?: string, horizon: { time_ms: number }, removal_too_large?: boolean }} ChangePage
- * @typedef {Record<"created" | "changed" | "removed" | "kept", number>} PlanCounts
+ * @typedef {Record<"created" | "changed" | "removed" | "kept", number> & { excepted?: number }} PlanCounts
  * @typedef {PlanCounts & { changes: KeyEdit[], left_alone: KeyName[], warning?: string, plan: string }} PlanResult
  */
 

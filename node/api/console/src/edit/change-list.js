@@ -24,6 +24,7 @@ import { diffCard } from "./diff-view.js";
  * @property {Side} before
  * @property {Side} after
  * @property {Content} [aside] Appears below the changed lines.
+ * @property {HTMLElement | false} [checkbox] Comes before the label.
  * @property {HTMLElement | false} [button] For a table with a last column.
  */
 
@@ -44,11 +45,9 @@ export function changeList(action, before, after, ...last) {
     element: h("div", { class: "changes table" }, h("table", {}, h("thead", {}, h("tr", {}, head)), body)),
     /** @param {Change[]} changes */
     add: (changes) => body.append(...changes.map(changeRow)),
-    /** Spans all columns. @param {Content} content */
-    addHeading: (content) =>
-      body.append(
-        h("tr", { class: "details group" }, h("td", { colspan: head.length }, h("div", { class: "bar" }, content))),
-      ),
+    /** Adds a row that spans all columns. @param {string} style @param {Content} content */
+    addWide: (style, content) =>
+      body.append(h("tr", { class: `details ${style}` }, h("td", { colspan: head.length }, content))),
   };
 }
 
@@ -60,7 +59,8 @@ function changeRow(change) {
   const opener = button([icon("closed"), title], toggle, { class: "opener", "aria-expanded": "false" });
   const cells = [h("td"), h("td")];
   const tone = (before === undefined && "added") || (after === undefined && "removed") || "changed";
-  const row = h("tr", { class: tone }, h("td", {}, label), h("td", {}, hasValue ? opener : title), cells);
+  const action = h("td", {}, change.checkbox ? h("label", {}, change.checkbox, label) : label);
+  const row = h("tr", { class: tone }, action, h("td", {}, hasValue ? opener : title), cells);
   if (change.button !== undefined) row.append(h("td", {}, change.button));
   /** @type {HTMLElement | undefined} */
   let details;

@@ -6,7 +6,7 @@
 /** @import { Content } from "../ui/dom.js" */
 import { keyOf } from "../api/store.js";
 import { toRow } from "../history/rows.js";
-import { number, plural } from "../lib/format.js";
+import { changeCounts, number, plural } from "../lib/format.js";
 import { covers, showKey } from "../lib/key.js";
 import { latestOnly, sleep } from "../lib/tasks.js";
 import { createDialog } from "../ui/dialog.js";
@@ -15,6 +15,7 @@ import { card, muted } from "../ui/layout.js";
 import { banner, mayHaveHappened, Notice, sentence } from "../ui/notice.js";
 import { track } from "../ui/outcomes.js";
 import { changeList } from "./change-list.js";
+import { LeftOut } from "./left-out.js";
 import { reasonField } from "./reason.js";
 
 /**
@@ -25,6 +26,7 @@ import { reasonField } from "./reason.js";
  * @property {Content} fields
  * @property {() => Query | undefined} read What the fields ask for; nothing while they are incomplete.
  * @property {(key: Key, query: Query) => Key} [secretName] The key that decides whether the values of a row are secret.
+ * @property {boolean} [canLeaveOut] Whether the rows have check boxes.
  * @property {(query: Query) => void} onDone Called when the user closes the dialog after the change.
  */
 
@@ -45,24 +47,42 @@ export function askToApply(store, action, signal) {
   const [status, changes] = [h("div", { role: "status" }), h("div", { class: "stack" })];
   const confirm = h("button", { class: "primary" }, verb);
   const nextPreview = latestOnly(dialog.signal);
+  const leftOut = action.canLeaveOut ? new LeftOut(key, onEdit) : undefined;
   /** @type {Query | undefined} With the digest of the plan. */
   let shown;
   let isInDoubt = false;
 
-  /** Drops the preview and makes a new one. */
+  function onEdit() {
+    notice.clear();
+    refresh(TYPING_PAUSE_MS);
+  }
+
+  /** Drops the preview and makes a new one. Check boxes stay until then, so that the user can go on with them. */
   async function refresh(pauseMs = 0) {
     const current = nextPreview();
     shown = undefined;
     confirm.disabled = true;
-    fill(changes);
+    if (!leftOut) fill(changes);
     try {
       const query = action.read();
       patch(status, query && "Comparing…");
       if (!query) return;
       await sleep(pauseMs);
-      show(query, await store.preview(call, key, query, current));
+      await compare(query, current);
     } catch (error) {
       if (!current.aborted) patch(status, banner("error", prose(sentence(error))));
+    }
+  }
+
+  /** @param {Query} asked @param {AbortSignal} current */
+  async function compare(asked, current) {
+    for (;;) {
+      const query = { ...asked, except: leftOut?.keys };
+      try {
+        return show(query, await store.preview(call, key, query, current));
+      } catch (error) {
+        if (!leftOut?.addMissing(error)) throw error;
+      }
     }
   }
 
@@ -72,11 +92,12 @@ export function askToApply(store, action, signal) {
     shown = { ...query, plan: result.plan };
     patch(
       status,
-      isEmpty ? "There is nothing to change." : `${summary(result)}.`,
+      isEmpty ? "There is nothing to change." : `${changeCounts(result)}.`,
+      Boolean(result.excepted) && ` ${plural(result.excepted ?? 0, "difference is", "differences are")} left out.`,
       !isInDoubt && " Nothing is written yet.",
     );
     const warning = result.warning && banner("warning", result.warning);
-    fill(changes, warning, keptNote(result), !isEmpty && changesCard(action, query, result));
+    refill(changes, warning, leftOut?.missingNote(), keptNote(result), changesCard(action, query, result, leftOut));
     confirm.disabled = isEmpty;
   }
 
@@ -87,6 +108,7 @@ export function askToApply(store, action, signal) {
     patch(status, `${doing}…`);
     confirm.disabled = true;
     fields.disabled = true;
+    for (const box of changes.querySelectorAll("input")) box.disabled = true;
     const writing = store.apply(call, key, { ...query, ...reason.query() });
     try {
       await dialog.waitFor(track({ space, key, doing, done, explain }, writing, dialog.signal));
@@ -106,10 +128,7 @@ export function askToApply(store, action, signal) {
     dialog.cancel.focus();
   }
 
-  fields.addEventListener("input", () => {
-    notice.clear();
-    refresh(TYPING_PAUSE_MS);
-  });
+  fields.addEventListener("input", onEdit);
   // The preview may have appeared only a moment before this key.
   fields.addEventListener("keydown", (event) => event.key === "Enter" && event.preventDefault());
   refresh();
@@ -119,9 +138,14 @@ export function askToApply(store, action, signal) {
 /** @param {unknown} error */
 const explain = (error) => `${sentence(error)} ${mayHaveHappened(error) ? UNKNOWN : "Nothing was changed."}`;
 
-/** @param {PlanResult} result */
-const summary = ({ created, changed, removed }) =>
-  `${number(created)} created, ${number(changed)} changed, ${number(removed)} removed`;
+/** Keeps the scroll position, and the focus on a check box. @param {HTMLElement} changes @param {Content[]} content */
+function refill(changes, ...content) {
+  const focused = [...changes.querySelectorAll("input")].find((box) => box === document.activeElement);
+  const top = changes.querySelector(".changes")?.scrollTop;
+  fill(changes, ...content);
+  changes.querySelector(".changes")?.scrollTo({ top });
+  [...changes.querySelectorAll("input")].find(({ name }) => name === focused?.name)?.focus({ preventScroll: true });
+}
 
 /** @param {PlanResult} result */
 function keptNote({ kept, left_alone }) {
@@ -130,14 +154,22 @@ function keptNote({ kept, left_alone }) {
   return kept > 0 && banner("warning", text, h("code", {}, names.join(", ")), kept > KEPT_NAMED && " and more");
 }
 
-/** @param {Action} action @param {Query} query @param {PlanResult} result */
-function changesCard({ call, key, secretName }, query, { changes, created, changed, removed }) {
+/** @param {Action} action @param {Query} query @param {PlanResult} result @param {LeftOut} [leftOut] */
+function changesCard({ call, key, secretName }, query, { changes, created, changed, removed }, leftOut) {
   // The originals of a move lose nothing.
   const isOriginal = (/** @type {KeyEdit} */ edit) => call === "move" && covers(key, keyOf(edit));
   const rank = (/** @type {KeyEdit} */ edit) => (isOriginal(edit) ? ORDER.length : ORDER.indexOf(edit.action));
-  const edits = changes.toSorted((a, b) => rank(a) - rank(b));
+  const path = (/** @type {KeyEdit} */ edit) => keyOf(edit).replaceAll(".", "\0");
+  const edits = (leftOut?.complete(changes) ?? changes).toSorted(
+    (a, b) => rank(a) - rank(b) || (path(a) < path(b) ? -1 : 1),
+  );
+  const rows = [
+    ...(leftOut?.missingRows() ?? []),
+    ...edits.map((edit) => ({ ...toRow("", edit), key: secretName?.(keyOf(edit), query) ?? keyOf(edit) })),
+  ];
   const list = changeList("Action", "Now", "Afterwards");
-  list.add(edits.map((edit) => ({ ...toRow("", edit), key: secretName?.(keyOf(edit), query) ?? keyOf(edit) })));
+  list.add(rows.map((row) => ({ ...row, checkbox: leftOut?.checkbox(row.name) })));
   const total = created + changed + removed;
-  return card("Changes", total > edits.length && muted(`${number(edits.length)} of ${number(total)}`), list.element);
+  const cut = total > changes.length && muted(`${number(changes.length)} of ${number(total)}`);
+  return rows.length > 0 && card("Changes", cut, list.element);
 }

@@ -1,62 +1,80 @@
 // The table of a history: a heading for each write with who, when and why, and a row for each key that it has changed.
+// A large write has one row, which opens to a table of its own.
 
 /** @import { Store } from "../api/store.js" */
 /** @import { KeyChange } from "../api/types.js" */
 /** @import { Key } from "../lib/key.js" */
+/** @import { HistorySearch } from "./search.js" */
 import { keyOf } from "../api/store.js";
 import { changeList } from "../edit/change-list.js";
 import { dateTime } from "../lib/format.js";
 import { showKey } from "../lib/key.js";
+import { labelParts } from "../lib/label.js";
 import { partitionOf } from "../lib/space.js";
 import { timeSince } from "../ui/clocks.js";
 import { button, h } from "../ui/dom.js";
+import { showLabel } from "../ui/label.js";
 import { muted } from "../ui/layout.js";
+import { foldedWrite } from "./folded.js";
 import { toRow } from "./rows.js";
-
-/** @param {KeyChange} change */
-export function authorOf({ author: { identity, name, host } = {} }) {
-  const who = identity && name ? `${identity} (${name})` : (identity ?? name);
-  return [who, host && `from ${host}`].filter(Boolean).join(" ") || "unknown caller";
-}
+import { idOf } from "./search.js";
 
 /**
  * @param {Store} store
  * @param {Key} key The one whose history this is.
- * @param {boolean} isWhole Whether each write offers to restore the whole directory.
- * @param {(key: Key, change: KeyChange) => void} restore
+ * @param {object} options
+ * @param {boolean} options.isWhole Whether each write offers to restore the whole directory.
+ * @param {HistorySearch} options.search Unfolds writes.
+ * @param {(key: Key, change: KeyChange) => void} options.restore
+ * @param {AbortSignal} signal
  */
-export function writeList(store, key, isWhole, restore) {
-  const list = changeList("Change", "Before", "After", "Action");
+export function writeList(store, key, { isWhole, search, restore }, signal) {
+  const list = keyList();
   let lastWrite = "";
 
   /** @param {string} label @param {Key} restored @param {KeyChange} change */
   function restoreButton(label, restored, change) {
     const title = `Shows how to make ${showKey(restored) || "all keys"} as before this change`;
-    return store.may("write", restored) && button(label, () => restore(restored, change), { title });
+    return store.may("write", restored) && button(label, () => restore(restored, change), { title, class: "restore" });
   }
 
-  /** @param {KeyChange} change @param {Key} scope */
+  function keyList() {
+    const { element, add, addWide } = changeList("Change", "Before", "After", "Action");
+    /** @param {KeyChange} change */
+    function addKey(change) {
+      const hasPast = !change.before.gap && change.before.kind !== "absent";
+      add([{ ...toRow(key, change), button: hasPast && restoreButton("Restore", keyOf(change), change) }]);
+    }
+    return { element, add: addKey, addWide };
+  }
+
+  /** @param {KeyChange} change @param {Key | undefined} scope */
   function heading(change, scope) {
-    const { time_ms, index, reason } = change;
+    const { time_ms, index, author, reason, folded } = change;
     const when = [h("strong", {}, dateTime(time_ms)), muted([timeSince(time_ms), " ago"])];
-    const facts = h("p", { class: "bar" }, when, h("bdi", {}, authorOf(change)), muted(`index ${index}`));
-    const isDirectory = keyOf(change) !== key || change.before.kind === "dir";
-    return [
+    const parts = labelParts(author);
+    const who = h("span", { class: "author" }, parts.length > 0 ? showLabel(parts) : "unknown caller");
+    const facts = h("p", { class: "bar" }, when, who, muted(`index ${index}`));
+    const isDirectory = Boolean(folded) || keyOf(change) !== key || change.before.kind === "dir";
+    const label = scope === key ? "Restore directory" : "Restore partition";
+    return h(
+      "div",
+      { class: "bar" },
       h("div", { class: "grow" }, facts, reason && h("p", { class: "reason" }, h("bdi", {}, reason))),
-      isWhole && isDirectory && restoreButton(scope === key ? "Restore directory" : "Restore partition", scope, change),
-    ];
+      isWhole && isDirectory && scope !== undefined && restoreButton(label, scope, change),
+    );
   }
 
   /** @param {KeyChange} change */
   function add(change) {
-    const changed = keyOf(change);
-    const scope = store.isAbove(key) ? (partitionOf(changed, store.depth) ?? changed) : key;
-    // The writes of several callers can share an index.
-    const write = JSON.stringify([change.index, change.author, change.reason, scope]);
-    if (write !== lastWrite) list.addHeading(heading(change, scope));
+    const { folded } = change;
+    // A folded write can span partitions, which cannot be restored together.
+    const scope = store.isAbove(key) ? partitionOf(keyOf(folded ?? change), store.depth) : key;
+    const write = JSON.stringify([idOf(change), scope]);
+    if (write !== lastWrite) list.addWide("group", heading(change, scope));
     lastWrite = write;
-    const hasPast = !change.before.gap && change.before.kind !== "absent";
-    list.add([{ ...toRow(key, change), button: hasPast && restoreButton("Restore", changed, change) }]);
+    if (folded) list.addWide("folded", foldedWrite(change, folded, search.unfold(change), keyList(), signal));
+    else list.add(change);
   }
 
   return { element: list.element, add };

@@ -5,6 +5,7 @@
 import { readStatus, refreshStatus } from "../api/cluster.js";
 import { Store } from "../api/store.js";
 import { askToCreate } from "../edit/create.js";
+import { focusFirstRestore } from "../history/view.js";
 import { parentOf } from "../lib/key.js";
 import { readableSpaces } from "../lib/rights.js";
 import { latestOnly, poll } from "../lib/tasks.js";
@@ -72,7 +73,8 @@ class KeysPage {
     };
     const tools = h("div", { class: "tools" }, h("div", { class: "bar spread" }, chooser, create), this.#search.form);
     const side = h("div", { class: "side" }, tools, this.#tree.element, this.#search.element);
-    this.element = h("div", { class: "column keys-page" }, stale, h("div", { class: "keys" }, side, this.#pane));
+    const skip = button("Skip to the changes (R)", () => focusFirstRestore(this.#pane), { class: "skip" });
+    this.element = h("div", { class: "column keys-page" }, skip, stale, h("div", { class: "keys" }, side, this.#pane));
   }
 
   /** @param {Route} route */

@@ -33,8 +33,21 @@ export function duration(ms) {
   return minutes > 0 ? `${minutes}m ${seconds % 60}s` : `${seconds}s`;
 }
 
-/** @param {number} ms */
-export const dateTime = (ms) => localTime.format(ms);
+/** The local time with its offset from UTC, as the command line reads it. @param {number} ms */
+export function dateTime(ms) {
+  const minutes = -new Date(ms).getTimezoneOffset();
+  const offset = [Math.abs(minutes) / 60, Math.abs(minutes) % 60].map((part) =>
+    String(Math.floor(part)).padStart(2, "0"),
+  );
+  return `${localTime.format(ms)} ${minutes < 0 ? "-" : "+"}${offset.join(":")}`;
+}
+
+/** Like "Europe/Berlin". */
+export const timeZone = localTime.resolvedOptions().timeZone;
+
+/** @param {Record<"created" | "changed" | "removed", number>} counts */
+export const changeCounts = ({ created, changed, removed }) =>
+  `${number(created)} created, ${number(changed)} changed, ${number(removed)} removed`;
 
 /**
  * A dash stands for a number that is not known.

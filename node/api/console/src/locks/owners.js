@@ -3,18 +3,14 @@
 /** @import { KeyNode } from "../api/types.js" */
 /** @import { Key } from "../lib/key.js" */
 /** @import { Space } from "../lib/space.js" */
-import { escapeCharacter, indexOfPart, keyOfText, parentOf } from "../lib/key.js";
+import { indexOfPart, keyOfText, parentOf } from "../lib/key.js";
+import { labelText } from "../lib/label.js";
 import { uniqueName } from "../lib/space.js";
 
 /** @typedef {Pick<KeyNode, "owner" | "owner_label">} Labelled */
 
-/** Name, identity and host, as far as they are known. @param {Labelled} entry */
-export function labelParts({ owner_label: { name, identity, host } = {} }) {
-  return [name, identity, host].flatMap((part) => (part ? part.replace(/\p{C}/gu, escapeCharacter) : []));
-}
-
 /** @param {Labelled} entry */
-export const ownerName = (entry) => labelParts(entry)[0] ?? entry.owner ?? "";
+export const ownerName = ({ owner = "", owner_label }) => labelText(owner_label) || owner;
 
 /** Shorter texts, like "db", would match ids by chance. */
 const ID_DIGITS_MIN = 6;

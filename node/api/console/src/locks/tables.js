@@ -7,13 +7,14 @@
 /** @import { Space } from "../lib/space.js" */
 import { number, plural } from "../lib/format.js";
 import { parentOf, showKey } from "../lib/key.js";
+import { labelParts } from "../lib/label.js";
 import { shortName } from "../lib/space.js";
 import { currentRoute, href } from "../route.js";
 import { timeSince, timeUntil } from "../ui/clocks.js";
 import { h } from "../ui/dom.js";
 import { labelled } from "../ui/icons.js";
+import { showLabel } from "../ui/label.js";
 import { card, empty, muted, table } from "../ui/layout.js";
-import { labelParts } from "./owners.js";
 import { toQueues } from "./queues.js";
 
 /** @typedef {Owned & { place: number, isFirst: boolean }} Queued */
@@ -101,11 +102,11 @@ function keyLink(space, key) {
 /** Leads to all that the owner has. @param {Entry} entry @param {Space} [space] */
 export function ownerLink(entry, space) {
   const { owner = "" } = entry;
-  const [name, ...details] = labelParts(entry);
+  const [name, ...details] = labelParts(entry.owner_label);
   // Owners of one identity begin alike, so narrow screens keep the end.
   const id = h("code", {}, h("span", { class: "wide" }, owner.slice(0, -6)), owner.slice(-6));
-  // Without a name, the label may be that of many owners.
-  if (name && !entry.owner_label?.name) details.push(`…${owner.slice(-6)}`);
-  const link = h("a", { href: href({ page: "locks", space, search: owner }), title: owner }, name ?? id);
-  return h("span", { class: "owner" }, link, details.length > 0 && [" ", h("small", {}, details.join(" · "))]);
+  const target = href({ page: "locks", space, search: owner });
+  const link = h("a", { href: target, title: owner }, name ? showLabel([name]) : id);
+  // A label may be that of many owners, like the commands of one user.
+  return h("span", { class: "owner" }, link, name && [" ", h("small", {}, showLabel(details), ` …${owner.slice(-6)}`)]);
 }

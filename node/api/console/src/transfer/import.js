@@ -3,6 +3,7 @@
 /** @import { Query, Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
 import { readStatus } from "../api/cluster.js";
+import { ApiError } from "../api/http.js";
 import { reasonField } from "../edit/reason.js";
 import { plural, size } from "../lib/format.js";
 import { keyOfText, showKey } from "../lib/key.js";
@@ -18,13 +19,14 @@ import { preview, quotaWarning, summary } from "./preview.js";
 const FILE_BYTES_MAX = 5 << 20;
 const TYPING_PAUSE_MS = 250;
 const PARTIAL = "A part may have been imported; a new preview shows what is left.";
+const SEVERAL_STEPS = "This import does not fit into one step, so it can stop halfway. ";
 const ALL_OR_NOTHING = "All of it may have been imported, or nothing; a new preview shows which.";
 
 /** @param {Store} store @param {Key} key @param {AbortSignal} signal */
 export function askToImport(store, key, signal) {
   const { space } = store;
   const dialog = createDialog(`Import into ${showKey(key) || "the root"}`, signal, { space });
-  const { fields, read } = createFields();
+  const { fields, atomic, read } = createFields();
   const [notice, reason] = [new Notice(), reasonField(store)];
   const status = h("div", { role: "status" });
   const changes = h("div", { class: "stack" });
@@ -32,6 +34,8 @@ export function askToImport(store, key, signal) {
   /** @type {{ body: ArrayBuffer, query: Query } | undefined} */
   let shown;
   let isPartial = false;
+  /** Until the user decides, an import takes one step if it can. */
+  let isStepChosen = false;
   let comparing = new AbortController();
 
   /** Drops the preview and makes a new one. */
@@ -40,6 +44,7 @@ export function askToImport(store, key, signal) {
     comparing = new AbortController();
     confirm.disabled = true;
     fill(changes);
+    if (!isStepChosen) atomic.checked = true;
     const { file, query } = read();
     patch(status, file && "Comparing…");
     if (!file) return;
@@ -50,20 +55,38 @@ export function askToImport(store, key, signal) {
     });
   }
 
+  /** Also returns why the import cannot take one step. @param {ArrayBuffer} body @param {Query} query @param {AbortSignal} current */
+  async function dryRun(body, query, current) {
+    const run = (/** @type {Query} */ query) =>
+      store.importFile(key, body, { ...query, dry_run: true, whole_values: true }, current);
+    try {
+      return { result: await run(query) };
+    } catch (error) {
+      if (isStepChosen || !(error instanceof ApiError) || error.isTransient) throw error;
+      return { result: await run({ ...query, atomic: false }), obstacle: error };
+    }
+  }
+
   /** @param {File} file @param {Query} query @param {AbortSignal} current */
   async function compare(file, query, current) {
     if (file.size > FILE_BYTES_MAX) throw new Error(`The limit is ${size(FILE_BYTES_MAX)}; use \`dtkv import\`.`);
     await sleep(TYPING_PAUSE_MS);
     const body = await file.arrayBuffer().catch(() => Promise.reject("It has changed or moved; choose it again."));
-    const result = await store.importFile(key, body, { ...query, dry_run: true, whole_values: true }, current);
+    const { result, obstacle } = await dryRun(body, query, current);
     // For the usage. Without an answer, the last known one has to do.
     if (store.keyspace) await readStatus().catch(() => {});
     current.throwIfAborted();
     const warning = quotaWarning(store.keyspace, result);
     const written = isPartial ? "This is what is left after the last try." : "Nothing is written yet.";
-    shown = { body, query: { ...query, plan: result.plan } };
+    if (obstacle) atomic.checked = false;
+    shown = { body, query: { ...query, atomic: atomic.checked, plan: result.plan } };
     patch(status, `Read as ${IMPORTED[result.file_format]}: ${summary(result)}. ${written}`);
-    fill(changes, warning, preview(key, result));
+    fill(
+      changes,
+      obstacle && banner("warning", SEVERAL_STEPS, prose(sentence(obstacle))),
+      warning,
+      preview(key, result),
+    );
     patch(
       confirm,
       "Import",
@@ -104,7 +127,8 @@ export function askToImport(store, key, signal) {
     dialog.cancel.focus();
   }
 
-  fields.addEventListener("input", () => {
+  fields.addEventListener("input", ({ target }) => {
+    isStepChosen ||= target === atomic;
     notice.clear();
     refresh();
   });
@@ -130,6 +154,7 @@ function createFields() {
   const profile = textInput({ placeholder: "As in the file" });
   const checkbox = () => h("input", { type: "checkbox" });
   const [ifAbsent, prune, atomic] = [checkbox(), checkbox(), checkbox()];
+  atomic.checked = true;
   const fields = h(
     "fieldset",
     { class: "stack import" },
@@ -166,5 +191,5 @@ function createFields() {
     };
     return { file, query };
   }
-  return { fields, read };
+  return { fields, atomic, read };
 }

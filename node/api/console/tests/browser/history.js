@@ -1,7 +1,8 @@
 // The history, reasons, and the changes in one step: restore, move and copy.
 
-/** @import { Page } from "playwright-core" */
+/** @import { Locator, Page } from "playwright-core" */
 import assert from "node:assert/strict";
+import { range } from "../../src/lib/numbers.js";
 import {
   answer,
   button,
@@ -31,6 +32,9 @@ async function openPresent(page, key) {
 /** @param {Page} page @param {string} text */
 const giveReason = (page, text) => page.getByLabel("Reason", { exact: true }).fill(text);
 
+/** @param {Locator} element */
+const hasFocus = (element) => element.evaluate((element) => element === document.activeElement);
+
 /** @param {string} key */
 const lastChange = async (key) => (await change("GET", `history/${key}?limit=1`)).changes[0];
 
@@ -51,7 +55,10 @@ test("the history shows who has changed what and why, with secrets masked", asyn
   await sees(page.getByRole("status"), "Saved");
 
   await openKey(page, "app?show=history");
-  await sees(history, /from 127.0.0.1.*<img src=x> 1\+1.*changedyamlpool: 5.*pool: 50.*The history begins at 2/);
+  await sees(
+    history,
+    / [+-]\d\d:\d\d.*on "127.0.0.1".*<img src=x> 1\+1.*changedyamlpool: 5.*pool: 50.*The history begins at 2/,
+  );
   await button(history, "yaml").first().click();
   await sees(region(page, "yaml"), /−pool: 5.*\+pool: 50/);
   const erased = history.getByRole("row").filter({ hasText: /erased from the historysecond/ });
@@ -85,6 +92,72 @@ test("a restore writes its preview, and nothing that has changed since", async (
   assert.deepEqual([await get("shop.url"), await get("shop.gone"), await get("shop.unseen")], ["v", "v", undefined]);
   await answer(page, "Close");
   await sees(region(page, "History"), /back.*removedunseen/);
+  await page.keyboard.press("Tab");
+  assert.ok(await hasFocus(button(page, "Restore directory").first()));
+});
+
+test("the keyboard reaches the first Restore at once, and a narrow screen shows it", async (page) => {
+  const first = button(page, "Restore directory").first();
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.emulateMedia({ reducedMotion: "no-preference" });
+  for (const value of ["1", "2"]) await put("near.key", value);
+  await openKey(page, "near?show=history");
+  const row = await page.locator("tr.changed").boundingBox();
+  assert.ok(row && row.y + row.height < 844, JSON.stringify(row));
+  assert.equal(await page.locator("tr.changed").evaluate((row) => getComputedStyle(row).animationName), "none");
+  await page.keyboard.press("Tab");
+  await page.keyboard.press("Enter");
+  assert.ok(await hasFocus(first));
+  await page.getByRole("tree").press("r");
+  assert.ok(await hasFocus(first));
+  await page.getByLabel("Filter the changes").press("r");
+  assert.equal(await page.getByLabel("Filter the changes").inputValue(), "r");
+});
+
+test("a large write is one row, which opens to its keys and can be searched", async (page) => {
+  const history = region(page, "History");
+  await change("PUT", "keys/bulk.first?parents&reason=buried", "v");
+  await putAll(range(0, 150).map((at) => `bulk.many.k${at}`));
+  await openKey(page, "bulk?show=history");
+  await sees(history, /151 keys in bulk.many151 created, 0 changed, 0 removed.*buried.*153 changes\./);
+  assert.equal(await history.locator("tr.added").count(), 2);
+  await button(history, "151 keys in bulk.many").click();
+  await sees(history, "100 of 151 keys");
+  await checkAccessibility(page);
+  await button(history, "Show more keys").click();
+  await sees(history, /many.k99.*151 of 151 keys/);
+  assert.equal(await history.locator("tr.added").count(), 153);
+  await page.getByLabel("Filter the changes").fill("k149");
+  await sees(history, /many.k149.*1 match among 153 changes/);
+  await page.getByLabel("Filter the changes").fill("127.0.0.1");
+  await sees(history, /151 keys in bulk.many.*153 matches/);
+});
+
+test("a restore leaves out unchecked keys, and those whose values were erased", async (page) => {
+  const dialog = page.getByRole("dialog");
+  const box = (/** @type {string} */ key) => dialog.getByRole("checkbox", { name: `Restore part.${key}`, exact: true });
+  const keys = ["part.url", "part.pool", "part.password"];
+  await putAll(keys);
+  await change("PUT", "keys/part.url?reason=the+release", "new");
+  for (const key of ["part.pool", "part.password", "part.dir.key"]) await put(key, "new");
+  await change("POST", "forget/part.password");
+  await openKey(page, "part?show=history");
+  await button(page.getByRole("row").filter({ hasText: "the release" }), "Restore directory").click();
+  await sees(dialog, /0 created, 2 changed, 2 removed.*lacks the earlier value of 1 key/);
+  assert.deepEqual([await box("password").isChecked(), await box("password").isDisabled()], [false, true]);
+  await box("url").uncheck();
+  await box("dir").uncheck();
+  await box("pool").press("Space");
+  await sees(dialog, "There is nothing to change");
+  assert.deepEqual([await hasFocus(box("pool")), await box("dir.key").isChecked()], [true, false]);
+  await box("url").check();
+  await sees(dialog, "0 created, 1 changed, 0 removed");
+  await box("url").press("Enter");
+  await checkAccessibility(page);
+  assert.equal(await get("part.url"), "new");
+  await answer(page, "Restore");
+  await sees(dialog, "Restored in one step");
+  assert.deepEqual(await Promise.all([...keys, "part.dir.key"].map((key) => get(key))), ["v", "new", "new", "new"]);
 });
 
 test("a removed key is found beyond the first page, and restored", async (page) => {
@@ -97,7 +170,8 @@ test("a removed key is found beyond the first page, and restored", async (page) 
   await giveReason(page, "unused");
   await answer(page, "Remove");
   await sees(region(page, "Children"), "hay");
-  await change("DELETE", "keys/old.hay?recursive");
+  for (const at of range(0, 150)) await change("DELETE", `keys/old.hay.${at}`);
+  await change("DELETE", "keys/old.hay");
   await button(page, "Removed keys").click();
   await sees(removed, "100 changes so far");
   await button(page, "Show older changes").click();
@@ -164,7 +238,6 @@ test("an import, a new key and an undo take a reason", async (page) => {
   await openPresent(page, "release");
   await button(page, "Import").click();
   await chooseFile(page, "a.json", '{"a": 1, "b": 2}');
-  await page.getByLabel("In one step").check();
   await giveReason(page, "version 2");
   const [request] = await Promise.all([page.waitForRequest(/\/import\/.*plan=/), answer(page, "Import")]);
   await answer(page, "Close");
@@ -197,4 +270,21 @@ test("above the partitions, a restore covers one of them", async (page) => {
   await answer(page, "Restore");
   await sees(page.getByRole("dialog"), "Restored in one step");
   assert.deepEqual([(await fetch(url("alice"))).status, (await fetch(url("bob"))).status], [404, 200]);
+});
+
+test("an import that cannot take one step says so, unless the user insists", async (page) => {
+  const [dialog, oneStep] = [page.getByRole("dialog"), page.getByLabel("In one step")];
+  await open(page, "/keys/@carts/wide");
+  await button(page, "Import").click();
+  await chooseFile(page, "a.json", '{"a": {"k": 1}, "b": {"k": 2}}');
+  await sees(dialog, /2 created.*does not fit into one step/);
+  assert.equal(await oneStep.isChecked(), false);
+  await chooseFile(page, "b.json", '{"a": {"k": 1}}');
+  await sees(dialog, "1 created");
+  assert.ok(await oneStep.isChecked());
+  await oneStep.uncheck();
+  await oneStep.check();
+  await chooseFile(page, "a.json", '{"a": {"k": 1}, "b": {"k": 2}}');
+  await sees(dialog, /a.json: .*partition/);
+  assert.ok(await button(dialog, "Import").isDisabled());
 });

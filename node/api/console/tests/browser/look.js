@@ -99,7 +99,7 @@ test("locks show their holder and queue, temporary nodes their owner and time", 
   const { owner } = await change("PUT", "keys/presence?ttl=1h", "up");
   await open(page, `/locks/${group}`);
   const rows = page.getByRole("row");
-  await sees(rows, new RegExp(`backupfirst.*holds${holder.fencing_token}`));
+  await sees(rows, new RegExp(`backup"first".*holds${holder.fencing_token}`));
   await sees(rows, /waits, #1\d+[sm]/);
   const heldSince = () => rows.filter({ hasText: "holds" }).locator("[data-since]").getAttribute("data-since");
   const since = await heldSince();

@@ -112,6 +112,7 @@ test("an import that exceeds the quota gets a warning first", async (page) => {
   await chooseFile(page, "fits.env", file(100));
   await sees(dialog, "100 created");
   assert.doesNotMatch(await dialog.innerText(), /quota/);
+  await page.getByLabel("In one step").uncheck();
   await chooseFile(page, "much.env", file(8000));
   await sees(dialog, /needs about [\d.]+ MiB, but only .* of the quota of 64 KiB is free/);
   await answer(page, "Import anyway");

@@ -169,7 +169,7 @@ test("an import asks before a reload, and reports to the next page", async (page
   const questions = [];
   page.on("dialog", (question) => questions.push(question.type()) && question.accept());
   await page.reload();
-  await seesOutcome(page, /Importing into cut .* under way.*A part may have been imported/);
+  await seesOutcome(page, /Importing into cut .* under way.*All of it may have been imported, or nothing/);
   await page.reload();
   await sees(region(page, "Chosen key"), "does not exist");
   assert.deepEqual([questions, await page.locator(".outcomes").innerText()], [["beforeunload"], ""]);

@@ -92,6 +92,13 @@ test("only its identity or an administrator is offered to remove what a client o
 
   await open(page, `token=${encodeURIComponent(admin)}`);
   await sees(page.getByRole("banner"), "token:admin");
+  await call(admin, "PUT", "keys/shop.typed?ttl=1h&owner=token:typed", "v");
+  await open(page, "/locks/1");
+  await sees(page.locator(".owner"), /^"token:typed" as token:admin on "/);
+  assert.deepEqual(
+    new Set(await page.locator(".identity").allInnerTexts()),
+    new Set(["as token:admin", "as token:shop"]),
+  );
   await take("shop.cart.b", "Remove");
   await take("shop.cart.lock", "Release");
 });

@@ -6,11 +6,17 @@ import { matching, ownerName } from "../../src/locks/owners.js";
 
 const owner = "5e1f0c7a92b48d36a4c07be19f3d2adb";
 
-test("an owner has the best name that is known, without invisible characters", () => {
-  const labels = [undefined, { host: "h" }, { name: "a\u202eb", host: "h" }];
+test("an owner is named by its label, in which typed text cannot pass for an identity", () => {
+  const labels = [
+    undefined,
+    { host: "h" },
+    { name: "a\u202eb", host: "h" },
+    { identity: "token:a" },
+    { name: 'x" as \u201d' },
+  ];
   assert.deepEqual(
     labels.map((owner_label) => ownerName({ owner, owner_label })),
-    [owner, "h", "a\\u{202e}b"],
+    [owner, 'on "h"', '"a\\u{202e}b" on "h"', "as token:a", '"x\\" as \\u{201d}"'],
   );
 });
 

@@ -1,0 +1,81 @@
+// The keys that a restore leaves as they are: those that the user has unchecked, and those whose values the history lacks.
+
+/** @import { KeyEdit } from "../api/types.js" */
+/** @import { Key } from "../lib/key.js" */
+import { ApiError } from "../api/http.js";
+import { keyOf } from "../api/store.js";
+import { plural } from "../lib/format.js";
+import { covers, showKey } from "../lib/key.js";
+import { h } from "../ui/dom.js";
+import { banner } from "../ui/notice.js";
+
+export class LeftOut {
+  /** @type {Set<Key>} */
+  #unchecked = new Set();
+  /** @type {Set<Key>} */
+  #missing = new Set();
+  /** @type {KeyEdit[]} */
+  #shown = [];
+  #root;
+  #onChange;
+
+  /** @param {Key} root The key that is restored. @param {() => void} onChange */
+  constructor(root, onChange) {
+    this.#root = root;
+    this.#onChange = onChange;
+  }
+
+  /** Each one stands for everything below it too. */
+  get keys() {
+    return [...this.#missing, ...this.#unchecked];
+  }
+
+  /** Takes the keys that a refusal names. Returns whether another preview can get further. @param {unknown} error */
+  addMissing(error) {
+    const known = this.#missing.size;
+    for (const name of error instanceof ApiError ? error.missing : []) this.#missing.add(keyOf(name));
+    return this.#missing.size > known;
+  }
+
+  missingNote() {
+    const text = `The history lacks the earlier value of ${plural(this.#missing.size, "key")}, so the restore leaves `;
+    return this.#missing.size > 0 && banner("warning", text, this.#missing.size > 1 ? "them out." : "it out.");
+  }
+
+  /** The rows of the keys without a value. */
+  missingRows() {
+    const after = "not in the history";
+    return [...this.#missing].map((key) => ({ label: "stays", key, name: key, before: "as it is", after }));
+  }
+
+  /** A preview lacks what is left out, so this adds those changes from the previous one. @param {KeyEdit[]} changes */
+  complete(changes) {
+    const unchecked = [...this.#unchecked];
+    const kept = this.#shown.filter((edit) => unchecked.some((key) => covers(key, keyOf(edit))));
+    this.#shown = [...changes, ...kept];
+    return this.#shown;
+  }
+
+  /** The root has none, because it would leave out everything. @param {Key} key */
+  checkbox(key) {
+    if (key === this.#root) return false;
+    const above = this.keys.filter((other) => covers(other, key));
+    const disabled = this.#missing.has(key) || above.some((other) => other !== key);
+    const name = showKey(key);
+    const box = h("input", {
+      type: "checkbox",
+      name,
+      "aria-label": `Restore ${name}`,
+      checked: !above.length,
+      disabled,
+    });
+    box.addEventListener("input", () => {
+      if (box.checked) this.#unchecked.delete(key);
+      else this.#unchecked.add(key);
+      this.#onChange();
+    });
+    // Enter would submit the form.
+    box.addEventListener("keydown", (event) => event.key === "Enter" && event.preventDefault());
+    return box;
+  }
+}
