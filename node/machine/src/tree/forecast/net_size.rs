@@ -116,16 +116,22 @@ impl<'a> Overlay<'a> {
     }
 
     fn exists(&self, key: &[u8]) -> bool {
-        self.written.contains_key(key) || !self.replaced.contains(key) && self.tree.find_own(key).is_some()
+        self.written.contains_key(key) || self.is_untouched(key)
+    }
+
+    /// Whether the tree has this node, and the operations so far keep it.
+    fn is_untouched(&self, key: &[u8]) -> bool {
+        !self.replaced.contains(key) && self.tree.find_own(key).is_some()
     }
 
     fn write(&mut self, op: &Op<'a>, bytes: u64) {
         self.written.insert(op.key, bytes);
         for dir in self.tree.made_path(op).into_iter().flat_map(ancestors) {
-            if self.exists(dir) {
+            if self.is_untouched(dir) {
                 break;
             }
-            self.written.insert(dir, NODE_BYTES + dir.len() as u64);
+            // An earlier item of a batch may have failed to write this key, because its parents were missing.
+            self.written.entry(dir).or_insert(NODE_BYTES + dir.len() as u64);
         }
     }
 
@@ -200,6 +206,16 @@ mod tests {
     #[test]
     fn clients_count_a_node_as_the_tree_does() {
         assert_eq!(NODE_BYTES, dtkv_contract::cost::NODE_BYTES as u64);
+    }
+
+    #[test]
+    fn an_item_that_fails_creates_no_parent_for_a_later_one() {
+        let failing = Op::new(Kind::Put, b"a.b", b"");
+        let items = pack(&[failing, Op { create_parents: true, ..Op::new(Kind::Put, b"a.b.c", b"v") }]);
+        let (mut tree, batch) = (Tree::new(), Op::new(Kind::Batch, b"", &items));
+        let (expected, before) = (tree.net_growth(&batch).unwrap().expected, tree.bytes());
+        apply(&mut tree, 1, &[batch]);
+        assert_eq!(expected, tree.bytes() - before);
     }
 
     proptest! {
