@@ -32,18 +32,37 @@ fn names(option: &Entry) -> (Vec<&str>, Vec<String>) {
     (names, ways)
 }
 
+/// Each set of options that satisfies a usage line. Of `<--a|--b>`, one is enough.
+fn required_options(usage: &str) -> Vec<String> {
+    let mut choices: Vec<Vec<&str>> = Vec::new();
+    for (start, _) in usage.match_indices("--") {
+        let (before, rest) = usage.split_at(start);
+        let option = rest.split(|c: char| c != '-' && !c.is_ascii_lowercase()).next().unwrap_or_default();
+        match choices.last_mut() {
+            _ if option == "--" => {}
+            Some(alternatives) if before.ends_with('|') => alternatives.push(option),
+            _ => choices.push(vec![option]),
+        }
+    }
+    let mut sets = vec![String::new()];
+    for alternatives in choices {
+        let with_each =
+            |set: &String| Vec::from_iter(alternatives.iter().map(|option| format!("{set} {option}")));
+        sets = sets.iter().flat_map(with_each).collect();
+    }
+    sets
+}
+
 /// The least that a command needs, and each number of arguments that it takes.
 fn calls(help: &Help) -> Vec<String> {
-    let usage = help.usage.lines().next().unwrap_or_default();
-    let is_part = |c: char| c == '-' || c.is_ascii_lowercase();
-    let needed = usage.split(|c| !is_part(c)).filter(|word| word.starts_with("--") && word.len() > 2);
-    let needed: String = needed.map(|option| format!(" {option}")).collect();
     let least = help.arguments.iter().filter(|argument| argument.name.starts_with('<')).count();
     let is_open = help.arguments.last().is_some_and(|argument| argument.name.ends_with("..."));
-    let mut calls: Vec<String> = (least..=help.arguments.len())
-        .map(|number| format!("{needed} with {}", count(number, "argument")))
-        .collect();
-    calls.extend(is_open.then(|| format!("{needed} with more arguments")));
+    let mut calls = Vec::new();
+    for options in required_options(help.usage.lines().next().unwrap_or_default()) {
+        let numbers = least..=help.arguments.len();
+        calls.extend(numbers.map(|number| format!("{options} with {}", count(number, "argument"))));
+        calls.extend(is_open.then(|| format!("{options} with more arguments")));
+    }
     calls
 }
 
