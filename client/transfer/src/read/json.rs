@@ -120,7 +120,7 @@ fn node(first: Token, tokens: &mut Tokens, path: &Path, sink: &mut Sink) -> Resu
             }
             Ok(())
         }),
-        Token::List => sink.nest(path, |sink| {
+        Token::List => sink.list(path, |sink| {
             for position in 0u64.. {
                 let Some(first) = tokens.item()? else { break };
                 let child = sink.child(path, position.to_string(), tokens.line())?;

@@ -22,10 +22,17 @@ impl Names {
         if let Some(&(first, was_nested)) = self.0.get(&self.0.hasher().hash_one(name))
             && (is_nested || was_nested)
         {
-            let cause = format!("{} is also on line {first}; join the two, or remove one", key::show(name));
-            return Err(Error::at(line, cause));
+            return Err(repeated(name, first, line));
         }
         self.insert(name, is_nested, line);
         Ok(())
     }
+
+    pub fn line_of(&self, name: &[u8]) -> Option<u32> {
+        self.0.get(&self.0.hasher().hash_one(name)).map(|(line, _)| *line)
+    }
+}
+
+pub fn repeated(name: &[u8], first: u32, line: u32) -> Error {
+    Error::at(line, format!("{} is also on line {first}; join the two, or remove one", key::show(name)))
 }

@@ -2,6 +2,7 @@
 
 use super::ReadOptions;
 use super::documents::Documents;
+use super::names::{Names, repeated};
 use crate::document::{Entry, check_length};
 use crate::error::{Error, Result};
 use crate::spool::Place;
@@ -22,6 +23,8 @@ pub struct Sink<'a> {
     pub has_keys: bool,
     /// Whether `dtkv export` wrote the file, so that its keys need no advice.
     pub is_export: bool,
+    /// The keys of the lists in this document.
+    lists: Names,
     key_bytes: usize,
     value_bytes: usize,
 }
@@ -49,6 +52,7 @@ impl<'a> Sink<'a> {
             separator,
             has_keys,
             is_export: false,
+            lists: Names::default(),
             key_bytes: 0,
             value_bytes: 0,
         }
@@ -63,6 +67,7 @@ impl<'a> Sink<'a> {
     }
 
     pub fn begin_document(&mut self, line: u32) {
+        self.lists = Names::default();
         self.documents.begin(self.document.entries.len(), line);
     }
 
@@ -202,6 +207,11 @@ impl<'a> Sink<'a> {
 
     /// Like [`Sink::nest`], for a list that a later document can replace.
     pub fn list(&mut self, path: &Path, content: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        // Dotted names can reach one key in several ways.
+        if let Some(first) = self.lists.line_of(&path.key) {
+            return Err(repeated(&path.key, first, path.line));
+        }
+        self.lists.insert(&path.key, true, path.line);
         let before = self.document.entries.len();
         self.nest(path, content)?;
         self.documents.add_list(before..self.document.entries.len(), path.key.len());

@@ -3,8 +3,8 @@
 use super::names::Names;
 use super::sink::{Path, Sink, too_deep};
 use super::text::{Text, check_item};
-use crate::NESTING_MAX;
 use crate::error::{Error, Result};
+use crate::{NESTING_MAX, key};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use granit_parser::{ErrorKind, Event, ParseResult, Parser, ScalarStyle, ScanError};
 use std::cell::Cell;
@@ -24,6 +24,8 @@ enum Token {
     Scalar {
         text: Vec<u8>,
         is_plain: bool,
+        /// Where it was written. The reader is elsewhere when it reads a copy.
+        line: u32,
     },
 }
 
@@ -96,11 +98,35 @@ fn hides_structure(text: &[u8]) -> bool {
     str::from_utf8(text).is_ok_and(|text| text.contains(":\u{a0}") || text.starts_with("-\u{a0}"))
 }
 
+/// Refuses a name that an earlier `<<` of the same map has given too: some programs take the first, others the last.
+fn check_merges(earlier: &mut Names, maps: &[Token], line: u32) -> Result<()> {
+    let (mut names, mut open, mut is_name) = (Vec::new(), 0, true);
+    for token in maps {
+        if let (1, true, Token::Scalar { text, .. }) = (open, is_name, token) {
+            names.push(text);
+        }
+        // Names and values take turns.
+        is_name = open == 0 || is_name != (open == 1);
+        open += token.opens();
+    }
+    if let Some((name, first)) = names.iter().find_map(|name| Some((name, earlier.line_of(name)?))) {
+        let cause = format!(
+            "{} is also merged on line {first}; use one << with a list, as in <<: [*a, *b], where the first wins",
+            key::show(name)
+        );
+        return Err(Error::at(line, cause));
+    }
+    for name in names.into_iter().filter(|name| *name != b"<<") {
+        earlier.insert(name, false, line);
+    }
+    Ok(())
+}
+
 impl Reader<'_> {
     fn documents(mut self, sink: &mut Sink) -> Result<()> {
         let mut count = 0;
         while let Some(first) = self.item()? {
-            if matches!(&first, Token::Scalar { text, is_plain: true } if is_null(text)) {
+            if matches!(&first, Token::Scalar { text, is_plain: true, .. } if is_null(text)) {
                 continue;
             }
             count += 1;
@@ -120,8 +146,8 @@ impl Reader<'_> {
 
     fn node(&mut self, first: Token, path: &Path, sink: &mut Sink) -> Result<()> {
         match first {
-            Token::Scalar { text, is_plain: true } if is_null(&text) => sink.value(path, b""),
-            Token::Scalar { text, is_plain } => {
+            Token::Scalar { text, is_plain: true, .. } if is_null(&text) => sink.value(path, b""),
+            Token::Scalar { text, is_plain, .. } => {
                 if is_plain && hides_structure(&text) {
                     sink.note("a no-break space after : or - makes a text, not a map or a list", self.line);
                 }
@@ -142,21 +168,23 @@ impl Reader<'_> {
     /// Reads a map, and then the maps that it merges with `<<`. Those add only names that are not yet `seen`.
     fn map(&mut self, path: &Path, sink: &mut Sink, seen: &mut Names, merges: usize) -> Result<()> {
         let (mut merged, mut own) = (Vec::new(), Names::default());
+        let mut merged_names = Names::default();
         while let Some(name) = self.item()? {
             let line = self.line;
-            let Token::Scalar { text: name, is_plain } = name else {
+            let Token::Scalar { text: name, is_plain, line: written } = name else {
                 return Err(Error::at(line, "a name is a map or a list; quote it, or fill in the template"));
             };
             let first = self.next()?;
             if is_plain && name == b"<<" {
-                match &self.collect(first)?[..] {
-                    [Token::List, maps @ .., _] | maps => merged.extend_from_slice(maps),
-                }
+                let tokens = self.collect(first)?;
+                let ([Token::List, maps @ .., _] | maps) = &tokens[..];
+                check_merges(&mut merged_names, maps, written)?;
+                merged.extend_from_slice(maps);
                 continue;
             }
             let is_nested = first.opens() > 0;
             let names = if merges == 0 { &mut *seen } else { &mut own };
-            names.check(&name, is_nested, line)?;
+            names.check(&name, is_nested, written)?;
             if merges == 0 || seen.insert(&name, is_nested, line) {
                 self.node(first, &sink.child(path, name, line)?, sink)?;
             } else {
@@ -213,11 +241,11 @@ impl Reader<'_> {
                 let decoded = BASE64_STANDARD.decode(text.split_whitespace().collect::<String>());
                 let text =
                     decoded.map_err(|_| Error::at(self.line, "a !!binary value is not valid Base64"))?;
-                Token::Scalar { text, is_plain: false }
+                Token::Scalar { text, is_plain: false, line: self.line }
             }
             Event::Scalar(text, style, ..) => {
                 let is_plain = *style == ScalarStyle::Plain && tag.as_deref() != Some("str");
-                Token::Scalar { text: text.as_bytes().to_vec(), is_plain }
+                Token::Scalar { text: text.as_bytes().to_vec(), is_plain, line: self.line }
             }
             _ => return Ok(None),
         }))

@@ -190,11 +190,20 @@ fn a_repeated_map_or_list_is_refused() {
         "a:\nb: 1\na: {y: 1}",
         "a: []\nb: 1\n'a': 1",
         "a: &x {y: 1}\nb: 1\na: *x",
+        "x: &x {a: [1],\n b: 1,\n a: [2]}",
         "<<: {a: [1],\n b: 1,\n a: [2]}",
     ] {
         refused("a.yaml", file, "line 3: a is also on line 1");
     }
     refused("a.json", "{\"m\": {\"a\": [1, 2],\n\"a\": [1]}}", "line 2: a is also on line 1");
+    refused("a.yaml", "a.b: [1, 2]\na:\n  b: [1]", "line 3: a.b is also on line 1");
+    refused("a.json", "{\"a.b\": [1, 2],\n\"a\": {\"b\": [1]}}", "line 2: a.b is also on line 1");
+    refused(
+        "a.yaml",
+        "<<: {x: {y: 1}, a: [1, 2]}\n<<: [{y: a}, {a: [1]}]",
+        "line 2: a is also merged on line 1",
+    );
+    assert_eq!(import("<<: {x: {y: a}}\n<<: {y: x, a: 1}", &named("a.yaml")), Ok(Tree::of("a=1 x.y=a y=x")));
     refused("a.toml", "[a]\nx = 1\n[a]\ny = 1", "line 3");
     let dotted = "a.b: 1\na: {c: 2}\nd: 1\nd: 1\ne: {<<: {f: [1]}, <<: {g: 1}, f: [2]}";
     assert_eq!(import(dotted, &named("a.yaml")), Ok(Tree::of("a.b=1 a.c=2 d=1 e.f.0=2 e.g=1")));
