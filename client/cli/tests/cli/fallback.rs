@@ -65,6 +65,7 @@ fn a_file_that_does_not_fit_is_reported_and_not_used() {
     let run = |options: &str| format!("run --timeout 100ms --fallback-file last {options} -- printenv A");
     assert_eq!(user.done(&run("--env app")), "first\n");
     user.fails(&run("--env other"), 3, "it is for other endpoints");
+    user.fails(&run("--optional-env app"), 3, "it is for other endpoints");
     user.fails(&run("--env app -K other"), 3, "it is for other endpoints");
     user.fails(&run("--env app --fallback-max-age 1ms"), 3, "--fallback-max-age is 1 ms");
     fs::write(user.path("last"), read(&user, "last").replace("\"A\"", "\"B\"")).unwrap();
@@ -80,9 +81,11 @@ fn a_file_that_cannot_be_written_stops_no_command() {
     let user = prepared();
     fs::write(user.path("other"), "precious").unwrap();
     symlink("last", user.path("link")).unwrap();
-    for (path, cause) in
-        [("no/last", "No such file"), ("other", "it has other content"), ("link", "not a regular file")]
-    {
+    for (path, cause) in [
+        ("no/last", "its directory does not exist"),
+        ("other", "it has other content"),
+        ("link", "not a regular file"),
+    ] {
         let ran = user.run(&format!("run --fallback-file {path} --env app -- printenv A"));
         assert!(ran.out == "first\n" && ran.err.contains(cause), "{ran:?}");
     }

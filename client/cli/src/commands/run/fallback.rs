@@ -51,7 +51,7 @@ impl Fallback {
         let source = json!({
             "endpoints": BTreeSet::from_iter(&settings.endpoints),
             "store": settings.keyspace.as_ref().map_or(json!(settings.group), |name| json!(name)),
-            "env": Vec::from_iter(args.directories.iter().map(|directory| &directory.key)),
+            "env": Vec::from_iter(args.directories.iter().map(|directory| (&directory.key, directory.is_optional))),
             "key": Vec::from_iter(args.key.iter().map(|(name, key)| (name, &key.0))),
             "prefix": args.prefix,
             "keep_case": args.keep_case,
@@ -143,7 +143,12 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     check_replaceable(path)?;
     let path = std::path::absolute(path)?;
     let directory = path.parent().unwrap_or(Path::new("/"));
-    let mut file = tempfile::Builder::new().prefix(".dtkv-fallback-").tempfile_in(directory)?;
+    let created = tempfile::Builder::new().prefix(".dtkv-fallback-").tempfile_in(directory);
+    // The error would name the random file.
+    let mut file = created.map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => io::Error::other("its directory does not exist; create it"),
+        kind => kind.into(),
+    })?;
     file.write_all(text.as_bytes())?;
     file.as_file().sync_all()?;
     file.persist(&path)?;
