@@ -11,6 +11,8 @@ mod functions;
 mod hook;
 mod list;
 mod mask;
+mod notes;
+mod order;
 mod source;
 mod stage;
 mod status;
@@ -47,8 +49,15 @@ pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandE
         signal = signals.fatal() => return Ok(process::exit_of_signal(signal)),
     };
     let reloading = &Mutex::new(());
-    let mut job =
-        Job { args, layout: settings.layout, texts, access, wanted: Selection::default(), reloading };
+    let mut job = Job {
+        args,
+        layout: settings.layout,
+        texts,
+        access,
+        wanted: Selection::default(),
+        logged_notes: Vec::new(),
+        reloading,
+    };
     let mut follower = Follower::new(Settings { owner: None, ..settings }, args.pace);
     // Wrong names end the command at once, even if it is to follow or to wait.
     Files::find(args, &job.access)?;
@@ -101,6 +110,8 @@ struct Job<'a> {
     access: Vec<Access>,
     /// The keys that the templates have read last.
     wanted: Selection,
+    /// Those of the last result.
+    logged_notes: Vec<String>,
     /// Locked while a reload runs.
     reloading: &'a Mutex<()>,
 }
@@ -180,7 +191,7 @@ impl Job<'_> {
     async fn replace(&mut self, follower: &mut Follower, files: &Files) -> Result<Vec<bool>, CommandError> {
         let args = self.args;
         let checked = async {
-            let Rendered { contents, snapshot } = self.render(follower).await?;
+            let Rendered { contents, snapshot, .. } = self.render(follower).await?;
             let next = files.prepare(&contents)?;
             if let Some(check) = args.check.as_ref().filter(|_| next.iter().any(Option::is_some)) {
                 hook::check(check, &stage::Stage::new(files, &next)?, args.command_timeout, &snapshot)
@@ -220,6 +231,10 @@ impl Job<'_> {
         // Also after a failure: a missing key may appear.
         if args.follow || !args.pace.wait.is_zero() {
             follower.watch(&self.wanted);
+        }
+        if let Ok(Rendered { notes, .. }) = &rendered {
+            notes.iter().filter(|note| !self.logged_notes.contains(note)).for_each(|note| log(note));
+            self.logged_notes.clone_from(notes);
         }
         rendered
     }

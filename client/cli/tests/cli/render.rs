@@ -46,6 +46,8 @@ fn templates_read_keys_and_values_stay_text() {
             "{{ ls('app.list') | map(attribute='value') | join }} {{ tree('app.list') | last }}",
             "012345678910 10\n",
         ),
+        ("{{ tree('app.list') | dictsort | map('last') | join }}", "012345678910\n"),
+        ("{{ (ls('app.list') | sort(attribute='name', reverse=true))[0].value }}", "10\n"),
         ("{% for k, v in tree('app.db').items() %}{{ k }}={{ v }}{% endfor -%}", "port=5432"),
         ("{{ tree('app.list').values() | last }} {{ tree('app').keys() | first }}", "10 db\n"),
         ("{{ tree('app.db').get('port') }} {{ tree('app.db').get('no', 1) }}", "5432 1\n"),
@@ -116,6 +118,31 @@ fn every_failure_leaves_the_file_and_names_its_cause_without_values() {
     assert!(render(&user, "x", &["t.yaml.j2"]).err.contains("overwrite its template"));
     assert!(render(&user, "x", &["."]).err.contains("not a regular file"));
     assert!(render(&user, "x", &["no/out"]).err.contains("/no does not exist; create it"));
+}
+
+#[test]
+fn a_doubtful_use_of_a_value_is_logged_once() {
+    let user = User::new();
+    put(&user, "tls", b"off");
+    fs::write(user.path("t.j2"), "{{ get('tls') }}\n{{ 'secure' if get('tls') }}").unwrap();
+    let _render = Background::start(&user, &["render", "t.j2", "out", "--follow"]);
+    wait_for(&user, "out", "off\nsecure");
+    put(&user, "tls", b"no");
+    wait_for(&user, "out", "no\nsecure");
+    put(&user, "tls", b"\xff");
+    wait_for(&user, "log", "tls is not UTF-8");
+    assert_eq!(read(&user, "log").matches("note: t.j2, line 2: a text like no, off or 0").count(), 1);
+}
+
+#[test]
+fn a_failed_check_shows_the_name_that_it_got() {
+    let ran = render(&User::new(), "x", &["a.conf", "--check", "echo {}; false"]);
+    assert!(ran.err.contains("/.dtkv-new-XXXXXX.a.conf"), "{ran:?}");
+}
+
+#[test]
+fn a_free_lock_needs_no_time() {
+    assert_eq!(render(&User::new(), "x", &["out", "--command-timeout", "0s"]).code, 0);
 }
 
 #[test]

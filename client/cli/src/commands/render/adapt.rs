@@ -1,9 +1,10 @@
 //! Passes the comparisons and conditions of a template through the functions of [`typed`](super::typed).
 //!
-//! The engine has no hook for its operators, so this edits the source: `a > b` becomes `_compare(a, ">", b)`, and `if a`
-//! becomes `if _condition(a)`. No line moves, so errors still name the right one.
+//! The engine has no hook for its operators, so this edits the source: on line 1, `a > b` becomes `_compare(1, a, ">", b)`,
+//! `if a` becomes `if _condition(1, a)`, and `a * b` becomes `a|_left * b|_right(1, "*")`. No line moves, so errors still
+//! name the right one.
 
-use super::typed::{COMPARE, CONDITION};
+use super::typed::{BEFORE_OR, COMPARE, CONDITION, LEFT, RIGHT};
 use minijinja::Error;
 use minijinja::machinery::{Span, Token, tokenize};
 use minijinja::syntax::SyntaxConfig;
@@ -72,37 +73,77 @@ impl Editor<'_> {
                 Token::Ident("else") | Token::Comma | Token::Colon | Token::Assign => false,
                 _ => continue,
             };
-            // Not so before `or`, which also gives a default for an empty text.
-            let precedes_and = matches!(tokens[at].0, Token::Ident("and"));
-            self.operand(&tokens[start..at], is_condition || follows_if || follows_not || precedes_and);
+            let function = match tokens[at].0 {
+                _ if is_condition || follows_if || follows_not => Some(CONDITION),
+                Token::Ident("and") => Some(CONDITION),
+                Token::Ident("or") => Some(BEFORE_OR),
+                _ => None,
+            };
+            self.operand(&tokens[start..at], function);
             (start, follows_if, follows_not) = (at + 1, next_follows_if, false);
         }
-        self.operand(&tokens[start..], is_condition || follows_if || follows_not);
+        self.operand(&tokens[start..], (is_condition || follows_if || follows_not).then_some(CONDITION));
     }
 
-    fn operand(&mut self, tokens: &Tokens, is_condition: bool) {
+    /// Passes it through the function, unless it is a comparison.
+    fn operand(&mut self, tokens: &Tokens, function: Option<&str>) {
         let (Some((first, begin)), Some((_, end))) = (tokens.first(), tokens.last()) else { return };
         let outer = outside_brackets(tokens);
         if matches!(first, Token::ParenOpen) && outer.len() == 2 {
-            return self.expressions(&tokens[1..tokens.len() - 1], is_condition);
+            return self.expressions(&tokens[1..tokens.len() - 1], function == Some(CONDITION));
         }
         let is_comparison = outer.iter().any(|at| operator_ending_at(tokens, *at).is_some());
-        let function = if is_comparison { Some(COMPARE) } else { is_condition.then_some(CONDITION) };
+        let function = if is_comparison { Some(COMPARE) } else { function };
         if let Some(function) = function {
-            self.insert(begin.start_offset, &format!(" {function}("));
+            self.insert(begin.start_offset, &format!(" {function}({}, ", begin.start_line));
         }
+        // The filter for the right operand of the last operator.
+        let mut pending = None;
         for (&at, next) in outer.iter().zip(outer.iter().skip(1)) {
-            if opens(&tokens[at].0) {
+            if is_arithmetic(tokens, at) {
+                self.arithmetic(tokens, at, &mut pending);
+            } else if opens(&tokens[at].0) {
                 self.expressions(&tokens[at + 1..*next], false);
             } else if let Some(start) = operator_ending_at(tokens, at) {
-                self.insert(tokens[start].1.start_offset, ", '");
+                self.insert(tokens[start].1.start_offset, &(pending.take().unwrap_or_default() + ", '"));
                 self.insert(tokens[at].1.end_offset, "', ");
             }
         }
+        self.insert(end.end_offset, &pending.unwrap_or_default());
         if function.is_some() {
             self.insert(end.end_offset, ")");
         }
     }
+
+    /// A filter binds more tightly than any operator, so it gets just the operand that it follows.
+    fn arithmetic(&mut self, tokens: &Tokens, at: usize, pending: &mut Option<String>) {
+        let (token, span) = &tokens[at];
+        self.insert(span.start_offset, &pending.take().unwrap_or_default());
+        // A text in quotes is meant as one, as in `"0" * 8`.
+        let is_quoted = |(token, _): &(Token, Span)| matches!(token, Token::Str(_) | Token::String(_));
+        let operator = match token {
+            _ if is_quoted(&tokens[at - 1]) || is_quoted(&tokens[at + 1]) => return,
+            Token::Plus => '+',
+            Token::Mul => '*',
+            _ => return,
+        };
+        self.insert(span.start_offset, &format!("|{LEFT} "));
+        *pending = Some(format!("|{RIGHT}({}, '{operator}') ", span.start_line));
+    }
+}
+
+/// Whether this token is an arithmetic operator between two operands, and neither a sign nor the `*` of `f(*list)`.
+fn is_arithmetic(tokens: &Tokens, at: usize) -> bool {
+    use Token::{Div, FloorDiv, Minus, Mod, Mul, Plus, Pow, Tilde};
+    let is_symbol =
+        |at: usize| matches!(tokens[at].0, Plus | Minus | Mul | Div | FloorDiv | Mod | Pow | Tilde);
+    let is_sign_for_test = matches!(
+        &tokens[..=at],
+        [.., (Token::Ident("is"), _), _, (Minus, _)]
+            | [.., (Token::Ident("is"), _), (Token::Ident("not"), _), _, (Minus, _)]
+    );
+    let follows_operator = at == 0 || is_symbol(at - 1) || operator_ending_at(tokens, at - 1).is_some();
+    is_symbol(at) && !follows_operator && !is_sign_for_test
 }
 
 /// The positions of the tokens that no brackets enclose, with those of the outermost brackets.
@@ -140,7 +181,7 @@ fn opens(token: &Token) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::typed;
+    use super::super::{notes, order, typed};
     use super::*;
     use minijinja::{Environment, UndefinedBehavior, context};
 
@@ -149,6 +190,7 @@ mod tests {
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
         environment.set_debug(true);
         typed::add(&mut environment);
+        order::add(&mut environment);
         environment.render_str(source, context! { port => "80", off => "false", name => "no", n => 3 })
     }
 
@@ -175,6 +217,9 @@ mod tests {
             "(off or 'other') == 'false'",
             "off in ['false'] and not off not in ['false']",
             "(1 if off else 2) == 2",
+            "[port, 1] < [1024, 0] and [port] == [80] and [name] != [80] and [port, 1] > [80]",
+            "port is even and port is not odd and port is divisibleby(port)",
+            "port | int * 2 + 1 == 161",
             "[off, name] | select('defined') | list | length == 2",
         ] {
             let source = format!("{{% if {condition} %}}yes{{% endif %}}");
@@ -199,6 +244,9 @@ mod tests {
             "{% with a = n >= 3, b = not n %}{{ a }} {{ b }}{% endwith %}",
             "{{ missing is defined and missing > 1 }} {{ missing is not defined }} {{ 1 < 2 in [2] }}",
             "{{ -n < 0 }} {{ none == none }} {{ n is in([3]) }} {{ (1 if false) | default(2) == 2 }}",
+            "{{ '0' * n }} {{ name * 2 }} {{ port + port }} {{ 2 * -n + n ** 2 * (n + 1) // 2 - 'a' | length }}",
+            "{{ range(*[1, n + 1]) | list }} {{ 1+n*2>-n*1 }} {{ n + 1 not in [n * 2] }} {{ n is odd * 2 }}",
+            "{{ n is gt -1 }} {{ 2 * n is not lt -1 }} {{ [1] + [n] }} {{ n + 1 if n * 2 else n }}",
             "{% if missing | default(false) %}a{% endif %}{% if (1 if false) %}b{% endif %}",
         ] {
             assert_eq!(adapted(source).unwrap(), render(source).unwrap(), "{source}");
@@ -215,10 +263,47 @@ mod tests {
             ("\n{{ 'nan' | int }}", "is not a number"),
             ("\n{{ '1e40' | int }}", "is not a number"),
             ("\n{{ name | int }}", "is not a number"),
+            ("\n{{ port * 2 }}", "apply int"),
+            ("\n{{ 1 ~ n * port > 1 }}", "apply int"),
+            ("\n{{ missing * 2 }}", "undefined"),
+            ("\n{{ name is even }}", "is not a number"),
+            ("\n{{ [port, 1024] | max }}", "apply int"),
+            ("\n{{ [port, 1024] | min }}", "apply int"),
+            ("\n{{ [port, 1024] | sort }}", "apply int"),
+            ("\n{{ [{'a': port}, {'a': 1}] | sort(attribute='b, a') }}", "apply int"),
+            ("\n{{ {'a': port, 'b': 1} | dictsort(by='value') }}", "apply int"),
         ] {
             let error = adapted(source).unwrap_err();
             assert_eq!(error.line(), Some(2), "{source}");
             assert!(error.detail().is_some_and(|detail| detail.contains(cause)), "{source}: {error}");
         }
+    }
+
+    #[test]
+    fn doubtful_uses_keep_their_results_and_get_a_note() {
+        for (expression, result, line, note) in [
+            ("1 if name else 2", "1", Some(2), "counts as true"),
+            ("off or 1", "false", Some(2), "before or"),
+            ("name == false", "False", Some(2), "neither true nor false"),
+            ("port < port ~ '0' and port < '100'", "False", Some(2), "10 comes before 9"),
+            ("port + port", "8080", Some(2), "joins two numbers"),
+            ("[port, '100'] | max", "80", None, "10 comes before 9"),
+            ("[port, '100'] | sort | first", "100", None, "10 comes before 9"),
+            ("[off, ''] | select | join", "false", None, "select and reject"),
+            ("[{'on': off}] | rejectattr('on') | length", "0", None, "select and reject"),
+            ("off is false", "False", None, "no text passes"),
+        ] {
+            let (output, notes) = notes::capture(|| adapted(&format!("\n{{{{ {expression} }}}}")));
+            assert_eq!(output.unwrap().trim(), result, "{expression}");
+            let notes = Vec::from_iter(notes);
+            assert!(
+                matches!(notes[..], [(at, text)] if at == line && text.contains(note)),
+                "{expression}: {notes:?}"
+            );
+        }
+        let clear = "{{ 1 if name | bool or off or name != '' }} {{ port ~ port }} {{ port + ':' + port }} \
+                     {{ port < '90' }} {{ [port, name] | sort }} {{ [port, ''] | select | list }} {{ port or 1 }}";
+        let (output, notes) = notes::capture(|| adapted(clear));
+        assert!(output.is_ok() && notes.is_empty(), "{output:?} {notes:?}");
     }
 }

@@ -212,6 +212,12 @@ impl Target {
     }
 }
 
+/// The name of a next version, as messages show it.
+pub fn without_random_part(name: &str) -> String {
+    let end = name.get(NEXT_VERSION.len() + RANDOM_BYTES..).unwrap_or_default();
+    format!("{NEXT_VERSION}{}{end}", "X".repeat(RANDOM_BYTES))
+}
+
 /// An absolute path without links and `..` in its directories, as far as those exist.
 pub fn with_real_directory(path: &Path) -> io::Result<PathBuf> {
     let path = std::path::absolute(path)?;

@@ -18,7 +18,7 @@ pub fn add(environment: &mut Environment<'static>) {
     environment.add_filter("b64encode", to_base64);
     environment.add_filter("b64decode_bytes", |text: &str| bytes_from_base64(text).map(Binary::value));
     environment.add_filter("b64decode", from_base64);
-    environment.add_filter("nginx", |text: String, dollar: Option<&str>| nginx(&text, dollar));
+    environment.add_filter("nginx", to_nginx);
     environment.set_unknown_method_callback(map_method);
 }
 
@@ -69,6 +69,14 @@ fn bytes_from_base64(text: &str) -> Result<Vec<u8>, Error> {
 pub fn from_base64(text: &str) -> Result<String, Error> {
     String::from_utf8(bytes_from_base64(text)?)
         .map_err(|_| invalid("the result of b64decode is not UTF-8; for a binary file, use b64decode_bytes"))
+}
+
+fn to_nginx(state: &State, value: &Value, dollar: Option<&str>) -> Result<String, Error> {
+    let text = minijinja::filters::string(state, value)?.to_string();
+    if !matches!(value.kind(), ValueKind::String | ValueKind::Number) {
+        return Err(invalid(format!("nginx needs a text or a number, and got the type {}", value.kind())));
+    }
+    nginx(&text, dollar)
 }
 
 /// A quoted parameter. nginx has no escape for `$`, so that needs a variable which contains it.
@@ -177,6 +185,8 @@ mod tests {
             ("'?' | b64decode", "not Base64"),
             ("'/w==' | b64decode", "not UTF-8"),
             ("'$5' | nginx", "geo $dollar"),
+            ("none | nginx", "needs a text"),
+            ("{'a': 1} | nginx", "needs a text"),
             ("[missing] | toyaml", "undefined"),
         ] {
             let error = render(expression).unwrap_err().to_string();

@@ -3,7 +3,7 @@
 //! One file is checked where it will be, under a hidden name. Several files may include each other by their real names, so
 //! they get a symlink farm: a private directory with their absolute paths, in which all their neighbours are links.
 
-use super::file::with_real_directory;
+use super::file::{with_real_directory, without_random_part};
 use super::files::{Files, Next};
 use dtkv_cli::error::CommandError;
 use std::collections::BTreeSet;
@@ -39,7 +39,10 @@ impl Stage {
     pub fn without_random_names(&self, message: &str) -> String {
         match (&self.farm, self.paths.first().and_then(|path| path.file_name())) {
             (Some(farm), _) => message.replace(&*farm.path().to_string_lossy(), ""),
-            (None, Some(name)) => message.replace(&*name.to_string_lossy(), "{}"),
+            (None, Some(name)) => {
+                let name = name.to_string_lossy();
+                message.replace(&*name, &without_random_part(&name))
+            }
             (None, None) => message.to_owned(),
         }
     }

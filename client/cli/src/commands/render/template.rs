@@ -7,8 +7,9 @@ use super::adapt::adapt;
 use super::binary::{self, Content};
 use super::functions::{self, Keys, Request};
 use super::mask::mask;
+use super::notes::{self, Line, Notes};
 use super::store::Store;
-use super::{filters, typed};
+use super::{filters, order, typed};
 use crate::args::RenderArgs;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
@@ -35,6 +36,8 @@ pub struct Rendered {
     /// For each template.
     pub contents: Vec<Vec<u8>>,
     pub snapshot: Nodes,
+    /// For the log.
+    pub notes: Vec<String>,
 }
 
 pub fn compile(path: &Path, text: &str, args: &RenderArgs) -> Result<Template, CommandError> {
@@ -56,6 +59,7 @@ pub fn compile(path: &Path, text: &str, args: &RenderArgs) -> Result<Template, C
     }
     filters::add(&mut environment);
     typed::add(&mut environment);
+    order::add(&mut environment);
     // Syntax errors are to describe the text as it was written.
     environment.template_from_named_str(&name, text).map_err(explained)?;
     let adapted = adapt(text, syntax).map_err(explained)?;
@@ -78,9 +82,13 @@ pub async fn render(
         };
         let (requester, mut requests) = mpsc::unbounded_channel::<Request>();
         let keys = Arc::new(Mutex::new(Keys::new(known, snapshot, requester)));
-        let mut results = Vec::new();
+        let (mut results, mut notes) = (Vec::new(), Vec::new());
         for template in templates {
-            results.push(run(template, store, &keys, &mut requests).await?);
+            let (result, own) = run(template, store, &keys, &mut requests).await?;
+            results.push(result);
+            notes.extend(
+                own.into_iter().map(|(line, text)| format!("note: {}: {text}", place(&template.name, line))),
+            );
             if results.last().is_some_and(Result::is_err) {
                 break;
             }
@@ -92,7 +100,11 @@ pub async fn render(
         }
         let contents =
             templates.iter().zip(results).map(|(template, result)| template.content(result, &keys));
-        return Ok(Rendered { contents: contents.collect::<Result<_, _>>()?, snapshot: keys.snapshot });
+        return Ok(Rendered {
+            contents: contents.collect::<Result<_, _>>()?,
+            snapshot: keys.snapshot,
+            notes,
+        });
     }
     // This names the cause if the keys exceed a limit only together.
     store.read(wanted).await?;
@@ -107,11 +119,11 @@ async fn run(
     store: &Store,
     keys: &Arc<Mutex<Keys>>,
     requests: &mut mpsc::UnboundedReceiver<Request>,
-) -> Result<Result<Content, Error>, CommandError> {
+) -> Result<(Result<Content, Error>, Notes), CommandError> {
     let (name, mut environment) = (template.name.clone(), template.environment.clone());
     functions::add(&mut environment, keys);
-    let mut thread =
-        tokio::task::spawn_blocking(move || binary::capture(|| environment.get_template(&name)?.render(())));
+    let render = move || binary::capture(|| environment.get_template(&name)?.render(()));
+    let mut thread = tokio::task::spawn_blocking(|| notes::capture(render));
     let result = loop {
         tokio::select! {
             result = &mut thread => break result,
@@ -135,7 +147,7 @@ impl Template {
             (Err(error), Some(CommandError { exit, message })) => {
                 // A value may have been taken for a key.
                 let message = mask(message, &keys.snapshot);
-                return Err(CommandError { exit: *exit, message }.at(place(&self.name, &error)));
+                return Err(CommandError { exit: *exit, message }.at(place(&self.name, error.line())));
             }
             (Err(error), None) => return Err(explain(&self.name, &error, &keys.snapshot)),
         };
@@ -147,8 +159,8 @@ impl Template {
     }
 }
 
-fn place(name: &str, error: &Error) -> String {
-    error.line().map_or_else(|| name.to_owned(), |line| format!("{name}, line {line}"))
+fn place(name: &str, line: Line) -> String {
+    line.map_or_else(|| name.to_owned(), |line| format!("{name}, line {line}"))
 }
 
 /// Leaves out the engine's list of variables, and the values that its message may quote.
@@ -161,5 +173,5 @@ fn explain(name: &str, error: &Error, snapshot: &Nodes) -> CommandError {
     for detail in error.detail().into_iter().chain(cause.as_deref()) {
         what += &format!(": {}", mask(detail, snapshot));
     }
-    CommandError::usage(what).at(place(name, error))
+    CommandError::usage(what).at(place(name, error.line()))
 }

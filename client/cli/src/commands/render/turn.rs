@@ -23,13 +23,14 @@ impl Turn {
         let mut options = File::options();
         options.append(true).create(true).mode(0o600).custom_flags(nix::libc::O_NOFOLLOW);
         let inode = |metadata: std::io::Result<Metadata>| metadata.ok().map(|metadata| metadata.ino());
-        while began.elapsed() < patience {
+        loop {
             let Ok(file) = options.open(&path) else { return Ok(None) };
             match file.try_lock() {
                 // The last holder may have removed the file since it was opened.
                 Ok(()) if inode(file.metadata()) == inode(path.metadata()) => {
                     return Ok(Some(Turn { path, _locked: file }));
                 }
+                Ok(()) | Err(TryLockError::WouldBlock) if began.elapsed() >= patience => break,
                 Ok(()) | Err(TryLockError::WouldBlock) => sleep(POLL_INTERVAL).await,
                 Err(TryLockError::Error(_)) => return Ok(None),
             }

@@ -1,11 +1,28 @@
 //! Values are text. This reads them as numbers and booleans where a template uses them so, or fails.
 
-use minijinja::value::{Kwargs, Rest, ValueKind};
+use super::notes::{self, Line};
+use minijinja::value::{Kwargs, Rest, ValueKind, ValueOrKwargs};
 use minijinja::{Environment, Error, ErrorKind, State, Value, filters, tests};
 
-/// The functions that [`adapt`](super::adapt) puts into a template.
+/// The functions that [`adapt`](super::adapt) puts into a template. Their first argument is the line.
 pub const COMPARE: &str = "_compare";
 pub const CONDITION: &str = "_condition";
+pub const BEFORE_OR: &str = "_before_or";
+/// The filters that it applies to the operands of `+` and `*`.
+pub const LEFT: &str = "_left";
+pub const RIGHT: &str = "_right";
+/// The test for `select` and its relatives, if they name none.
+const SELECTED: &str = "_selected";
+
+pub const TEXT_ORDER: &str = "numbers are ordered as texts, so 10 comes before 9; apply int first";
+const WORD_IS_TRUE: &str = r#"a text like no, off or 0 counts as true; apply bool, or write != """#;
+const WORD_IS_UNEQUAL: &str = "a text like yes, off or 1 equals neither true nor false; apply bool";
+const FALSE_BEFORE_OR: &str =
+    "the text false counts as true before or; apply bool, or use default(TEXT, true)";
+const FALSE_IS_SELECTED: &str =
+    r#"select and reject count a text like false as true; apply bool, or add a test like "eq", true"#;
+const TEXT_IS_NO_BOOLEAN: &str = "no text passes the tests true and false; apply bool";
+const TEXTS_ARE_JOINED: &str = "+ joins two numbers as texts; apply int to add them, or join them with ~";
 
 const INT_MAX: f64 = i128::MAX as f64;
 
@@ -22,26 +39,72 @@ const OPERATORS: [&[&str]; 6] = [
 pub fn add(environment: &mut Environment<'static>) {
     environment.add_function(COMPARE, compare_chain);
     environment.add_function(CONDITION, condition);
+    environment.add_function(BEFORE_OR, before_or);
+    environment.add_filter(LEFT, left_operand);
+    environment.add_filter(RIGHT, right_operand);
     environment.add_filter("bool", to_bool);
     environment.add_filter("int", to_int);
-    environment.add_test("in", is_in);
+    add_tests(environment);
+    add_selections(environment);
+}
+
+fn add_tests(environment: &mut Environment<'static>) {
+    environment.add_test("in", |state: &State, value: &Value, all: &Value| is_in(state, None, value, all));
+    environment.add_test("odd", |value: &Value| as_number(value).map(tests::is_odd));
+    environment.add_test("even", |value: &Value| as_number(value).map(tests::is_even));
+    environment.add_test("divisibleby", is_divisible);
+    for (name, wanted) in [("true", true), ("false", false)] {
+        environment.add_test(name, move |value: &Value| {
+            if value.as_str().and_then(boolean) == Some(wanted) {
+                notes::add(None, TEXT_IS_NO_BOOLEAN);
+            }
+            value.kind() == ValueKind::Bool && value.is_true() == wanted
+        });
+    }
     for names in OPERATORS {
         for name in names {
-            environment.add_test(*name, |left: &Value, right: &Value| compare(left, names[0], right));
+            environment.add_test(*name, |left: &Value, right: &Value| compare(None, left, names[0], right));
         }
     }
 }
 
+fn add_selections(environment: &mut Environment<'static>) {
+    type Arguments = Rest<ValueOrKwargs>;
+    let or_default = |test: Option<String>| Some(test.unwrap_or_else(|| SELECTED.to_owned()).into());
+    environment.add_test(SELECTED, |value: &Value| {
+        if is_false_word(value) {
+            notes::add(None, FALSE_IS_SELECTED);
+        }
+        value.is_true()
+    });
+    for (name, keeps) in [("select", true), ("reject", false)] {
+        let of_items = if keeps { filters::select } else { filters::reject };
+        let of_attributes = if keeps { filters::selectattr } else { filters::rejectattr };
+        environment.add_filter(
+            name,
+            move |state: &mut State, items: Value, test: Option<String>, rest: Arguments| {
+                of_items(state, items, or_default(test), rest)
+            },
+        );
+        environment.add_filter(
+            format!("{name}attr"),
+            move |state: &mut State, items: Value, path: String, test: Option<String>, rest: Arguments| {
+                of_attributes(state, items, path.into(), or_default(test), rest)
+            },
+        );
+    }
+}
+
 /// The arguments are operands, with an operator between each two.
-fn compare_chain(state: &State, Rest(chain): Rest<Value>) -> Result<bool, Error> {
+fn compare_chain(state: &State, line: Line, Rest(chain): Rest<Value>) -> Result<bool, Error> {
     for link in chain.windows(3).step_by(2) {
         // This fails for an undefined value, as the operators do.
         filters::bool(state, &link[0])?;
         filters::bool(state, &link[2])?;
         let holds = match link[1].as_str().unwrap_or_default() {
-            "in" => is_in(state, &link[0], &link[2])?,
-            operator if operator.starts_with("not") => !is_in(state, &link[0], &link[2])?,
-            operator => compare(&link[0], operator, &link[2])?,
+            "in" => is_in(state, line, &link[0], &link[2])?,
+            operator if operator.starts_with("not") => !is_in(state, line, &link[0], &link[2])?,
+            operator => compare(line, &link[0], operator, &link[2])?,
         };
         if !holds {
             return Ok(false);
@@ -50,7 +113,7 @@ fn compare_chain(state: &State, Rest(chain): Rest<Value>) -> Result<bool, Error>
     Ok(true)
 }
 
-fn is_in(state: &State, value: &Value, container: &Value) -> Result<bool, Error> {
+fn is_in(state: &State, line: Line, value: &Value, container: &Value) -> Result<bool, Error> {
     // Unlike the engine's test, its operator refuses what has no items.
     let items = container.try_iter()?;
     // The test also counts the steps against the limit.
@@ -59,15 +122,20 @@ fn is_in(state: &State, value: &Value, container: &Value) -> Result<bool, Error>
         return Ok(is_found);
     }
     for item in items {
-        if compare(value, "==", &item)? {
+        if compare(line, value, "==", &item)? {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-fn compare(left: &Value, operator: &str, right: &Value) -> Result<bool, Error> {
-    let (Some(left), Some(right)) = (read_like(left, right), read_like(right, left)) else {
+fn compare(line: Line, left: &Value, operator: &str, right: &Value) -> Result<bool, Error> {
+    if let (Some(left), Some(right), false) = (left.as_str(), right.as_str(), matches!(operator, "==" | "!="))
+        && number(left).zip(number(right)).is_some_and(|(a, b)| a.cmp(&b) != left.cmp(right))
+    {
+        notes::add(line, TEXT_ORDER);
+    }
+    let (Some(left), Some(right)) = (read_like(line, left, right), read_like(line, right, left)) else {
         return match operator {
             "==" => Ok(false),
             "!=" => Ok(true),
@@ -87,17 +155,82 @@ fn compare(left: &Value, operator: &str, right: &Value) -> Result<bool, Error> {
 }
 
 /// `None` for a text that is not of the other's kind.
-fn read_like(value: &Value, other: &Value) -> Option<Value> {
+fn read_like(line: Line, value: &Value, other: &Value) -> Option<Value> {
+    if (value.kind(), other.kind()) != (ValueKind::Seq, ValueKind::Seq) {
+        return read_one_like(line, value, other);
+    }
+    // As in `[major, minor] >= [1, 2]`.
+    let others = other.try_iter().ok()?.chain(std::iter::repeat(Value::UNDEFINED));
+    value.try_iter().ok()?.zip(others).map(|(item, other)| read_one_like(line, &item, &other)).collect()
+}
+
+fn read_one_like(line: Line, value: &Value, other: &Value) -> Option<Value> {
     match (value.as_str(), other.kind()) {
         (Some(text), ValueKind::Number) => number(text),
-        (Some(text), ValueKind::Bool) => strict_boolean(text).map(Value::from),
+        (Some(text), ValueKind::Bool) => {
+            if strict_boolean(text) != boolean(text) {
+                notes::add(line, WORD_IS_UNEQUAL);
+            }
+            strict_boolean(text).map(Value::from)
+        }
         _ => Some(value.clone()),
     }
 }
 
 /// Turns the text `false` into the boolean, and leaves all else.
-fn condition(value: Value) -> Value {
-    if value.as_str().and_then(strict_boolean) == Some(false) { false.into() } else { value }
+fn condition(line: Line, value: Value) -> Value {
+    if value.as_str().and_then(strict_boolean) == Some(false) {
+        return false.into();
+    }
+    if is_false_word(&value) {
+        notes::add(line, WORD_IS_TRUE);
+    }
+    value
+}
+
+/// Outside a condition, `or` also gives a default for an empty text, so the text stays.
+fn before_or(line: Line, value: Value) -> Value {
+    if value.as_str().and_then(strict_boolean) == Some(false) {
+        notes::add(line, FALSE_BEFORE_OR);
+    }
+    value
+}
+
+fn is_false_word(value: &Value) -> bool {
+    value.as_str().and_then(boolean) == Some(false)
+}
+
+/// For each operator that still lacks its right operand, whether its left one is a number in a text.
+struct Operands(Vec<bool>);
+
+fn left_operand(state: &mut State, value: Value) -> Value {
+    state.get_or_insert_extension(Operands(Vec::new())).0.push(value.as_str().and_then(number).is_some());
+    value
+}
+
+fn right_operand(state: &mut State, value: Value, line: Line, operator: &str) -> Result<Value, Error> {
+    let left = state.get_extension_mut::<Operands>().and_then(|operands| operands.0.pop()) == Some(true);
+    let right = value.as_str().and_then(number).is_some();
+    if operator == "*" && (left || right) {
+        return Err(invalid("* would repeat a number as a text; apply int to it"));
+    }
+    if left && right {
+        notes::add(line, TEXTS_ARE_JOINED);
+    }
+    Ok(value)
+}
+
+fn is_divisible(value: &Value, divisor: &Value) -> Result<bool, Error> {
+    let divisor = as_number(divisor)?;
+    if divisor == Value::from(0) {
+        return Err(invalid("divisibleby cannot divide by 0"));
+    }
+    Ok(tests::is_divisibleby(&as_number(value)?, &divisor))
+}
+
+fn as_number(value: &Value) -> Result<Value, Error> {
+    let read = value.as_str().map_or_else(|| Some(value.clone()), number);
+    read.ok_or_else(|| invalid("the text for odd, even or divisibleby is not a number; correct the value"))
 }
 
 fn to_bool(state: &State, value: &Value) -> Result<bool, Error> {
@@ -128,7 +261,7 @@ fn to_int(
     default.ok_or_else(|| invalid("the text for int is not a number, or is too large; correct the value"))
 }
 
-fn number(text: &str) -> Option<Value> {
+pub fn number(text: &str) -> Option<Value> {
     let text = text.trim();
     let float = || text.parse::<f64>().ok().filter(|float| float.is_finite()).map(Value::from);
     text.parse::<i128>().ok().map(Value::from).or_else(float)
