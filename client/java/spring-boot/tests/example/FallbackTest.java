@@ -198,6 +198,17 @@ class FallbackTest extends WithApplication {
   }
 
   @Test
+  void fileWithOtherContentIsNotReplaced() throws Exception {
+    Files.createDirectories(fallback.getParent());
+    Files.writeString(fallback, "precious");
+    imports("dtkv:app");
+    start();
+    waitUntil(() -> hasWarned("has other content"));
+    context.close();
+    assertEquals("precious", Files.readString(fallback));
+  }
+
+  @Test
   void fileThatAProfileSetsTooLateIsReported() throws Exception {
     file("application.properties", "spring.config.import=dtkv:app");
     file("application-prod.properties", "dtkv.fallback-file=" + fallback);

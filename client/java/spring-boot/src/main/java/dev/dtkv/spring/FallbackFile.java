@@ -6,6 +6,7 @@ import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.nio.file.Files;
+import java.nio.file.LinkOption;
 import java.nio.file.Path;
 import java.nio.file.attribute.FileTime;
 import java.security.MessageDigest;
@@ -20,11 +21,12 @@ import java.util.Map;
  * Stores a snapshot. Later confirmations go to a small second file, which names the contents by their digest. The time
  * of modification would not do for that, because a copy has a new one.
  *
- * <p>Both files have a format number, a time in milliseconds, a payload, and the SHA-256 of all that.
+ * <p>Both files have a marker, a format number, a time in milliseconds, a payload, and the SHA-256 of all that.
  */
 final class FallbackFile {
-  private static final int FORMAT = 1;
-  private static final int HEADER_BYTES = Integer.BYTES + Long.BYTES;
+  private static final byte[] MARKER = {'D', 'K', 'F'};
+  private static final byte FORMAT = 1;
+  private static final int HEADER_BYTES = MARKER.length + Byte.BYTES + Long.BYTES;
   private static final int DIGEST_BYTES = 32;
 
   private final Path path;
@@ -72,22 +74,37 @@ final class FallbackFile {
   }
 
   private static void writeStamped(Path file, Instant time, byte[] payload) throws IOException {
+    if (Files.isRegularFile(file, LinkOption.NOFOLLOW_LINKS)) {
+      // A mistyped path must not cost another file.
+      try (var input = Files.newInputStream(file)) {
+        requireMarker(file, input.readNBytes(MARKER.length));
+      }
+    }
     var buffer = ByteBuffer.allocate(HEADER_BYTES + payload.length + DIGEST_BYTES);
-    buffer.putInt(FORMAT).putLong(time.toEpochMilli()).put(payload);
+    buffer.put(MARKER).put(FORMAT).putLong(time.toEpochMilli()).put(payload);
     PrivateFile.write(file, buffer.put(digest(buffer.array(), buffer.position())).array());
   }
 
   private static Stamped readStamped(Path file) throws IOException {
     byte[] bytes = PrivateFile.read(file);
+    requireMarker(file, bytes);
     int end = bytes.length - DIGEST_BYTES;
     if (end < HEADER_BYTES || !Arrays.equals(digest(bytes, end), Arrays.copyOfRange(bytes, end, bytes.length))) {
       throw new IOException("it is damaged");
     }
-    var header = ByteBuffer.wrap(bytes);
-    if (header.getInt() != FORMAT) {
+    var header = ByteBuffer.wrap(bytes).position(MARKER.length);
+    if (header.get() != FORMAT) {
       throw new IOException("it has the format of another version of this module");
     }
     return new Stamped(Instant.ofEpochMilli(header.getLong()), Arrays.copyOfRange(bytes, HEADER_BYTES, end));
+  }
+
+  /** A file that was cut off within the marker passes. */
+  private static void requireMarker(Path file, byte[] bytes) throws IOException {
+    int length = Math.min(bytes.length, MARKER.length);
+    if (!Arrays.equals(bytes, 0, length, MARKER, 0, length)) {
+      throw new IOException(file.getFileName() + " is damaged or has other content; remove it, or choose another path");
+    }
   }
 
   private static byte[] encode(Map<String, Map<String, String>> imports) throws IOException {
