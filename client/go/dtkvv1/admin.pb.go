@@ -329,9 +329,11 @@ type IdentityResponse struct {
 	// Nodes up to 0.24.0 send none, and neither does one in its first seconds.
 	Load *NodeLoad `protobuf:"bytes,62,opt,name=load,proto3" json:"load,omitempty"`
 	// Nodes up to 0.25.0 send none.
-	Headroom      *Headroom `protobuf:"bytes,63,opt,name=headroom,proto3" json:"headroom,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Headroom *Headroom `protobuf:"bytes,63,opt,name=headroom,proto3" json:"headroom,omitempty"`
+	// The node sets `WatchedEvent.temp`. Nodes up to 0.25.0 do not.
+	MarksTempEvents bool `protobuf:"varint,70,opt,name=marks_temp_events,json=marksTempEvents,proto3" json:"marks_temp_events,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *IdentityResponse) Reset() {
@@ -607,6 +609,13 @@ func (x *IdentityResponse) GetHeadroom() *Headroom {
 		return x.Headroom
 	}
 	return nil
+}
+
+func (x *IdentityResponse) GetMarksTempEvents() bool {
+	if x != nil {
+		return x.MarksTempEvents
+	}
+	return false
 }
 
 // How many more bytes of replicas, as in `GroupStatus.tree_bytes`, a node can take and still accept writes.
@@ -7105,7 +7114,7 @@ var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
 const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13dtkv/v1/admin.proto\x12\adtkv.v1\x1a\x10dtkv/v1/kv.proto\"\x11\n" +
-	"\x0fIdentityRequest\"\xb4\n" +
+	"\x0fIdentityRequest\"\xe0\n" +
 	"\n" +
 	"\x10IdentityResponse\x12\x1d\n" +
 	"\n" +
@@ -7147,7 +7156,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x10next_first_index\x18< \x01(\x04R\x0enextFirstIndex\x12\x12\n" +
 	"\x04zone\x18= \x01(\tR\x04zone\x12%\n" +
 	"\x04load\x18> \x01(\v2\x11.dtkv.v1.NodeLoadR\x04load\x12-\n" +
-	"\bheadroom\x18? \x01(\v2\x11.dtkv.v1.HeadroomR\bheadroom\"v\n" +
+	"\bheadroom\x18? \x01(\v2\x11.dtkv.v1.HeadroomR\bheadroom\x12*\n" +
+	"\x11marks_temp_events\x18F \x01(\bR\x0fmarksTempEvents\"v\n" +
 	"\bHeadroom\x12&\n" +
 	"\fmemory_bytes\x18\x01 \x01(\x04H\x00R\vmemoryBytes\x88\x01\x01\x12\"\n" +
 	"\n" +

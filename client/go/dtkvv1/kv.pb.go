@@ -6105,7 +6105,10 @@ type WatchedEvent struct {
 	Lock bool `protobuf:"varint,8,opt,name=lock,proto3" json:"lock,omitempty"`
 	// This watch has further events with the same index, maybe in a later response. To apply each write as a whole, hold
 	// the events of a shard back until one comes without it. Nodes before 0.25.0 do not set it.
-	More          bool `protobuf:"varint,9,opt,name=more,proto3" json:"more,omitempty"`
+	More bool `protobuf:"varint,9,opt,name=more,proto3" json:"more,omitempty"`
+	// The node is, or was, temporary or a lock, or is below one. Absent if the event has come from or through a node up to
+	// 0.25.0.
+	Temp          *bool `protobuf:"varint,10,opt,name=temp,proto3,oneof" json:"temp,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6199,6 +6202,13 @@ func (x *WatchedEvent) GetLock() bool {
 func (x *WatchedEvent) GetMore() bool {
 	if x != nil {
 		return x.More
+	}
+	return false
+}
+
+func (x *WatchedEvent) GetTemp() bool {
+	if x != nil && x.Temp != nil {
+		return *x.Temp
 	}
 	return false
 }
@@ -6942,7 +6952,7 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\x06events\x18\x01 \x03(\v2\x15.dtkv.v1.WatchedEventR\x06events\x12,\n" +
 	"\x06cursor\x18\x02 \x01(\v2\x14.dtkv.v1.WatchCursorR\x06cursor\x120\n" +
 	"\x14progress_interval_ms\x18\x03 \x01(\rR\x12progressIntervalMs\x12#\n" +
-	"\x03end\x18\x04 \x01(\v2\x11.dtkv.v1.WatchEndR\x03end\"\xe6\x01\n" +
+	"\x03end\x18\x04 \x01(\v2\x11.dtkv.v1.WatchEndR\x03end\"\x88\x02\n" +
 	"\fWatchedEvent\x12&\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x12.dtkv.v1.EventKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -6953,7 +6963,10 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"prev_index\x18\x06 \x01(\x04R\tprevIndex\x12\x17\n" +
 	"\atime_ms\x18\a \x01(\x04R\x06timeMs\x12\x12\n" +
 	"\x04lock\x18\b \x01(\bR\x04lock\x12\x12\n" +
-	"\x04more\x18\t \x01(\bR\x04more\"s\n" +
+	"\x04more\x18\t \x01(\bR\x04more\x12\x17\n" +
+	"\x04temp\x18\n" +
+	" \x01(\bH\x00R\x04temp\x88\x01\x01B\a\n" +
+	"\x05_temp\"s\n" +
 	"\bWatchEnd\x12!\n" +
 	"\x04code\x18\x01 \x01(\x0e2\r.dtkv.v1.CodeR\x04code\x12!\n" +
 	"\foldest_index\x18\x02 \x01(\x04R\voldestIndex\x12!\n" +
@@ -7363,6 +7376,7 @@ func file_dtkv_v1_kv_proto_init() {
 	file_dtkv_v1_kv_proto_msgTypes[50].OneofWrappers = []any{}
 	file_dtkv_v1_kv_proto_msgTypes[54].OneofWrappers = []any{}
 	file_dtkv_v1_kv_proto_msgTypes[61].OneofWrappers = []any{}
+	file_dtkv_v1_kv_proto_msgTypes[67].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -324,7 +324,8 @@ impl Tree {
         };
         let value = new.value;
         let slot = self.place(parent, key, meta, new);
-        self.events.written(&self.slab[slot], value, 0);
+        let node = &self.slab[slot];
+        self.events.written(node, !self.is_permanent(node), value, 0);
         self.touch(at, parent);
         slot
     }
@@ -407,7 +408,8 @@ impl Tree {
         let prev_index = std::mem::replace(&mut node.meta.update_index, at.index);
         node.meta.update_time_ms = at.time_ms;
         let (parent, after) = (node.parent, node.heap_bytes());
-        self.events.written(&self.slab[slot], Some(value), prev_index);
+        let node = &self.slab[slot];
+        self.events.written(node, !self.is_permanent(node), Some(value), prev_index);
         self.bytes = self.bytes - before + after;
         self.ttls.renewal_bytes = self.ttls.renewal_bytes + self.slab[slot].renewal_bytes() - renewal_before;
         self.touch(at, parent);
@@ -435,7 +437,8 @@ impl Tree {
     /// Marks a node as removed and drops its content. The caller removes it from its directory, or removes
     /// that directory too.
     fn empty_slot(&mut self, slot: Slot) {
-        self.events.removed(self.removal, &self.slab[slot]);
+        let node = &self.slab[slot];
+        self.events.removed(self.removal, node, !self.is_permanent(node));
         let body = self.take_body(slot);
         self.undo.emptied(slot, body);
     }

@@ -307,6 +307,7 @@ impl Store {
             incarnation: identity.incarnation.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             disk_format_version: self.0.engine.format(),
+            marks_temp_events: true,
             operator_epoch: identity.operator_epoch,
             draining: identity.draining,
             evicting_leaders: self.is_evicting_leaders(),

@@ -38,6 +38,8 @@ impl DeliveryKind {
 
 const DIR: u8 = 1;
 const LOCK: u8 = 2;
+const TEMP: u8 = 4;
+const PERMANENT: u8 = 8;
 
 /// One delivery without its watches, borrowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,17 +74,24 @@ impl Delivery<'_> {
 
     /// Like [`Delivery::pack`], with a mark if the node is a lock or an entry in one.
     pub fn pack_marked(&self, is_lock: bool, watches: &[u32], out: &mut Vec<u8>) {
-        watches.chunks(WATCHES_MAX).for_each(|watches| self.pack_one(is_lock, watches, out));
+        self.pack_event(is_lock, None, watches, out);
     }
 
-    fn pack_one(&self, is_lock: bool, watches: &[u32], out: &mut Vec<u8>) {
+    /// Like [`Delivery::pack_marked`], with the mark that [`Deliveries::is_temp`] reads.
+    pub fn pack_event(&self, is_lock: bool, is_temp: Option<bool>, watches: &[u32], out: &mut Vec<u8>) {
+        let lifetime = is_temp.map_or(0, |is_temp| if is_temp { TEMP } else { PERMANENT });
+        let flags = if self.dir { DIR } else { 0 } | if is_lock { LOCK } else { 0 } | lifetime;
+        watches.chunks(WATCHES_MAX).for_each(|watches| self.pack_one(flags, watches, out));
+    }
+
+    fn pack_one(&self, flags: u8, watches: &[u32], out: &mut Vec<u8>) {
         out.reserve(DELIVERY_BYTES + 4 * watches.len() + self.key.len() + self.value.len());
         out.extend_from_slice(&(watches.len() as u16).to_le_bytes());
         for id in watches {
             out.extend_from_slice(&id.to_le_bytes());
         }
         out.push(self.kind as u8);
-        out.push(if self.dir { DIR } else { 0 } | if is_lock { LOCK } else { 0 });
+        out.push(flags);
         out.extend_from_slice(&(self.key.len() as u16).to_le_bytes());
         out.extend_from_slice(&(self.value.len() as u32).to_le_bytes());
         out.extend_from_slice(&self.index.to_le_bytes());
@@ -107,18 +116,25 @@ impl WatchIds<'_> {
 /// Iterates over packed deliveries; ends after the first error.
 pub struct Deliveries<'a> {
     reader: Reader<'a>,
-    is_lock: bool,
+    /// Of the last delivery.
+    flags: u8,
 }
 
 /// Reads packed deliveries.
 pub fn deliveries(bytes: &[u8]) -> Deliveries<'_> {
-    Deliveries { reader: Reader { bytes, at: 0 }, is_lock: false }
+    Deliveries { reader: Reader { bytes, at: 0 }, flags: 0 }
 }
 
 impl<'a> Deliveries<'a> {
     /// Whether the last delivery was about a lock or an entry in one.
     pub fn is_lock(&self) -> bool {
-        self.is_lock
+        self.flags & LOCK != 0
+    }
+
+    /// Whether the last delivery was about a node that is temporary or a lock, or is below one. `None` for a state, and
+    /// for an event from a node up to 0.25.0.
+    pub fn is_temp(&self) -> Option<bool> {
+        (self.flags & (TEMP | PERMANENT) != 0).then_some(self.flags & TEMP != 0)
     }
 
     fn read(&mut self) -> Option<(WatchIds<'a>, Delivery<'a>)> {
@@ -132,7 +148,7 @@ impl<'a> Deliveries<'a> {
         let (index, time_ms, prev_index) = (reader.u64()?, reader.u64()?, reader.u64()?);
         let (key, value) = (reader.take(key_len)?, reader.take(value_len)?);
         let dir = flags & DIR != 0;
-        self.is_lock = flags & LOCK != 0;
+        self.flags = flags;
         Some((ids, Delivery { kind, dir, index, time_ms, prev_index, key, value }))
     }
 }

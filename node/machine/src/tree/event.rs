@@ -39,6 +39,9 @@ pub struct Event {
     pub dir: bool,
     /// Whether the node is, or was, a lock or an entry in one.
     pub lock: bool,
+    /// Whether the node is, or was, temporary or a lock, or is below one. Unknown in the events that the child of a split
+    /// has got from a node of 0.25.0.
+    pub temp: Option<bool>,
     /// The full key.
     pub key: Arc<[u8]>,
     /// The new value; only for `Put`. Usually shares the buffer of the entry's operations.
@@ -92,10 +95,11 @@ impl Events {
 
     /// Adds the event for a written value or, without a value, for a new directory or lock.
     #[inline]
-    pub(super) fn written(&mut self, node: &Node, value: Option<&[u8]>, prev_index: u64) {
+    pub(super) fn written(&mut self, node: &Node, is_temp: bool, value: Option<&[u8]>, prev_index: u64) {
         let (kind, dir) = if value.is_some() { (EventKind::Put, false) } else { (EventKind::Mkdir, true) };
         let value = value.map(|value| self.share(value));
-        self.push(Event { kind, dir, lock: node.lock, key: Arc::clone(&node.key), value, prev_index });
+        let key = Arc::clone(&node.key);
+        self.push(Event { kind, dir, lock: node.lock, temp: Some(is_temp), key, value, prev_index });
     }
 
     #[inline]
@@ -109,12 +113,13 @@ impl Events {
     }
 
     /// Adds the event for a removal. `node` must still have its state from before the removal.
-    pub(super) fn removed(&mut self, kind: EventKind, node: &Node) {
+    pub(super) fn removed(&mut self, kind: EventKind, node: &Node, is_temp: bool) {
         let prev_index = node.meta.update_index;
         self.push(Event {
             kind,
             dir: node.is_dir(),
             lock: node.lock,
+            temp: Some(is_temp),
             key: Arc::clone(&node.key),
             value: None,
             prev_index,

@@ -64,8 +64,8 @@ impl Hub {
 }
 
 fn pack(event: &Event) -> CopiedEvent {
-    let Event { kind, dir, lock, key, value, prev_index } = event.clone();
-    CopiedEvent { kind: kind as u32, dir, lock, key: Bytes::from_owner(key), value, prev_index }
+    let Event { kind, dir, lock, temp, key, value, prev_index } = event.clone();
+    CopiedEvent { kind: kind as u32, dir, lock, temp, key: Bytes::from_owner(key), value, prev_index }
 }
 
 /// The value is copied, or it would keep the whole piece in memory.
@@ -75,6 +75,7 @@ fn unpack(event: &CopiedEvent) -> Option<Event> {
         kind: kinds.into_iter().find(|kind| *kind as u32 == event.kind)?,
         dir: event.dir,
         lock: event.lock,
+        temp: event.temp,
         key: event.key[..].into(),
         value: event.value.as_deref().map(Bytes::copy_from_slice),
         prev_index: event.prev_index,

@@ -32,7 +32,7 @@ pub(super) fn pack_event(
         key: &event.key,
         value,
     };
-    delivery.pack_marked(event.lock, watches, out);
+    delivery.pack_event(event.lock, event.temp, watches, out);
 }
 
 /// Appends a state for a watch.

@@ -38,7 +38,7 @@ class IdentityRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class IdentityResponse(_message.Message):
-    __slots__ = ("cluster_id", "node_id", "incarnation", "version", "disk_format_version", "operator_epoch", "draining", "evicting_leaders", "durability", "address", "uptime_ms", "groups", "leaders", "disk_free_bytes", "disk_reserve_bytes", "disk_low", "memory_bytes", "problems", "memory_limit_bytes", "memory_low", "tls", "access", "states_set_aside", "resigned_recently", "backups", "knows_catalog", "unoptimized", "restore", "awaits_restore", "known_groups", "health", "next_first_index", "zone", "load", "headroom")
+    __slots__ = ("cluster_id", "node_id", "incarnation", "version", "disk_format_version", "operator_epoch", "draining", "evicting_leaders", "durability", "address", "uptime_ms", "groups", "leaders", "disk_free_bytes", "disk_reserve_bytes", "disk_low", "memory_bytes", "problems", "memory_limit_bytes", "memory_low", "tls", "access", "states_set_aside", "resigned_recently", "backups", "knows_catalog", "unoptimized", "restore", "awaits_restore", "known_groups", "health", "next_first_index", "zone", "load", "headroom", "marks_temp_events")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
@@ -74,6 +74,7 @@ class IdentityResponse(_message.Message):
     ZONE_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
     HEADROOM_FIELD_NUMBER: _ClassVar[int]
+    MARKS_TEMP_EVENTS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     node_id: int
     incarnation: str
@@ -109,7 +110,8 @@ class IdentityResponse(_message.Message):
     zone: str
     load: NodeLoad
     headroom: Headroom
-    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: bool = ..., evicting_leaders: bool = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: bool = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: bool = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: bool = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: bool = ..., unoptimized: bool = ..., restore: _Optional[_Union[RestoreState, _Mapping]] = ..., awaits_restore: bool = ..., known_groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., next_first_index: _Optional[int] = ..., zone: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping]] = ..., headroom: _Optional[_Union[Headroom, _Mapping]] = ...) -> None: ...
+    marks_temp_events: bool
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: bool = ..., evicting_leaders: bool = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: bool = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: bool = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: bool = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: bool = ..., unoptimized: bool = ..., restore: _Optional[_Union[RestoreState, _Mapping]] = ..., awaits_restore: bool = ..., known_groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., next_first_index: _Optional[int] = ..., zone: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping]] = ..., headroom: _Optional[_Union[Headroom, _Mapping]] = ..., marks_temp_events: bool = ...) -> None: ...
 
 class Headroom(_message.Message):
     __slots__ = ("memory_bytes", "disk_bytes")

@@ -1108,7 +1108,7 @@ class WatchEventsResponse(_message.Message):
     def __init__(self, events: _Optional[_Iterable[_Union[WatchedEvent, _Mapping]]] = ..., cursor: _Optional[_Union[WatchCursor, _Mapping]] = ..., progress_interval_ms: _Optional[int] = ..., end: _Optional[_Union[WatchEnd, _Mapping]] = ...) -> None: ...
 
 class WatchedEvent(_message.Message):
-    __slots__ = ("kind", "key", "value", "dir", "index", "prev_index", "time_ms", "lock", "more")
+    __slots__ = ("kind", "key", "value", "dir", "index", "prev_index", "time_ms", "lock", "more", "temp")
     KIND_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -1118,6 +1118,7 @@ class WatchedEvent(_message.Message):
     TIME_MS_FIELD_NUMBER: _ClassVar[int]
     LOCK_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
+    TEMP_FIELD_NUMBER: _ClassVar[int]
     kind: EventKind
     key: bytes
     value: bytes
@@ -1127,7 +1128,8 @@ class WatchedEvent(_message.Message):
     time_ms: int
     lock: bool
     more: bool
-    def __init__(self, kind: _Optional[_Union[EventKind, str]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., dir: bool = ..., index: _Optional[int] = ..., prev_index: _Optional[int] = ..., time_ms: _Optional[int] = ..., lock: bool = ..., more: bool = ...) -> None: ...
+    temp: bool
+    def __init__(self, kind: _Optional[_Union[EventKind, str]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., dir: bool = ..., index: _Optional[int] = ..., prev_index: _Optional[int] = ..., time_ms: _Optional[int] = ..., lock: bool = ..., more: bool = ..., temp: bool = ...) -> None: ...
 
 class WatchEnd(_message.Message):
     __slots__ = ("code", "oldest_index", "latest_index")

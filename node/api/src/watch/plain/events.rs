@@ -60,7 +60,7 @@ impl Plain for WatchEventsRequest {
         let mut cursor = self.cursor.unwrap_or(changes.start);
         let mut events = Vec::with_capacity(changes.deliveries.len());
         let mut deliveries = changes.deliveries.into_iter().peekable();
-        while let Some((_, event, lock)) = deliveries.next() {
+        while let Some((_, event, marks)) = deliveries.next() {
             debug_assert!(
                 event.index >= cursor.index,
                 "a cursor must not go back: an event of entry {} follows {cursor:?}",
@@ -74,7 +74,8 @@ impl Plain for WatchEventsRequest {
                 key: changes.packed.slice_ref(event.key),
                 value: changes.packed.slice_ref(event.value),
                 dir: event.dir,
-                lock,
+                lock: marks.lock,
+                temp: marks.temp,
                 index: event.index,
                 prev_index: event.prev_index,
                 time_ms: event.time_ms,

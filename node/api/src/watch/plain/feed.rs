@@ -17,10 +17,17 @@ use std::task::Context;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The flags of a delivery, named as in `WatchedEvent`.
+#[derive(Clone, Copy)]
+pub struct Marks {
+    pub lock: bool,
+    pub temp: Option<bool>,
+}
+
 /// The content of a response.
 pub struct Changes<'a> {
-    /// Each with the position of its key in the request, and whether it is about a lock.
-    pub deliveries: Vec<(usize, Delivery<'a>, bool)>,
+    /// Each with the position of its key in the request.
+    pub deliveries: Vec<(usize, Delivery<'a>, Marks)>,
     /// Whether further events with the index of the last one follow.
     pub has_more: bool,
     /// The bytes that they borrow from.
@@ -120,7 +127,8 @@ impl Feed {
         let mut all = deliveries(&packed.deliveries);
         while let Some(delivery) = all.next() {
             let (ids, delivery) = delivery.map_err(|malformed| Failure::internal(malformed.to_string()))?;
-            changes.deliveries.extend(ids.iter().map(|id| (id as usize, delivery, all.is_lock())));
+            let marks = Marks { lock: all.is_lock(), temp: all.is_temp() };
+            changes.deliveries.extend(ids.iter().map(|id| (id as usize, delivery, marks)));
         }
         changes.progress = packed.progress.first().map(|progress| progress.index);
         if let Some(until) = self.until {

@@ -73,11 +73,11 @@ impl Plain for StateWatch {
 
     fn response(&self, changes: Changes<'_>) -> WatchStateResponse {
         let Changes { deliveries, packed, generation, end, .. } = changes;
-        let states = deliveries.into_iter().map(|(at, state, lock)| v1::WatchedState {
+        let states = deliveries.into_iter().map(|(at, state, marks)| v1::WatchedState {
             key: self.request.keys[at].key.clone(),
             exists: state.kind != DeliveryKind::StateNotExists,
             dir: state.dir,
-            lock,
+            lock: marks.lock,
             value: packed.slice_ref(state.value),
             index: state.index,
         });

@@ -3,9 +3,10 @@
 use super::steps::{Step, steps};
 use super::*;
 use bytes::Bytes;
+use dtkv_contract::key::covers;
 use dtkv_contract::packed;
 use proptest::prelude::*;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Kind, key, value and previous index of the events since the last call.
 fn events(fixture: &mut Fixture) -> Vec<(EventKind, String, Option<String>, u64)> {
@@ -132,6 +133,26 @@ impl Mirror {
 }
 
 proptest! {
+    #[test]
+    fn events_without_the_mark_temp_build_the_permanent_part_of_the_tree(steps in steps()) {
+        let mut fixture = Fixture::new();
+        let mut mirror = Mirror::default();
+        for step in steps {
+            let packed = Step::pack(&step, &fixture.tree);
+            fixture.index += 1;
+            fixture.tree.apply(context(fixture.index), &packed, &mut Vec::new()).unwrap();
+            for event in fixture.tree.take_events().into_iter().filter(|event| !event.temp.unwrap()) {
+                mirror.apply(event, fixture.index);
+            }
+            let query = ListQuery { recursive: true, ..ListQuery::default() };
+            let listed = fixture.tree.list(&query).unwrap().nodes;
+            let temp = Vec::from_iter(listed.iter().filter(|node| node.lock || node.ttl.is_some()));
+            let is_permanent = |key: &&Arc<[u8]>| !temp.iter().any(|temp| covers(&temp.key, key));
+            let permanent = BTreeSet::from_iter(listed.iter().map(|node| &node.key).filter(is_permanent));
+            prop_assert_eq!(permanent, BTreeSet::from_iter(mirror.0.keys()));
+        }
+    }
+
     #[test]
     fn a_mirror_fed_by_events_equals_the_tree(steps in steps()) {
         let mut fixture = Fixture::new();

@@ -63,6 +63,7 @@ fn publish(hub: &Hub, entries: Range<u64>) {
             kind: EventKind::Put,
             dir: false,
             lock: false,
+            temp: Some(false),
             key: Arc::from(&b"k"[..]),
             value,
             prev_index: 0,
