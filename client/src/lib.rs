@@ -242,7 +242,7 @@ mod watch;
 #[doc(inline)]
 pub use dtkv_contract::{Node, limits, packed, v1};
 #[doc(hidden)]
-pub use dtkv_contract::{cluster_id, keyspace, metadata};
+pub use dtkv_contract::{cluster_id, cost, key, keyspace, metadata};
 use dtkv_text::error;
 #[doc(inline)]
 pub use dtkv_text::error::{Error, ErrorKind};
@@ -270,6 +270,8 @@ pub use temp::keep_alive::{KeepAlive, KeepAliveStatus};
 pub use token::LockToken;
 pub use txn::{Compare, Relation, Txn, TxnDone, TxnOp};
 pub use v1::Consistency;
+#[doc(hidden)]
+pub use watch::feed;
 pub use watch::{
     Change, Event, EventKind, EventWatch, EventWatchBuilder, Presence, Resync, State, StateWatch,
     StateWatchOptions, Update, WatchCursor, Write, WriteWatch,

@@ -8,6 +8,7 @@
 //! its own from any node; see [`follower`].
 
 mod cursor;
+pub mod feed;
 mod follower;
 mod inbox;
 mod links;

@@ -115,7 +115,7 @@ impl Mirror {
         let Progress::CatchingUp(goal) = &self.progress else { return };
         let is_behind = |own: &Position| {
             let next = self.next_index(own);
-            goal.iter().any(|wanted| overlap(own, wanted) && next < wanted.index)
+            goal.iter().any(|wanted| own.overlaps(wanted) && next < wanted.index)
         };
         if !self.positions.iter().any(is_behind) {
             self.progress = Progress::Current;
@@ -138,12 +138,6 @@ impl Mirror {
         let is_due = self.is_consistent && std::mem::take(&mut self.has_changed);
         is_due.then(|| self.copy.clone())
     }
-}
-
-/// Whether two shards are the same, or one has split from the other. Both halves continue the log of their parent.
-fn overlap(one: &Position, other: &Position) -> bool {
-    let common_bits = one.level.min(other.level);
-    (one.shard ^ other.shard).trailing_zeros() >= common_bits
 }
 
 fn parent(key: &[u8]) -> Option<&[u8]> {

@@ -27,6 +27,9 @@ const HISTORY_ATTEMPTS: u32 = 3;
 
 /// Receives what a [`Follower`] reads.
 pub(crate) trait Sink: Send + Sync {
+    /// Whether the sink takes the state if events are missing. Otherwise the follower ends with `Compacted`.
+    const RESYNCS: bool = true;
+
     /// Waits until the sink can take another response.
     fn ready(&self) -> impl Future<Output = ()> + Send;
 
@@ -248,9 +251,11 @@ impl<'a, S: Sink> Follower<'a, S> {
         self.history_misses += 1;
         if self.history_misses < HISTORY_ATTEMPTS {
             self.group.handle.shared().router.pass_over(address);
-        } else {
+        } else if S::RESYNCS {
             self.history_misses = 0;
             self.start = Start::State;
+        } else {
+            return Err(Error::refused(Code::Compacted));
         }
         Err(Error::did_not_happen(Reason::Unspecified, "the event history no longer has the next events"))
     }

@@ -29,7 +29,8 @@ impl WatchCursor {
     }
 
     /// The position in each shard. A watch within a partition counts as one of shard 0.
-    pub(crate) fn positions(&self) -> Vec<Position> {
+    #[doc(hidden)]
+    pub fn positions(&self) -> Vec<Position> {
         match &self.0 {
             Scope::Partition(cursor) => vec![Position::new(0, 0, *cursor)],
             Scope::Keyspace(bytes) => Cursor::read(bytes).unwrap_or_default().positions,
@@ -38,8 +39,21 @@ impl WatchCursor {
 
     /// The position after further events of one shard, which have these indexes.
     pub(super) fn after(&self, shard: u32, indexes: &[u64]) -> WatchCursor {
+        self.changed(|cursor| indexes.iter().for_each(|index| cursor.pass(shard, *index)))
+    }
+
+    /// The position before the event of one shard that is the first with this index.
+    pub(super) fn before(&self, shard: u32, index: u64) -> WatchCursor {
+        self.changed(|cursor| {
+            if let Some(position) = cursor.position(shard) {
+                (position.index, position.skip) = (index, 0);
+            }
+        })
+    }
+
+    fn changed(&self, change: impl FnOnce(&mut Cursor)) -> WatchCursor {
         let mut cursor = Cursor { positions: self.positions() };
-        indexes.iter().for_each(|index| cursor.pass(shard, *index));
+        change(&mut cursor);
         match (&self.0, cursor.positions.first()) {
             (_, None) => self.clone(),
             (Scope::Partition(_), Some(position)) => WatchCursor(Scope::Partition(position.in_shard())),

@@ -26,6 +26,8 @@ pub(crate) struct Flags {
     pub has_more: bool,
     /// The node is a lock or an entry in one.
     pub is_lock: bool,
+    /// See `WatchedEvent.temp`.
+    pub is_temp: Option<bool>,
 }
 
 /// A response of either kind of stream.
@@ -162,6 +164,6 @@ fn event(watched: &v1::WatchedEvent, keys_only: bool) -> Option<(Event, Flags)> 
     let v1::WatchedEvent { dir, index, time_ms, prev_index, ref key, ref value, .. } = *watched;
     let key = Bytes::copy_from_slice(key);
     let value = (kind == EventKind::Put && !keys_only).then(|| Bytes::copy_from_slice(value));
-    let flags = Flags { has_more: watched.more, is_lock: watched.lock };
+    let flags = Flags { has_more: watched.more, is_lock: watched.lock, is_temp: watched.temp };
     Some((Event { kind, key, value, dir, index, time_ms, prev_index }, flags))
 }

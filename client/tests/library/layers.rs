@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Lowest layer first.
 const LAYERS: Layers<'static> = Layers(&[
-    &["cluster_id", "keyspace", "limits", "metadata", "packed", "v1"],
+    &["cluster_id", "cost", "key", "keyspace", "limits", "metadata", "packed", "v1"],
     &["error", "input", "text", "url_token"],
     &["answer", "placement", "names", "token"],
     &["check", "credentials", "retry"],

@@ -64,6 +64,12 @@ impl Position {
         Position { shard, level, generation, index, skip }
     }
 
+    /// Whether two shards are the same, or one has split from the other. Both halves continue the log of their parent.
+    pub fn overlaps(&self, other: &Position) -> bool {
+        let common_bits = self.level.min(other.level);
+        (self.shard ^ other.shard).trailing_zeros() >= common_bits
+    }
+
     /// For a watch on the shard alone.
     pub fn in_shard(&self) -> WatchCursor {
         WatchCursor { index: self.index, skip: self.skip, generation: self.generation }

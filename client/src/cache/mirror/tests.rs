@@ -25,7 +25,7 @@ fn response(shard: u32, puts: &[(&'static str, u64, bool)], after: &[At]) -> Res
             time_ms: 0,
             prev_index: 0,
         };
-        (event, Flags { has_more, is_lock: false })
+        (event, Flags { has_more, ..Flags::default() })
     };
     let cursor = Cursor { positions: positions(after) }.to_bytes();
     Response {
