@@ -143,6 +143,14 @@ mod cluster {
         mod open_files;
         mod overload;
     }
+    /// `dtkv mirror`.
+    mod mirror {
+        mod model;
+        mod safety;
+        mod sites;
+        mod takeover;
+        mod writes;
+    }
     /// Temporary nodes, locks and elections.
     mod owners {
         mod election;

@@ -10,6 +10,7 @@ mod history;
 mod integrity;
 mod keys;
 mod keyspace;
+mod mirror;
 mod moment;
 mod owners;
 mod programs;
@@ -29,6 +30,7 @@ pub use history::{Change, CopyArgs, DiffArgs, HistoryArgs, HistoryCommand, Rollb
 pub use integrity::{RepairArgs, SetAsideCommand};
 pub use keys::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs};
 pub use keyspace::{KeyspaceCommand, RateLimitArgs};
+pub use mirror::MirrorArgs;
 pub use moment::When;
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, Partition, TtlArgs, TxnArgs};
 pub use programs::{FileOwner, OnChange, Pace, PerFile, RenderArgs, RunArgs};
@@ -269,6 +271,8 @@ Examples:
     Import(ImportArgs),
     /// Export a directory as JSON, YAML or another format
     Export(ExportArgs),
+    /// Keep a keyspace or a directory in another cluster equal to this one
+    Mirror(MirrorArgs),
     /// Set a new TTL for a temporary node
     #[command(after_help = "\
 Only the owner can do this; name it with --owner or DTKV_OWNER.

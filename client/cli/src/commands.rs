@@ -13,6 +13,7 @@ pub mod history;
 pub mod import;
 pub mod keys;
 pub mod lock;
+pub mod mirror;
 pub mod overview;
 pub mod owners;
 pub mod process;

@@ -70,6 +70,7 @@ fn execute(runtime: &Runtime, settings: Settings, command: Command) -> Result<Ex
         // These connect by themselves, because they can wait for a store that is away.
         Command::Run(args) => runtime.block_on(commands::run::run(settings, &args)),
         Command::Render(args) => runtime.block_on(render::run(settings, &args)),
+        Command::Mirror(args) => runtime.block_on(commands::mirror::run(settings, &args)),
         // It starts the nodes that it needs.
         Command::Bench(BenchArgs { command: Some(BenchCommand::Suite(args)), .. }) => {
             runtime.block_on(bench::suite::run(&settings, &args))
@@ -97,6 +98,7 @@ fn with_keeper(command: &Command) -> Option<CommandError> {
 fn is_service(command: &Command) -> bool {
     match command {
         Command::Run(_) | Command::Render(_) | Command::Lock(_) => true,
+        Command::Mirror(args) => !args.once && !args.dry_run,
         Command::KeepAlive(args) => args.every.is_some(),
         _ => false,
     }
@@ -195,6 +197,7 @@ fn start(context: &Context, command: Command) -> CommandFuture<'_> {
         | Command::Backup(_)
         | Command::Run(_)
         | Command::Render(_)
+        | Command::Mirror(_)
         | Command::Completions { .. } => {
             Box::pin(async { Err(CommandError::usage("this command does not work in a shell")) })
         }

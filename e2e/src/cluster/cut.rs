@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -66,6 +67,7 @@ impl Cut {
 #[derive(Debug, Default)]
 struct Shared {
     cuts: watch::Sender<Vec<Cut>>,
+    has_held_back: AtomicBool,
     /// Bytes that were delivered from and to each node.
     passed: Mutex<BTreeMap<u64, u64>>,
     /// Process ids of the nodes, to find out which node opened a connection.
@@ -154,6 +156,11 @@ impl Cuts {
         self.shared.cuts.send_replace(Vec::new());
     }
 
+    /// Whether a cut has ever held a packet back.
+    pub fn has_held_back(&self) -> bool {
+        self.shared.has_held_back.load(Ordering::Relaxed)
+    }
+
     /// Bytes that were delivered from and to a node so far.
     pub fn passed(&self, node: u64) -> u64 {
         self.shared.passed.lock().get(&node).copied().unwrap_or(0)
@@ -213,8 +220,13 @@ async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, empty: Packet,
 impl Shared {
     /// Waits until no cut drops the packet.
     async fn let_pass(&self, packet: Packet) {
+        let passes = |cuts: &Vec<Cut>| {
+            let is_dropped = cuts.iter().any(|cut| cut.drops(&packet));
+            self.has_held_back.fetch_or(is_dropped, Ordering::Relaxed);
+            !is_dropped
+        };
         // Fails only without a sender, which `self` owns.
-        let _ = self.cuts.subscribe().wait_for(|cuts| !cuts.iter().any(|cut| cut.drops(&packet))).await;
+        let _ = self.cuts.subscribe().wait_for(passes).await;
     }
 
     /// The node that opened the connection from `port` to `proxy_port`.

@@ -7,6 +7,7 @@ impl Command {
     pub fn only_reads(&self) -> bool {
         match self {
             Command::History(args) => args.command.is_none(),
+            Command::Mirror(args) => args.dry_run,
             Command::Backup(args) => matches!(
                 args.command,
                 BackupCommand::Ls { .. }

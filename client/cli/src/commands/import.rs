@@ -2,9 +2,9 @@
 
 mod apply;
 mod atomic;
-mod batching;
+pub mod batching;
 pub mod quota;
-mod report;
+pub mod report;
 
 use super::admin::confirm::confirm;
 use super::export::{print_notes, tree};

@@ -11,6 +11,7 @@ mod fallback;
 mod integrity;
 mod keys;
 mod lock;
+mod mirror;
 mod no_backup;
 mod outages;
 mod owners;

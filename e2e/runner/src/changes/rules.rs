@@ -84,6 +84,7 @@ pub const BY_PATH: &[Rule] = &[
     (&["client/docs/git-to-nginx.md", "client/examples/programs/"], &[NGINX]),
     (&["client/docs/run-and-render.md"], &[Tests("dtkv-e2e cluster::commands::following::")]),
     (&["client/docs/from-etcd-and-consul.md"], &[Tests("dtkv-e2e cluster::commands::moving_in::")]),
+    (&["node/docs/mirror.md"], &[Tests("dtkv-e2e cluster::mirror::safety::")]),
     (&["node/docs/recovery.md"], &[Tests("dtkv-e2e cluster::backups::object_store::")]),
     (&["node/docs/reference/metrics.md"], &[RELEASED_OUTPUT]),
     (&["operator/docs/reference/metrics.md"], &[OPERATOR_METRICS]),

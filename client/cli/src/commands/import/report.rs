@@ -93,7 +93,7 @@ impl<'a> Report<'a> {
     }
 }
 
-fn line(change: &Change, difference: Option<Difference>, has_values: bool) -> String {
+pub fn line(change: &Change, difference: Option<Difference>, has_values: bool) -> String {
     let (key, own) = (show(&change.key), dtkv_client::names::OWN_VALUE);
     let sign = match change.action {
         Action::Moved => return format!("> {key} moves to {key}.{own}"),

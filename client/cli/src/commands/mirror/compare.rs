@@ -1,0 +1,177 @@
+//! Compares the two sides by a merge join of their sorted listings, with one page of each in memory.
+
+use super::side::Side;
+use super::{Stop, Totals, state};
+use bytes::Bytes;
+use dtkv_client::key::{by_segment, covers};
+use dtkv_client::v1::Code;
+use dtkv_client::{Error, ListOptions, Node, WatchCursor};
+use dtkv_transfer::{Action, Change};
+use std::collections::VecDeque;
+
+/// One page of the source can stand against any number of keys in the target.
+const CHANGES_MAX: usize = 16_384;
+const KEY_BYTES_MAX: usize = 4 << 20;
+/// As in the plans of import.
+const OLD_BYTES_MAX: usize = 256;
+
+/// The mirrored nodes of one side, page by page.
+struct Listing<'a> {
+    side: &'a Side,
+    nodes: VecDeque<Node>,
+    next: Next,
+    /// The last key of the pages so far.
+    through: Bytes,
+}
+
+enum Next {
+    Top,
+    Page(Option<Bytes>),
+    End,
+}
+
+impl Listing<'_> {
+    fn new(side: &Side) -> Listing<'_> {
+        Listing { side, nodes: VecDeque::new(), next: Next::Top, through: side.dir.clone() }
+    }
+
+    fn is_complete(&self) -> bool {
+        matches!(self.next, Next::End)
+    }
+
+    /// Whether the pages so far would have this key.
+    fn reaches(&self, key: &[u8]) -> bool {
+        self.is_complete() || by_segment(key, &self.through).is_le()
+    }
+
+    async fn read_page(&mut self) -> Result<(), Error> {
+        let (nodes, next) = self.fetch().await?;
+        // Every other directory above a node of the page is itself in the page.
+        let mut excluded = match nodes.first() {
+            Some(first) => self.side.excluded_ancestor(first).await?,
+            None => None,
+        };
+        self.next = next;
+        for node in nodes {
+            self.through = node.key.clone();
+            if excluded.as_ref().is_some_and(|dir| covers(dir, &node.key)) {
+                continue;
+            }
+            if node.temp || node.lock {
+                excluded = Some(node.key);
+            } else if !self.side.is_implicit(&node.key) && !state::is_reserved(&node.key) {
+                self.nodes.push_back(node);
+            }
+        }
+        Ok(())
+    }
+
+    async fn fetch(&self) -> Result<(Vec<Node>, Next), Error> {
+        let side = self.side;
+        let Next::Page(continuation) = &self.next else {
+            let top = side.get(&side.dir).await?;
+            let next = if top.as_ref().is_some_and(|top| top.dir) { Next::Page(None) } else { Next::End };
+            return Ok((Vec::from_iter(top), next));
+        };
+        let options =
+            ListOptions { recursive: true, continuation: continuation.clone(), ..Default::default() };
+        match side.retry(|| side.group.list(&side.dir, options.clone())).await {
+            Ok(page) => {
+                Ok((page.nodes, page.continuation.map_or(Next::End, |token| Next::Page(Some(token)))))
+            }
+            // The directory has been removed since the last page.
+            Err(error) if matches!(error.code(), Some(Code::NotFound | Code::ParentNotDir)) => {
+                Ok((Vec::new(), Next::End))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn next_if(&mut self, is_wanted: impl Fn(&Node) -> bool) -> Result<Option<Node>, Error> {
+        while self.nodes.is_empty() && !self.is_complete() {
+            self.read_page().await?;
+        }
+        Ok(if self.nodes.front().is_some_and(is_wanted) { self.nodes.pop_front() } else { None })
+    }
+}
+
+/// The first key that a comparison could overwrite or remove. The directory itself may have been made for the mirror.
+pub async fn first_key(side: &Side) -> Result<Option<Bytes>, Error> {
+    let mut listing = Listing::new(side);
+    listing.next_if(|node| node.dir && node.key == side.dir).await?;
+    Ok(listing.next_if(|_| true).await?.map(|node| node.key))
+}
+
+pub struct Comparison<'a> {
+    source: Listing<'a>,
+    target: Listing<'a>,
+    /// Of the source, from before the first page.
+    cursor: WatchCursor,
+    /// The number of the source's keys so far.
+    pub compared: usize,
+}
+
+impl<'a> Comparison<'a> {
+    pub fn new(source: &'a Side, target: &'a Side, cursor: WatchCursor) -> Comparison<'a> {
+        Comparison { source: Listing::new(source), target: Listing::new(target), cursor, compared: 0 }
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.source.is_complete()
+    }
+
+    /// Reads one page of the source, and passes on its differences, sorted by key. Nothing of the source is kept for the next
+    /// step, so the caller may apply events in between.
+    pub async fn step(
+        &mut self,
+        totals: &mut Totals,
+        mut write: impl AsyncFnMut(Vec<Change>) -> Result<(), Stop>,
+    ) -> Result<(), Stop> {
+        self.source.read_page().await?;
+        // The page of a source that was replaced would wipe the target.
+        self.source.side.cursor_after(&self.cursor).await?;
+        let mut wanted = std::mem::take(&mut self.source.nodes);
+        self.compared += wanted.len();
+        let (mut changes, mut key_bytes) = (Vec::new(), 0);
+        loop {
+            let is_next = |found: &Node| match wanted.front() {
+                Some(wanted) => by_segment(&found.key, &wanted.key).is_le(),
+                None => self.source.reaches(&found.key),
+            };
+            let found = self.target.next_if(is_next).await?;
+            let is_pair =
+                wanted.front().is_some_and(|next| found.as_ref().is_none_or(|found| found.key == next.key));
+            let wanted = if is_pair { wanted.pop_front() } else { None };
+            let Some(node) = wanted.as_ref().or(found.as_ref()) else { return write(changes).await };
+            key_bytes += node.key.len();
+            diff(wanted, found, &mut changes, totals);
+            if changes.len() >= CHANGES_MAX || key_bytes >= KEY_BYTES_MAX {
+                write(std::mem::take(&mut changes)).await?;
+                key_bytes = 0;
+            }
+        }
+    }
+}
+
+/// Adds the changes that turn the node which the target has into the one that the source has.
+pub fn diff(wanted: Option<Node>, found: Option<Node>, changes: &mut Vec<Change>, totals: &mut Totals) {
+    let old = found.as_ref().and_then(|node| node.value.as_ref());
+    let old = old.map(|value| value[..value.len().min(OLD_BYTES_MAX)].to_vec());
+    let change = |action, node: &Node, old| {
+        let value = node.value.as_deref().filter(|_| action != Action::Removed).map(<[u8]>::to_vec);
+        Change { action, key: node.key.to_vec(), value, old }
+    };
+    match (&wanted, &found) {
+        (Some(wanted), Some(found)) if wanted.value == found.value => totals.same += 1,
+        (Some(wanted), Some(found)) if wanted.dir == found.dir => {
+            totals.changed += 1;
+            changes.push(change(Action::Changed, wanted, old));
+        }
+        _ => {
+            totals.removed += usize::from(found.is_some());
+            totals.created += usize::from(wanted.is_some());
+            changes.extend(found.map(|found| change(Action::Removed, &found, old)));
+            changes.extend(wanted.map(|wanted| change(Action::Created, &wanted, None)));
+        }
+    }
+}

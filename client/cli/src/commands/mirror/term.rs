@@ -1,0 +1,321 @@
+//! The work of a mirror while it has the lock. One loop applies events, compares a page, repairs suspect keys and saves the
+//! state. These steps never overlap, so nothing that was read from the source is written after a later event.
+
+use super::audit::{Audit, is_gap};
+use super::compare::{self, Comparison};
+use super::state::{self, State};
+use super::write::Writer;
+use super::{Found, Mirror, OVERWRITE_ADVICE, Stop, Totals, units, unmarked};
+use crate::output::{count, log, show};
+use dtkv_cli::error::CommandError;
+use dtkv_client::feed::{Feed, Marked};
+use dtkv_client::{Compare, Event, Group, LockToken, TxnOp, WatchCursor};
+use futures::future::try_join_all;
+use jiff::Timestamp;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, sleep_until};
+
+const TICK: Duration = Duration::from_millis(100);
+/// How often the mirror asks the source how far it is.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// After a crash, the next mirror repeats the writes of this time.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Well within the age of event histories, and rare enough for the history of a keyspace.
+const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(30);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// Each can have a value of 1 MiB on both sides.
+const REPAIRS_AT_ONCE: usize = 32;
+
+/// Once the feed has reached `cursor`, the target has every write from before `time`.
+struct Goal {
+    cursor: WatchCursor,
+    time: Timestamp,
+    asked_at: Instant,
+    /// When to request a progress mark, if no event has reached the goal by then.
+    mark_due: Option<Instant>,
+}
+
+pub struct Term<'a> {
+    mirror: &'a Mirror,
+    /// The target, with the guard of the lock.
+    guarded: Group,
+    writer: Writer<'a>,
+    audit: Audit<'a>,
+    /// Of the source; `None` once events have been missed.
+    feed: Option<Feed>,
+    /// After the last event that the target has.
+    cursor: WatchCursor,
+    comparison: Option<Comparison<'a>>,
+    progress_at: Instant,
+    goal: Option<Goal>,
+    /// Whether a goal has been reached since the last comparison.
+    has_caught_up: bool,
+    complete_at: Option<Timestamp>,
+    saved_at: Instant,
+    has_unsaved_writes: bool,
+}
+
+impl<'a> Term<'a> {
+    pub async fn begin(mirror: &'a Mirror, token: &LockToken, may_overwrite: bool) -> Result<Term<'a>, Stop> {
+        let Mirror { source, target, own_keys, .. } = mirror;
+        let (found, latest) = mirror.inspect().await?;
+        let (complete_at, resumed) = match found {
+            Found::Foreign(why) if !may_overwrite => {
+                return Err(CommandError::refused(why).then(OVERWRITE_ADVICE).into());
+            }
+            Found::Mirrored(state) => {
+                (state.complete_at(), Some(state).filter(|it| !it.comparing && !may_overwrite))
+            }
+            _ => (None, None),
+        };
+        let is_resumed = resumed.is_some();
+        let (cursor, target_cursor) = match resumed {
+            Some(state) => (state.cursor, state.target_cursor),
+            None => (latest, target.latest_cursor().await?),
+        };
+        let guarded = target.group.guarded(token);
+        let mut term = Term {
+            mirror,
+            writer: Writer::new(
+                target,
+                if own_keys.is_fencing { guarded.clone() } else { target.group.clone() },
+            ),
+            guarded,
+            audit: Audit::new(target, target_cursor),
+            feed: Some(source.group.feed(&source.dir, &cursor, false)),
+            comparison: (!is_resumed).then(|| Comparison::new(source, target, cursor.clone())),
+            cursor,
+            progress_at: Instant::now(),
+            goal: None,
+            has_caught_up: false,
+            complete_at,
+            saved_at: Instant::now(),
+            has_unsaved_writes: false,
+        };
+        mirror.metrics.activate(complete_at.unwrap_or_else(Timestamp::now));
+        log(&format!("this mirror has the lock; its state is in {}", show(&own_keys.state)));
+        if is_resumed {
+            log(&format!("following {} from the saved cursor", source.identity));
+        } else {
+            log(&format!("copying {}", source.identity));
+            mirror.metrics.begin_comparison();
+            term.save_if(None).await?;
+        }
+        Ok(term)
+    }
+
+    /// Returns only with `is_once`, or with an error.
+    pub async fn run(&mut self, is_once: bool, totals: &mut Totals) -> Result<(), Stop> {
+        let (mirror, known) = (self.mirror, self.cursor.clone());
+        let mut probe = Box::pin(Goal::probe(mirror, &known, Instant::now()));
+        loop {
+            tokio::select! {
+                biased;
+                goal = &mut probe => {
+                    let goal = goal?;
+                    probe.set(Goal::probe(mirror, &known, goal.asked_at + PROBE_INTERVAL));
+                    self.goal.get_or_insert(goal);
+                }
+                () = self.ready() => {}
+            }
+            self.follow(totals).await?;
+            if self.comparison.is_some() {
+                self.compare(totals).await?;
+                // The pages were read at different times, so only a later goal shows that no write is left in part.
+                self.goal = None;
+                probe.set(Goal::probe(mirror, &known, Instant::now()));
+            } else if self.has_gap() {
+                self.compare_again().await?;
+            } else {
+                self.check_goal();
+                self.repair(totals).await?;
+            }
+            if is_once && self.is_done().await? {
+                return self.save().await;
+            }
+            let interval = if self.has_unsaved_writes { SAVE_INTERVAL } else { IDLE_SAVE_INTERVAL };
+            if self.saved_at.elapsed() >= interval {
+                self.save().await?;
+            }
+        }
+    }
+
+    /// Saves the state before the process ends, so that the next mirror repeats nothing.
+    pub async fn finish(&mut self) -> Result<(), Stop> {
+        self.audit.update(self.writer.take_receipts()).await?;
+        self.audit.await_own_events().await?;
+        self.save().await
+    }
+
+    /// Waits until there may be work.
+    async fn ready(&self) {
+        let is_repairing = self.has_caught_up && self.audit.has_suspects();
+        let Some(feed) = self.feed.as_ref().filter(|_| self.comparison.is_none() && !is_repairing) else {
+            return;
+        };
+        tokio::select! {
+            () = feed.ready() => {}
+            () = self.audit.ready() => {}
+            () = sleep(TICK) => {}
+        }
+    }
+
+    fn has_gap(&self) -> bool {
+        self.feed.is_none() || self.audit.has_gap()
+    }
+
+    /// Applies the writes that have arrived.
+    async fn follow(&mut self, totals: &mut Totals) -> Result<(), Stop> {
+        match self.feed.as_mut().map(Feed::take) {
+            Some(Ok(arrived)) => {
+                let entries: Option<Vec<_>> = arrived.writes.into_iter().map(mirrored).collect();
+                self.apply(entries.ok_or_else(|| unmarked("a node of the source"))?, totals).await?;
+                self.cursor = arrived.cursor;
+            }
+            Some(Err(error)) if is_gap(&error) => self.feed = None,
+            Some(Err(error)) => return Err(self.mirror.source.named(&error).into()),
+            None => {}
+        }
+        Ok(self.audit.update(self.writer.take_receipts()).await?)
+    }
+
+    async fn apply(&mut self, entries: Vec<Vec<Event>>, totals: &mut Totals) -> Result<(), Stop> {
+        let times = Vec::from_iter(entries.iter().flatten().map(|event| event.time_ms));
+        self.writer.follow(units::pack(entries, self.mirror.source.depth)).await?;
+        self.has_unsaved_writes |= !times.is_empty();
+        totals.followed += times.len();
+        self.mirror.metrics.record_followed(&times);
+        Ok(())
+    }
+
+    /// Takes one step of the comparison.
+    async fn compare(&mut self, totals: &mut Totals) -> Result<(), Stop> {
+        let Term { comparison: Some(comparison), writer, audit, .. } = self else { return Ok(()) };
+        let write = async |changes| {
+            writer.copy(changes).await?;
+            Ok(audit.update(writer.take_receipts()).await?)
+        };
+        comparison.step(totals, write).await?;
+        let compared = count(comparison.compared, "key");
+        if comparison.is_complete() {
+            log(&format!("the comparison has ended after {compared}"));
+            self.comparison = None;
+            self.mirror.metrics.end_comparison();
+            self.save().await?;
+        } else if self.progress_at.elapsed() >= PROGRESS_INTERVAL {
+            log(&format!("compared and copied {compared} so far"));
+            self.progress_at = Instant::now();
+        }
+        Ok(())
+    }
+
+    async fn compare_again(&mut self) -> Result<(), Stop> {
+        let Mirror { source, target, metrics, .. } = self.mirror;
+        let cursor = source.cursor_after(&self.cursor).await?;
+        let side = if self.feed.is_none() { "source" } else { "target" };
+        log(&format!("the watch of the {side} has missed changes; comparing all keys"));
+        self.audit = Audit::new(target, target.latest_cursor().await?);
+        self.feed = Some(source.group.feed(&source.dir, &cursor, false));
+        self.comparison = Some(Comparison::new(source, target, cursor.clone()));
+        (self.cursor, self.has_caught_up) = (cursor, false);
+        metrics.begin_comparison();
+        self.save().await
+    }
+
+    fn check_goal(&mut self) {
+        let Some(goal) = &mut self.goal else { return };
+        if state::has_reached(&self.cursor, &goal.cursor) {
+            if !std::mem::replace(&mut self.has_caught_up, true) {
+                log("the target has caught up");
+                self.has_unsaved_writes = true;
+            }
+            self.complete_at = Some(goal.time);
+            self.mirror.metrics.activate(goal.time);
+            self.goal = None;
+        } else if goal.mark_due.take_if(|due| *due <= Instant::now()).is_some() {
+            self.feed.iter().for_each(Feed::request_progress);
+        }
+    }
+
+    /// Checks some suspect keys against the source. Before the mirror has caught up, most of them are writes of its
+    /// predecessor, which it is about to repeat.
+    async fn repair(&mut self, totals: &mut Totals) -> Result<(), Stop> {
+        let Mirror { source, target, metrics, .. } = self.mirror;
+        if !self.has_caught_up || !self.audit.has_suspects() {
+            return Ok(());
+        }
+        self.audit.await_own_events().await?;
+        let keys = self.audit.suspects(REPAIRS_AT_ONCE);
+        let read = async |key| tokio::try_join!(source.get_permanent(key), target.get_permanent(key));
+        let mut changes = Vec::new();
+        for (wanted, found) in try_join_all(keys.iter().map(|key| read(&key[..]))).await? {
+            compare::diff(wanted, found, &mut changes, totals);
+        }
+        if let Some(first) = changes.first() {
+            source.cursor_after(&self.cursor).await?;
+            // If the state has been removed, the target has new writers, whose keys must stay.
+            self.save().await?;
+            let (number, first) = (changes.len(), show(&first.key));
+            self.writer.copy(changes).await?;
+            log(&format!("repaired {} that another writer had changed, like {first}", count(number, "key")));
+            metrics.record_repaired(number);
+        }
+        self.audit.clear(&keys);
+        self.has_unsaved_writes = true;
+        Ok(self.audit.update(self.writer.take_receipts()).await?)
+    }
+
+    async fn is_done(&mut self) -> Result<bool, Stop> {
+        let is_clean = |term: &Term<'_>| term.has_caught_up && !term.has_gap() && !term.audit.has_suspects();
+        if is_clean(self) {
+            self.audit.catch_up().await?;
+        }
+        Ok(is_clean(self))
+    }
+
+    async fn save(&mut self) -> Result<(), Stop> {
+        self.save_if(Some(Compare::exists(&self.mirror.own_keys.state))).await
+    }
+
+    async fn save_if(&mut self, condition: Option<Compare>) -> Result<(), Stop> {
+        let Mirror { source, target, own_keys, .. } = self.mirror;
+        let state = State {
+            source: source.identity.clone(),
+            cursor: self.cursor.clone(),
+            target_cursor: self.audit.clean_cursor.clone(),
+            comparing: self.comparison.is_some() || self.has_gap(),
+            complete_at: self.complete_at.map(|time| format!("{time:.3}")),
+        };
+        let value = serde_json::to_vec(&state).map_err(|error| CommandError::failed(error.to_string()))?;
+        let txn = condition.into_iter().fold(self.guarded.txn(), |txn, condition| txn.when(condition));
+        let txn = txn.then(TxnOp::put(&own_keys.state, value));
+        if !target.retry(|| txn.clone().commit()).await?.succeeded {
+            let message =
+                format!("{} was removed, so the target is no longer a mirror", show(&own_keys.state));
+            return Err(CommandError::refused(message).into());
+        }
+        self.saved_at = Instant::now();
+        self.has_unsaved_writes = self.audit.is_expecting();
+        Ok(())
+    }
+}
+
+impl Goal {
+    async fn probe(mirror: &Mirror, known: &WatchCursor, at: Instant) -> Result<Goal, CommandError> {
+        sleep_until(at).await;
+        let (time, asked_at) = (Timestamp::now(), Instant::now());
+        let cursor = mirror.source.cursor_after(known).await?;
+        Ok(Goal { cursor, time, asked_at, mark_due: Some(Instant::now() + 2 * TICK) })
+    }
+}
+
+/// The events of permanent keys; `None` if one lacks its mark.
+fn mirrored(events: Vec<Marked>) -> Option<Vec<Event>> {
+    let mut kept = Vec::new();
+    for Marked { event, is_temp, .. } in events {
+        if !is_temp? && !state::is_reserved(&event.key) {
+            kept.push(event);
+        }
+    }
+    Some(kept)
+}
