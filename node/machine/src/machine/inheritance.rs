@@ -44,12 +44,18 @@ impl Inheritance {
     pub fn pass_on(&mut self, key: &[u8], record: &[u8]) -> Option<Vec<u8>> {
         match disk_format::state_key_of(key)? {
             StateKey::Machine => {
-                let record = MachineRecord::decode(record)?;
-                self.start_ms = self.start_ms.max(record.counters.clock_ms);
-                let own = record.shard.as_ref()?;
-                let heir = self.heir.clone().filter(|heir| heir != own && own.covers(heir))?;
-                let split = SplitState { shedding: Some(Shedding::default()), ..SplitState::default() };
-                Some(MachineRecord { shard: Some(heir), split, ..record }.encode())
+                let old = MachineRecord::decode(record)?;
+                self.start_ms = self.start_ms.max(old.counters.clock_ms);
+                // TTLs start again in full, so a delay would only hold up new ones.
+                let mut new = MachineRecord { expiry_delays: Vec::new(), ..old.clone() };
+                if let (Some(own), Some(heir)) = (&old.shard, &self.heir)
+                    && heir != own
+                    && own.covers(heir)
+                {
+                    new.shard = Some(heir.clone());
+                    new.split = SplitState { shedding: Some(Shedding::default()), ..SplitState::default() };
+                }
+                (new != old).then(|| new.encode())
             }
             StateKey::Node(_) if NodeRecord::has_ttl(record) => {
                 let mut node = NodeRecord::decode(record).ok()?;

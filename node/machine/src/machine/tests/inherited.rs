@@ -1,11 +1,13 @@
 //! TTLs after a restore or a revival.
 
 use crate::machine::{Inheritance, Machine};
+use crate::tree::ApplyContext;
 use crate::tree::tests::{Fixture, ME, OTHER, by, expiry, op, with_ttl};
 use dtkv_contract::packed::lock::entry_key;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::disk_format::{FORMAT_INHERITED_TTLS, FORMAT_VERSION};
+use dtkv_node_base::peer_v1::ExpiryDelay;
 
 const HOLD_MS: u64 = 500;
 const WAIT: [u8; 8] = HOLD_MS.to_le_bytes();
@@ -42,6 +44,19 @@ fn keep_alive(f: &mut Fixture, counts_only_confirmed: bool) -> u32 {
     let results = f.apply_all(&[by(ME, op), by(ME, op)]);
     assert_eq!((results[0], &results[..5]), (Code::Success as u8, &results[5..]));
     u32::from_le_bytes(results[1..5].try_into().unwrap())
+}
+
+#[test]
+fn expiry_delays_are_not_inherited() {
+    let (mut old, mut new) = (Machine::default(), Machine::default());
+    let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1, format: FORMAT_VERSION };
+    old.record_expiry_delays(at, &[ExpiryDelay { by_ms: 20_000, until_ms: 10_000, is_grace: false }]);
+    assert_eq!(old.expiry_delays().len(), 1);
+    let mut inheritance = Inheritance::new(FORMAT_VERSION, 0);
+    for (key, record) in old.records() {
+        new.load(&key, &inheritance.pass_on(&key, &record).unwrap_or(record)).unwrap();
+    }
+    assert_eq!(new.expiry_delays(), []);
 }
 
 #[test]

@@ -713,11 +713,13 @@ fn apply_commands(
     let at = ApplyContext { index, time_ms, clock_ms, format };
     machine.set_term(term_of(Some(log_id)));
     if commands.is_split_step() {
-        let applied = shard::unpack_step(&commands.ops).and_then(|step| machine.apply_step(at, step));
+        let applied = shard::apply_step(machine, at, &commands.ops);
         return outcome.results.push(applied.is_some().into());
     }
     machine.note_shard(commands.shard.as_ref());
-    machine.record_expiry_delays(at, &commands.expiry_delays);
+    if !compares {
+        machine.record_expiry_delays(at, &commands.expiry_delays);
+    }
     if let Some(step) = commands.shard.as_ref().map(|note| &note.journal_step).filter(|step| !step.is_empty())
     {
         machine.apply_journal_step(at, JournalStep::decode(&step[..]).unwrap_or_default());

@@ -118,6 +118,18 @@ impl Record {
         }
     }
 
+    /// Takes up to this much off the delays that end before `until`. A delay that is adopted for longer replaces them;
+    /// added to them, the same outage would count twice.
+    fn reduce_delays_before(&mut self, until: Instant, mut by: Duration) {
+        self.delays.sort_by_key(|(_, end)| *end);
+        for (own, _) in self.delays.iter_mut().rev().filter(|(_, end)| *end + APART_MIN <= until) {
+            let part = by.min(*own);
+            *own -= part;
+            by -= part;
+        }
+        self.delays.retain(|(own, _)| !own.is_zero());
+    }
+
     /// Whether there has been an outage, even one that no check has seen yet.
     fn is_out(&self, now: Instant) -> bool {
         self.is_out
@@ -256,7 +268,9 @@ impl Outages {
             Duration::from_millis(delay.by_ms + waited_ms).saturating_sub(record.delay_after(work, now));
         if missing >= APART_MIN && !planted::has(Mistake::DelayNotPassedOn) {
             record.delays.retain(|(_, until)| record.worked_at < *until);
-            record.add_delay(missing, now - outage + lasts);
+            let until = now - outage + lasts;
+            record.reduce_delays_before(until, missing);
+            record.add_delay(missing, until);
         }
     }
 
@@ -330,6 +344,19 @@ mod tests {
             replica.pass(10_000, WORKS);
             assert_eq!(replica.expired_ms(), expected_ms + 10_000);
         }
+    }
+
+    #[test]
+    fn a_delay_that_a_later_entry_prolongs_counts_once() {
+        let mut replica = Replica::new();
+        for lasts_ms in [8_000, 9_000, 10_000] {
+            replica.apply(&(0, vec![ExpiryDelay { by_ms: 30_000, until_ms: lasts_ms, is_grace: false }]));
+        }
+        assert_eq!(replica.outages.delay(replica.now), Duration::from_secs(30));
+        replica.pass(9_900, WORKS);
+        assert_eq!(replica.outages.delay(replica.now), Duration::from_secs(30));
+        replica.pass(100, WORKS);
+        assert_eq!(replica.outages.delay(replica.now), Duration::ZERO);
     }
 
     #[test]

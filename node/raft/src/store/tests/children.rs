@@ -2,10 +2,16 @@
 
 use super::harness::{Cluster, Options, run};
 use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
-use dtkv_contract::v1::Keyspace;
+use dtkv_contract::packed::{Kind, Op};
+use dtkv_contract::v1::{Keyspace, Shard};
+use dtkv_node_base::disk_format::FORMAT_VERSION;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::peer_v1::split_step::Step;
-use dtkv_node_base::peer_v1::{CreateChild, OpenShards, Piece};
+use dtkv_node_base::peer_v1::{CopiedRecord, CreateChild, OpenShards, Piece};
+use dtkv_node_machine::machine::Machine;
+use dtkv_node_machine::tree::ApplyContext;
+use prost::Message;
+use std::time::Duration;
 
 #[test]
 fn a_late_piece_does_not_hide_that_a_child_has_opened() {
@@ -28,6 +34,42 @@ fn a_late_piece_does_not_hide_that_a_child_has_opened() {
         store.discard_child(id, |_| true).await.unwrap();
         assert!(store.group(id).is_ok(), "the child was destroyed");
         drop(child);
+        cluster.stop().await;
+    });
+}
+
+/// A piece with all of a shard that has one temporary node.
+fn piece_with_ttl(attempt: u64) -> Piece {
+    let (mut parent, mut ops) = (Machine::default(), Vec::new());
+    Op { session: Some(([1; 16], 0)), ttl_ms: Some(3_600_000), ..Op::new(Kind::Put, b"key", b"v") }
+        .pack(&mut ops);
+    let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1, format: FORMAT_VERSION };
+    parent.tree.apply(at, &ops, &mut Vec::new()).unwrap();
+    let (_, record) = parent.records().find(|(key, _)| key == b"key").unwrap();
+    let shard = Shard { keyspace: "a".into(), ..Shard::default() };
+    let nodes = vec![CopiedRecord { shared: 0, rest: "key".into(), record: record.into() }];
+    Piece { attempt, definition: shard.encode_to_vec().into(), nodes, clock_ms: 1, ..Piece::default() }
+}
+
+#[test]
+fn a_child_keeps_the_expiry_delay_of_its_parent_in_a_restart() {
+    run(async {
+        let mut cluster = Cluster::start(1, Options::default()).await;
+        let id = GroupId(Keyspace { number: 1, ..Keyspace::default() }.group_id(1));
+        let layout_hash = format!("{LAYOUT_PREFIX}split/7/1/0");
+        cluster.store(1).create_child(id, CreateChild { layout_hash, nodes: vec![1] }).await.unwrap();
+        cluster.leader(id.0).await;
+        let child = cluster.store(1).group(id).unwrap();
+        let piece = Piece { expiry_delay_ms: 1_000_000, ..piece_with_ttl(7) };
+        child.commit_step(Step::Copy(piece)).await.unwrap();
+        child.commit_step(Step::Open(7)).await.unwrap();
+        assert!(child.expiry_delay() >= Duration::from_secs(1_000));
+        child.digest_of_disk().await.unwrap();
+        drop(child);
+
+        cluster.restart(1).await;
+        cluster.leader(id.0).await;
+        assert!(cluster.store(1).group(id).unwrap().expiry_delay() >= Duration::from_secs(1_000));
         cluster.stop().await;
     });
 }

@@ -2,6 +2,7 @@
 
 use super::{Replica, apply_commands};
 use crate::group::consensus::types::{Commands, LogId};
+use crate::group::ttl::outage::DELAYED_FOR;
 use bytes::Bytes;
 use dtkv_contract::keyspace::SHARDS_MAX;
 use dtkv_contract::packed;
@@ -9,9 +10,10 @@ use dtkv_contract::v1::Shard;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::peer_v1::SplitStep;
 use dtkv_node_base::peer_v1::split_step::Step;
+use dtkv_node_base::peer_v1::{Closed, ExpiryDelay, SplitStep};
 use dtkv_node_machine::machine::{EntryResult, Machine};
+use dtkv_node_machine::tree::ApplyContext;
 use prost::Message;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -118,10 +120,13 @@ impl Replica {
         }
         if let Some(closed) = before.filter(|_| !machine.is_closed()) {
             // The time since the last piece does not count, so TTLs expire late, and never early.
-            self.clock.restart(machine.tree.counters().clock_ms, clock::now());
+            let clock_ms = machine.tree.counters().clock_ms;
+            self.clock.restart(clock_ms, clock::now());
             if machine.next_deadline().is_some() {
                 self.outages.note_ttl(Duration::ZERO, clock::now());
-                self.outages.note_slow_commit(Duration::from_millis(closed.expiry_delay_ms), clock::now());
+                if let Some(delay) = inherited_delay(closed, machine) {
+                    self.outages.adopt(delay, clock_ms, &self.clock, clock::now());
+                }
             }
         }
     }
@@ -135,6 +140,26 @@ impl Replica {
         let index = state.applied_index();
         if state.is_dropped || state.damage.is_some() { None } else { copy(&mut state.machine, index) }
     }
+}
+
+/// Applies a step to the machine; None if its conditions do not hold. A child that opens stores the delay of its parent.
+pub(super) fn apply_step(machine: &mut Machine, at: ApplyContext, ops: &Bytes) -> Option<()> {
+    let before = machine.split().closed;
+    machine.apply_step(at, unpack_step(ops)?)?;
+    if let Some(closed) = before
+        && !machine.is_closed()
+        && let Some(delay) = inherited_delay(closed, machine)
+    {
+        machine.record_expiry_delays(at, &[delay]);
+    }
+    Some(())
+}
+
+/// A child takes the expiry delay of its parent for an outage that has just ended, so later outages add to it.
+fn inherited_delay(closed: Closed, child: &Machine) -> Option<ExpiryDelay> {
+    let until_ms = child.tree.counters().clock_ms + DELAYED_FOR.as_millis() as u64;
+    let delay = ExpiryDelay { by_ms: closed.expiry_delay_ms, until_ms, is_grace: false };
+    (delay.by_ms > 0).then_some(delay)
 }
 
 pub(in crate::group) fn unpack_step(ops: &Bytes) -> Option<Step> {
