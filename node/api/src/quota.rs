@@ -12,7 +12,7 @@ mod reserve;
 pub(crate) use credit::Reservation;
 
 use crate::admission::{self, scope};
-use credit::Reservations;
+use credit::{Reservations, Use};
 use dtkv_contract::cost::grows;
 use dtkv_contract::packed::{self, Kind, Op, single_ops};
 use dtkv_contract::v1::Keyspace;
@@ -188,21 +188,39 @@ impl Quotas {
         if used < *quota_bytes || !admission::grows(ops) || planted::has(Mistake::QuotaIgnored) {
             return Ok(None);
         }
-        self.reservations.check(group, ops)?;
-        let until_then = match group.demand_of(ops)? {
-            Demand::Growth => "Until then, it accepts no writes that grow the data",
-            _ if self.take_reserve(keyspace, group.bytes_added_by(ops)?, ops) => return Ok(None),
-            _ => "Its reserve for locks and registrations has no room for this write either",
-        };
+        // A writer that keeps being refused reserves nothing, so it cannot hold up the step that removes its keys.
+        if group.demand_of(ops)? != Demand::Growth
+            && let Some(reservation) = self.take_modest(keyspace, group, ops)?
+        {
+            return Ok(Some(reservation));
+        }
         if let Some(reservation) = self.take_credit(keyspace, group, ops)? {
             return Ok(Some(reservation));
         }
+        let until_then = match group.demand_of(ops)? {
+            Demand::Growth => "Until then, it accepts no writes that grow the data",
+            _ => "Its reserve for locks and registrations has no room for this write either",
+        };
         let message = format!(
             "keyspace {name} uses {used} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. {until_then}"
         );
         // A delay asks the client to send the calls of its frame apart.
         let retry_after_ms = group.look(|tree| has_acceptable_part(tree, ops))?.0.then_some(1);
         Err(Failure { retry_after_ms, ..self.exceeded(keyspace, group, message) })
+    }
+
+    /// Admits values that are no larger than those they replace, and the locks and registrations that fit into the reserve.
+    fn take_modest(
+        &self,
+        keyspace: &Keyspace,
+        group: &Group,
+        ops: &[u8],
+    ) -> Result<Option<Reservation>, Failure> {
+        // First, so that no step can remove the keys between the forecast and the reservation.
+        let reservation = self.reservations.reserve(group, ops, Use::Overwrite)?;
+        let is_admitted = group.demand_of(ops)? != Demand::Growth
+            && self.take_reserve(keyspace, group.bytes_added_by(ops)?, ops);
+        Ok(is_admitted.then_some(reservation))
     }
 
     /// Admits a transaction or a batch whose net effect does not grow the data.
@@ -214,7 +232,7 @@ impl Quotas {
     ) -> Result<Option<Reservation>, Failure> {
         let Some(step) = only_step(ops) else { return Ok(None) };
         // First, so that no other step can be applied between the forecast and the reservation.
-        let reservation = self.reservations.reserve(group, ops)?;
+        let reservation = self.reservations.reserve(group, ops, Use::Credit)?;
         // A write in flight can make a transaction take its other branch, so the reserve must cover that one.
         let is_admitted = match group.look(|tree| tree.net_growth(&step))?.0 {
             Some(NetGrowth { expected: 0, otherwise }) => self.take_reserve(keyspace, otherwise, ops),

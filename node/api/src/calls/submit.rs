@@ -85,7 +85,8 @@ impl Service {
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
                 reply(Ok(FrameResult { results, ..FrameResult::default() }), None);
             }
-            Ok(Admitted { checked, group, note, hold, reservation, forbidden }) => {
+            Ok(Admitted { checked, group, note, hold, mut reservation, forbidden }) => {
+                let until_queued = reservation.take_if(|reservation| reservation.ends_when_queued());
                 let is_audited =
                     submission.access == Access::Write && matches!(submission.judged, Judged::Here);
                 let ops = || FrameOps { ops: submission.ops.clone(), forbidden };
@@ -95,6 +96,7 @@ impl Service {
                     writes.record(answer.as_ref());
                     reply(answer, hold);
                 });
+                drop(until_queued);
             }
             Err(failure) => reply(Err(failure), None),
         }

@@ -1,11 +1,13 @@
 //! A full keyspace takes a step that removes as much as it writes. The leader checks that against the applied tree, so
 //! several writes in flight could count on the same bytes: ten steps that each remove one key and write another, or an
 //! overwrite of a key that a step is about to remove. Such a step therefore reserves its keys until it is applied.
+//!
+//! An overwrite reserves its keys too, but only until it is queued. Otherwise a step could be checked later and queued
+//! earlier, and the overwrite would create again what the step has removed.
 
 use dtkv_contract::key::{ancestors, is_below};
 use dtkv_contract::packed::{Kind, single_ops};
-use dtkv_contract::v1::failure::Reason;
-use dtkv_node_base::failure::Failure;
+use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_raft::group::Group;
 use parking_lot::Mutex;
@@ -14,24 +16,40 @@ use std::sync::{Arc, OnceLock};
 
 const RETRY_AFTER_MS: u32 = 20;
 
-/// The steps in flight that a full keyspace has taken for their net effect.
+/// The writes in flight that a full keyspace has taken because of the bytes that they replace.
 #[derive(Default)]
 pub(super) struct Reservations(Mutex<Vec<Arc<Reserved>>>);
+
+/// What a write does with the bytes of its keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Use {
+    /// They stay with these keys, so any number of such writes can be in flight.
+    Overwrite,
+    /// They pay for other keys.
+    Credit,
+}
 
 struct Reserved {
     group: GroupId,
     keys: BTreeSet<Vec<u8>>,
-    /// The end of the log when the step was answered. After a timeout, it may still be in there.
+    used_for: Use,
+    /// It ends when this index is applied. For a credit, that is the end of the log when the step was answered: after a
+    /// timeout, the step may still be in there.
     last_index: OnceLock<u64>,
 }
 
-/// To be kept until the step is answered.
+/// To be kept until the write is answered, unless it [ends when that is queued](Reservation::ends_when_queued).
 pub(crate) struct Reservation {
     group: Group,
     reserved: Arc<Reserved>,
 }
 
 impl Reservation {
+    /// The group keeps the order of its queue, so no later step can overtake an overwrite in there.
+    pub fn ends_when_queued(&self) -> bool {
+        self.reserved.used_for == Use::Overwrite
+    }
+
     /// For a step that is not proposed.
     pub(super) fn cancel(self) {
         let _ = self.reserved.last_index.set(0);
@@ -40,11 +58,26 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let _ = self.reserved.last_index.set(self.group.last_index());
+        let last_index = if self.ends_when_queued() { 0 } else { self.group.last_index() };
+        let _ = self.reserved.last_index.set(last_index);
     }
 }
 
 impl Reserved {
+    fn new(group: GroupId, ops: &[u8], used_for: Use) -> Arc<Reserved> {
+        let writes = single_ops(ops)
+            .filter(|op| matches!(op.kind, Kind::Put | Kind::Mkdir | Kind::Remove | Kind::CompareAndSet));
+        let keys = writes.map(|op| op.key.to_vec()).collect();
+        Arc::new(Reserved { group, keys, used_for, last_index: OnceLock::new() })
+    }
+
+    fn conflicts_with(&self, other: &Reserved) -> bool {
+        let (fewer, more) = if self.keys.len() < other.keys.len() { (self, other) } else { (other, self) };
+        self.group == other.group
+            && [self.used_for, other.used_for].contains(&Use::Credit)
+            && fewer.keys.iter().any(|key| more.overlaps(key))
+    }
+
     fn overlaps(&self, key: &[u8]) -> bool {
         let has_below =
             || self.keys.range([key, b"."].concat()..).next().is_some_and(|other| is_below(other, key));
@@ -53,21 +86,23 @@ impl Reserved {
 }
 
 impl Reservations {
-    /// Refuses writes to reserved keys, for a moment.
-    pub fn check(&self, group: &Group, ops: &[u8]) -> Result<(), Failure> {
+    /// Reserves the keys of these writes, or refuses them for a moment.
+    pub fn reserve(&self, group: &Group, ops: &[u8], used_for: Use) -> Result<Reservation, Failure> {
+        let reserved = Reserved::new(group.id(), ops, used_for);
         let applied = group.look(|_| ())?.1;
-        check(&mut self.0.lock(), group, applied, ops)
+        self.add(&reserved, applied).map_err(|failure| group.refuse_write(failure))?;
+        Ok(Reservation { group: group.clone(), reserved })
     }
 
-    /// Like [`Reservations::check`], and reserves the keys.
-    pub fn reserve(&self, group: &Group, ops: &[u8]) -> Result<Reservation, Failure> {
-        let keys = written_keys(ops).map(<[u8]>::to_vec).collect();
-        let reserved = Arc::new(Reserved { group: group.id(), keys, last_index: OnceLock::new() });
-        let applied = group.look(|_| ())?.1;
+    fn add(&self, reserved: &Arc<Reserved>, applied: u64) -> Result<(), Failure> {
         let mut all = self.0.lock();
-        check(&mut all, group, applied, ops)?;
+        remove_ended(&mut all, reserved.group, applied);
+        if all.iter().any(|other| other.conflicts_with(reserved)) {
+            let message = "the keyspace is full, and another write is changing these keys; try again";
+            return Err(Failure::overloaded(Limit::ReservedKeys, message, RETRY_AFTER_MS));
+        }
         all.push(reserved.clone());
-        Ok(Reservation { group: group.clone(), reserved })
+        Ok(())
     }
 
     /// Frees the memory of those that have ended. `find` returns the replica of a group.
@@ -87,21 +122,38 @@ fn remove_ended(all: &mut Vec<Arc<Reserved>>, group: GroupId, applied: u64) {
     });
 }
 
-fn check(all: &mut Vec<Arc<Reserved>>, group: &Group, applied: u64, ops: &[u8]) -> Result<(), Failure> {
-    remove_ended(all, group.id(), applied);
-    let mut own = all.iter().filter(|reserved| reserved.group == group.id());
-    if !own.any(|reserved| written_keys(ops).any(|key| reserved.overlaps(key))) {
-        return Ok(());
-    }
-    let message =
-        "the keyspace is full, and another write that makes headroom is changing these keys; try again";
-    let failure =
-        Failure { retry_after_ms: Some(RETRY_AFTER_MS), ..Failure::new(Reason::Overloaded, message) };
-    Err(group.refuse_write(failure))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dtkv_contract::packed::Op;
 
-fn written_keys(ops: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let writes = single_ops(ops)
-        .filter(|op| matches!(op.kind, Kind::Put | Kind::Mkdir | Kind::Remove | Kind::CompareAndSet));
-    writes.map(|op| op.key)
+    fn reserved(key: &str, used_for: Use) -> Arc<Reserved> {
+        let mut ops = Vec::new();
+        Op::new(Kind::Put, key.as_bytes(), b"v").pack(&mut ops);
+        Reserved::new(GroupId(1), &ops, used_for)
+    }
+
+    #[test]
+    fn a_step_cannot_overtake_an_overwrite_that_is_not_queued_yet() {
+        let all = Reservations::default();
+        let overwrites = [(); 2].map(|()| reserved("a.b", Use::Overwrite));
+        overwrites.iter().for_each(|overwrite| all.add(overwrite, 7).unwrap());
+        for key in ["a", "a.b", "a.b.c"] {
+            assert_eq!(all.add(&reserved(key, Use::Credit), 7).unwrap_err().limit, Some(Limit::ReservedKeys));
+        }
+        all.add(&reserved("a.bc", Use::Credit), 7).unwrap();
+        overwrites.iter().for_each(|overwrite| overwrite.last_index.set(0).unwrap());
+        all.add(&reserved("a.b", Use::Credit), 7).unwrap();
+    }
+
+    #[test]
+    fn a_step_keeps_its_keys_until_it_is_applied() {
+        let (all, step) = (Reservations::default(), reserved("a", Use::Credit));
+        all.add(&step, 7).unwrap();
+        step.last_index.set(9).unwrap();
+        for used_for in [Use::Overwrite, Use::Credit] {
+            assert!(all.add(&reserved("a.b", used_for), 8).is_err());
+        }
+        all.add(&reserved("a.b", Use::Overwrite), 9).unwrap();
+    }
 }
