@@ -130,7 +130,8 @@ impl Group {
         let (mut done, all) = (0, plan.changes().count());
         for batch in plan.batches() {
             let count = batch.len();
-            let retries = if plan.removes_first() { QUOTA_RETRIES } else { 0 };
+            // The usual order makes headroom too, wherever it shortens a value.
+            let retries = if done > 0 { QUOTA_RETRIES } else { 0 };
             self.apply_batch(batch, retries).await.map_err(|error| match done {
                 0 => error,
                 _ => {

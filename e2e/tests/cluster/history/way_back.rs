@@ -92,6 +92,21 @@ async fn batches_remove_first_if_they_have_no_headroom() -> Result<()> {
     finish(cluster, shell).await
 }
 
+#[tokio::test]
+async fn batches_wait_until_other_nodes_hear_of_a_shortened_value() -> Result<()> {
+    let options = "--history 1d --partition-depth 1 --shards 6 --replicas 1 --quota 300000";
+    let (cluster, shell) = person("shortened", options).await?;
+    let each = |command: &str| format!("for top in b c d e f g; do {command}; done");
+    shell.run(&format!("dtkv put -p a.k good; {}", each("dtkv put -p $top.k good"))).await?;
+    let (then, good) = (last_time(&shell).await?, tree(&shell, "").await?);
+    shell.run(&format!("{}; head -c 310000 /dev/zero | dtkv put a.k -", each("dtkv rm $top.k"))).await?;
+    // Every leader knows that the keyspace is full.
+    shell.run(&each("while dtkv put $top.probe 1; do dtkv rm $top.probe; done")).await?;
+    shell.run(&format!("dtkv rollback . --to {then} --in-batches --yes")).await?;
+    promise!(tree(&shell, "").await? == good, "the rollback is incomplete");
+    finish(cluster, shell).await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_in_flight_cannot_free_the_same_bytes_twice() -> Result<()> {
     let cluster = Cluster::share("credit", 1).await?;
