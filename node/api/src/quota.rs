@@ -235,7 +235,7 @@ impl Quotas {
         let reservation = self.reservations.reserve(group, ops, Use::Credit)?;
         // A write in flight can make a transaction take its other branch, so the reserve must cover that one.
         let is_admitted = match group.look(|tree| tree.net_growth(&step))?.0 {
-            Some(NetGrowth { expected: 0, otherwise }) => self.take_reserve(keyspace, otherwise, ops),
+            Some(NetGrowth { expected: 0, otherwise, .. }) => self.take_reserve(keyspace, otherwise, ops),
             _ => false,
         };
         if is_admitted {

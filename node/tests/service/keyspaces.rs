@@ -297,6 +297,14 @@ async fn remembered_answers_have_a_limit_that_removes_and_known_clients_pass() -
     assert_eq!((read(0).await?.code(), read(149).await?.code()), (Code::SessionExpired, Code::Success));
     call!(place, remove, RemoveRequest { key: "a.b".into(), session: numbered(200, 1, 0) })?;
     assert_eq!(write(numbered(200, 2, 2)).await?.code(), Code::Success);
+
+    let overwrite = async |client, bytes| {
+        let put = PutRequest { key: "a.large".into(), value: vec![1; bytes].into(), ..Default::default() };
+        let then_ops = vec![TxnOp { op: Some(txn_op::Op::Put(put)) }];
+        call!(place, txn, TxnRequest { then_ops, session: numbered(client, 1, 0) })
+    };
+    assert!(overwrite(201, 200_000).await.is_err_and(is_refused));
+    assert_eq!(overwrite(202, 1).await?.code(), Code::Success);
     Ok(())
 }
 

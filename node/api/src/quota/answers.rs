@@ -7,7 +7,7 @@
 use super::{Quotas, Usage};
 use crate::admission::{self, scope};
 use dtkv_contract::limits::SESSION_IDLE_MS;
-use dtkv_contract::packed::{Kind, single_ops};
+use dtkv_contract::packed::single_ops;
 use dtkv_contract::v1::Keyspace;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::{Failure, Limit};
@@ -72,13 +72,12 @@ impl Quotas {
         // A client that has a session acknowledges its earlier answers.
         let is_known = group.lowest_sequence(&scope.client_id).is_some();
         let is_vital = !admission::grows(ops) || single_ops(ops).any(|op| op.ttl_ms.is_some());
-        let shrinks = || {
+        // A step that keeps the size must not use up the sessions of those that make headroom.
+        let makes_headroom = || {
             let growth =
                 super::only_step(ops).and_then(|step| group.look(|tree| tree.net_growth(&step)).ok()?.0);
-            growth.is_some_and(|growth| growth.expected == 0 && growth.otherwise == 0)
+            growth.is_some_and(|growth| growth.shrinks && growth.otherwise == 0)
         };
-        // A step that only overwrites must not use up the sessions of those that make headroom.
-        let makes_headroom = || single_ops(ops).any(|op| op.kind == Kind::Remove) && shrinks();
         if (is_known || is_vital || makes_headroom())
             && group.bytes_read_by(ops)? <= scope::SMALL_ANSWER_BYTES_MAX
         {

@@ -27,6 +27,15 @@ pub struct NetGrowth {
     pub expected: u64,
     /// If other writes make a transaction take its other branch.
     pub otherwise: u64,
+    /// Whether the tree as it is gets smaller.
+    pub shrinks: bool,
+}
+
+impl NetGrowth {
+    fn new(expected: i64, otherwise: i64) -> NetGrowth {
+        let added = |bytes: i64| bytes.max(0).cast_unsigned();
+        NetGrowth { expected: added(expected), otherwise: added(otherwise), shrinks: expected < 0 }
+    }
 }
 
 impl Tree {
@@ -38,14 +47,14 @@ impl Tree {
         }
         let overlay = || Overlay::new(self, 4 * (op.value.len() + created_bytes) as u64);
         match op.kind {
-            Kind::Batch => Some(NetGrowth { expected: overlay().of_batch(op.value), otherwise: 0 }),
+            Kind::Batch => Some(NetGrowth::new(overlay().of_batch(op.value), 0)),
             Kind::Txn => {
                 let txn = Txn::read(op.value).ok()?;
                 let then = overlay().of_branch(txn.then_ops);
                 let other = if txn.compares.is_empty() { 0 } else { overlay().of_branch(txn.else_ops) };
                 let succeeds = txn.compares.iter().all(|compare| self.holds(compare));
                 let (expected, otherwise) = if succeeds { (then, other) } else { (other, then) };
-                Some(NetGrowth { expected, otherwise })
+                Some(NetGrowth::new(expected, otherwise))
             }
             _ => None,
         }
@@ -77,7 +86,7 @@ impl<'a> Overlay<'a> {
     }
 
     /// If one operation fails, none has an effect, so each can be taken to succeed.
-    fn of_branch(mut self, ops: &'a [u8]) -> u64 {
+    fn of_branch(mut self, ops: &'a [u8]) -> i64 {
         for op in packed::ops(ops).flatten() {
             match op.kind {
                 Kind::Remove => self.remove(op.key, op.recursive),
@@ -94,7 +103,7 @@ impl<'a> Overlay<'a> {
     }
 
     /// Each item can fail by itself, so only a valid one on a permanent value frees anything.
-    fn of_batch(mut self, items: &'a [u8]) -> u64 {
+    fn of_batch(mut self, items: &'a [u8]) -> i64 {
         for item in packed::ops(items).flatten() {
             let is_valid =
                 item.options() & (SESSION | TTL | EXPECT_INDEX | GUARD) == 0 && check_rules(&item).is_ok();
@@ -111,8 +120,8 @@ impl<'a> Overlay<'a> {
         self.growth()
     }
 
-    fn growth(&self) -> u64 {
-        self.written.values().sum::<u64>().saturating_sub(self.freed_bytes)
+    fn growth(&self) -> i64 {
+        self.written.values().sum::<u64>().cast_signed() - self.freed_bytes.cast_signed()
     }
 
     fn exists(&self, key: &[u8]) -> bool {
@@ -235,12 +244,13 @@ mod tests {
             let compares = vec![Compare { target: Target::CreateIndex, relation: Relation::Equal, key: b"a", operand }];
             Txn { compares, then_ops: &then_ops, else_ops: &else_ops }.pack(&mut txn);
             let op = if is_batch { Op::new(Kind::Batch, b"", &then_ops) } else { Op::new(Kind::Txn, b"", &txn) };
-            let (expected, before) = (tree.net_growth(&op).unwrap().expected, tree.bytes());
+            let (NetGrowth { expected, shrinks, .. }, before) = (tree.net_growth(&op).unwrap(), tree.bytes());
             apply(&mut tree, 2, &[op]);
             let grown = tree.bytes().saturating_sub(before);
             prop_assert!(grown <= expected);
             let is_applied = tree.get(b"").unwrap().meta().update_index == 2;
             prop_assert!(is_batch || !is_applied || grown == expected);
+            prop_assert!(!shrinks || !is_applied || tree.bytes() < before);
         }
     }
 }
