@@ -68,6 +68,22 @@ async fn a_full_keyspace_takes_the_steps_that_do_not_grow_it() -> Result<()> {
 }
 
 #[tokio::test]
+async fn an_import_over_http_fits_into_the_quota_or_changes_nothing() -> Result<()> {
+    let (cluster, mut shell) = person("beyond", "--quota 300000").await?;
+    with_curl(&cluster, &mut shell)?;
+    shell.run("seq -f 'k%g=v' 3000 >many; printf 'k=%0310000d' 7 >one").await?;
+    let import = |file: &str, flag: &str| {
+        format!("sh http POST 'import/app?file_format=env{flag}' --data-binary @{file}")
+    };
+    for flag in ["&dry_run", ""] {
+        shell.fails(&import("many", flag), 1, "This import adds about").await?;
+    }
+    shell.fails("dtkv get app", 1, "NOT_FOUND").await?;
+    shell.run(&format!("dtkv mkdir app; {}; {}", import("one", "&dry_run"), import("one", ""))).await?;
+    finish(cluster, shell).await
+}
+
+#[tokio::test]
 async fn batches_remove_first_if_they_have_no_headroom() -> Result<()> {
     let (cluster, mut shell) =
         person("headroom", "--history 1d --partition-depth 1 --shards 2 --quota 300000").await?;

@@ -26,8 +26,9 @@
  * @typedef {Pick<KeyNode, "key" | "key_base64" | "value" | "value_base64">} KeyValue
  * @typedef {{ content: string, keys: number, omitted: number, notes: string[] }} ExportResult
  * @typedef {KeyValue & { action: string, old?: KeyValue }} ImportChange
- * @typedef {Record<"created" | "changed" | "same" | "kept" | "moved" | "removed" | "growth_bytes", number>} ImportCounts
- * @typedef {ImportCounts & { file_format: string, changes: ImportChange[], notes: string[], plan: string }} ImportResult
+ * @typedef {Record<"created" | "changed" | "same" | "kept" | "moved" | "removed", number>} ImportCounts
+ * @typedef {ImportCounts & Record<"growth_bytes" | "freed_bytes", number>} ImportTotals
+ * @typedef {ImportTotals & { file_format: string, changes: ImportChange[], notes: string[], plan: string }} ImportResult
  */
 
 /**

@@ -32,13 +32,15 @@ export function preview(directory, { changes, notes, created, changed, moved, re
 }
 
 /** Nothing if the import fits. @param {Keyspace | undefined} keyspace @param {ImportResult} result */
-export function quotaWarning(keyspace, { growth_bytes }) {
+export function quotaWarning(keyspace, { growth_bytes, freed_bytes }) {
   if (!keyspace?.quota_bytes) return undefined;
   const free = Math.max(0, keyspace.quota_bytes - keyspace.used_bytes);
+  const needed = growth_bytes - freed_bytes;
   const text =
-    `This import needs about ${size(growth_bytes)}, but only ${size(free)} of the quota of ${size(keyspace.quota_bytes)} ` +
-    `is free, so it may stop halfway. Remove keys first, or raise the quota with \`dtkv keyspace set ${keyspace.name} --quota\`.`;
-  return growth_bytes > free ? banner("warning", prose(text)) : undefined;
+    `This import needs about ${size(needed)}, but only ${size(free)} of the quota of ${size(keyspace.quota_bytes)} ` +
+    "is free, so the keyspace will refuse further data. Remove keys first, or raise the quota with " +
+    `\`dtkv keyspace set ${keyspace.name} --quota\`.`;
+  return needed > free ? banner("warning", prose(text)) : undefined;
 }
 
 /** @param {Key} directory @param {ImportChange} change @returns {Change} */

@@ -101,7 +101,7 @@ test("two keyspaces can be compared, also across shards", async (page) => {
   await sees(region(page, "Differences"), /1 different, 0 only left, 0 only right, 5 same.*keyspace staging.*d.xvw/);
 });
 
-test("an import that exceeds the quota gets a warning first", async (page) => {
+test("an import beyond the quota gets a warning in one step, and is refused in several", async (page) => {
   const dialog = page.getByRole("dialog");
   const file = (/** @type {number} */ keys) =>
     range(0, keys)
@@ -114,8 +114,31 @@ test("an import that exceeds the quota gets a warning first", async (page) => {
   assert.doesNotMatch(await dialog.innerText(), /quota/);
   await page.getByLabel("In one step").uncheck();
   await chooseFile(page, "much.env", file(8000));
+  await sees(dialog, /its quota is 65536.*This import adds about/);
+  assert.ok(await button(dialog, "Import").isDisabled());
+  await page.getByLabel("In one step").check();
   await sees(dialog, /needs about [\d.]+ MiB, but only .* of the quota of 64 KiB is free/);
   await answer(page, "Import anyway");
+  await sees(dialog, "Imported: 8,000 created");
+  await answer(page, "Close");
+
+  await button(page, "Import").click();
+  await page.getByLabel("Prune").check();
+  await chooseFile(page, "little.env", "new=1");
+  await sees(dialog, /1 created.*8,000 removed/);
+  assert.doesNotMatch(await dialog.innerText(), /quota/);
+  await answer(page, "Import and remove 8,000 keys");
+  await sees(dialog, "Imported: 1 created");
+});
+
+test("an import in several steps shows what is left after its answer is lost", async (page) => {
+  const dialog = page.getByRole("dialog");
+  await open(page, "/keys/@config/lost");
+  await button(page, "Import").click();
+  await page.getByLabel("In one step").uncheck();
+  await chooseFile(page, "a.env", "a=1");
+  await page.route(/\/import\/(?!.*dry_run)/, (route) => route.abort());
+  await answer(page, "Import");
   await sees(dialog, /A part may have been imported.*what is left after the last try/);
   assert.doesNotMatch(await dialog.innerText(), /Nothing is written/);
 });

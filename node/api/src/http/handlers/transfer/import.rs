@@ -42,6 +42,8 @@ pub struct ImportResult {
     removed: usize,
     /// About how much the writes add to the usage of a keyspace, before any key is removed.
     growth_bytes: u64,
+    /// About how much the removals and the shorter values free.
+    freed_bytes: u64,
     /// The first 100 of each action.
     changes: Vec<ImportChange>,
     /// For people: what was left out or interpreted.
@@ -106,7 +108,8 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     let sizes = comparison.plan.sizes();
     let (mut result, steps) = transfer.compute(move || Ok(comparison.report(values)?)).await?;
     check_plan(&exchange, &result.plan)?;
-    let removes_first = needs_headroom(&transfer, sizes).await?;
+    let removes_first =
+        needs_headroom(&transfer, sizes, result.created + result.changed + result.moved).await?;
     if removes_first && result.removed > 0 {
         result
             .notes
@@ -118,8 +121,9 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     Ok(reply::json(&result))
 }
 
-/// Whether the import fits into the quota only if it removes first. It fails if a full keyspace would refuse its writes.
-async fn needs_headroom(transfer: &Transfer<'_>, Sizes { added, freed, .. }: Sizes) -> Result<bool, Failure> {
+/// Whether the import fits into the quota only if it removes first. It fails if the quota could stop it halfway.
+async fn needs_headroom(transfer: &Transfer<'_>, sizes: Sizes, writes: usize) -> Result<bool, Failure> {
+    let Sizes { added, freed, .. } = sizes;
     if added == 0 {
         return Ok(false);
     }
@@ -128,12 +132,14 @@ async fn needs_headroom(transfer: &Transfer<'_>, Sizes { added, freed, .. }: Siz
     if used_bytes.saturating_sub(freed) + added <= *quota_bytes {
         return Ok(used_bytes + added > *quota_bytes);
     }
-    if used_bytes < *quota_bytes {
-        return Ok(false);
-    }
+    let need = match used_bytes < *quota_bytes {
+        // A keyspace below its quota takes any single write.
+        true if writes <= 1 => return Ok(false),
+        true => format!("This import adds about {} bytes", added.saturating_sub(freed)),
+        false => "Until then, it accepts only an atomic import that does not grow the data".to_owned(),
+    };
     let message = format!(
-        "keyspace {name} uses {used_bytes} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. Until \
-         then, it accepts only an atomic import that does not grow the data"
+        "keyspace {name} uses {used_bytes} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. {need}"
     );
     Err(Failure::new(Reason::QuotaExceeded, message))
 }
@@ -253,6 +259,7 @@ impl Comparison {
             moved,
             removed,
             growth_bytes: plan.sizes().added,
+            freed_bytes: plan.sizes().freed,
             changes,
             notes: plan.notes(),
             plan: steps.digest(),
