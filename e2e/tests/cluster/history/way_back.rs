@@ -158,6 +158,8 @@ async fn a_rollback_and_an_export_leave_keys_out() -> Result<()> {
     let (then, index) =
         (last_time(&shell).await?, shell.json("dtkv history -n 1").await?["changes"][0]["index"].clone());
     prints(&shell, &format!("dtkv rollback app --to {index} 2>&1"), &format!("use --before {index}")).await?;
+    let later = format!("dtkv rollback app --before $(({index} + 1)) 2>&1 | grep -c note: || true");
+    ensure!(shell.run(&format!("dtkv put other 1 >/dev/null; {later}")).await?.trim() == "0");
     let release =
         "dtkv put app.db.url bad; dtkv rm -r app.z; dtkv put -p app.new.stays 1; dtkv put app.new.goes 1";
     shell
@@ -166,6 +168,7 @@ async fn a_rollback_and_an_export_leave_keys_out() -> Result<()> {
 
     let (rollback, export) = (format!("dtkv rollback app --to {then} --yes"), format!("app --at {then}"));
     let except = "--except app.db.password";
+    shell.fails(&format!("dtkv get app.db.password --at {then}"), 1, "a later moment, or other keys").await?;
     shell.fails(&rollback, 1, &format!("add {except}")).await?;
     shell.fails(&format!("dtkv export {export}"), 1, &format!("add {except}")).await?;
     for command in [&rollback, &format!("dtkv export {export}")] {

@@ -44,6 +44,8 @@ pub async fn run(context: &Context, args: RollbackArgs) -> Result<Exit, CommandE
     let plan = make_plan().await?;
     if plan.is_empty() {
         check_known(&group, key).await?;
+    }
+    if plan.is_empty() && before.is_none() {
         hint_at_before(&group, key, to).await?;
     }
     // Nothing is read after the write, so that no failure can hide its success.

@@ -79,7 +79,7 @@ pub(super) fn explain(group: &Group, unreadable: &Unreadable) -> Failure {
                  use an index that dtkv history shows, or another time"
             )
         }
-        Unreadable::Gap(what) => format!("{what}; choose a later moment, or leave that key out"),
+        Unreadable::Gap(what) => format!("{what}; choose a later moment, or other keys"),
     };
     Failure::new(Reason::NoHistory, message)
 }
