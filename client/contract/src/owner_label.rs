@@ -27,10 +27,12 @@ pub(crate) fn printable(text: &str) -> String {
     text.replace(|c: char| c.is_control() || changes_direction(c), "?")
 }
 
-/// Many characters look like a closing quote, so beyond ASCII only letters and digits stay as they are.
+/// Many characters look like a closing quote, so beyond ASCII only letters and digits stay as they are. Some letters do
+/// too, so none stays in a text with a colon, which it needs to imitate an identity.
 fn quoted(text: &str) -> String {
     let is_modifier = |c| matches!(c, '\u{2b0}'..='\u{2ff}' | '\u{374}' | '\u{ff9e}');
-    let is_plain = |c: char| c.is_ascii() || c.is_alphanumeric() && !is_modifier(c);
+    let keeps_letters = !text.contains(':');
+    let is_plain = |c: char| c.is_ascii() || keeps_letters && c.is_alphanumeric() && !is_modifier(c);
     let escape = |c: char| if is_plain(c) { c.to_string() } else { c.escape_unicode().to_string() };
     format!("{text:?}").chars().map(escape).collect()
 }
@@ -64,7 +66,8 @@ mod tests {
 
     #[test]
     fn a_name_cannot_close_its_quotes_with_a_look_alike() {
-        let shown = OwnerLabel::new("Zoë” as token:deploy on ʺh", "", "").to_string();
-        assert_eq!(shown, r#""Zoë\u{201d} as token:deploy on \u{2ba}h""#);
+        let shown = |name| OwnerLabel::new(name, "", "").to_string();
+        assert_eq!(shown("Zoë” as deploy on ʺh"), r#""Zoë\u{201d} as deploy on \u{2ba}h""#);
+        assert_eq!(shown("aᐦ as token:deploy on ᐦh"), r#""a\u{1426} as token:deploy on \u{1426}h""#);
     }
 }
