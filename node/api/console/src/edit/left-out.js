@@ -4,10 +4,16 @@
 /** @import { Key } from "../lib/key.js" */
 import { ApiError } from "../api/http.js";
 import { keyOf } from "../api/store.js";
-import { plural } from "../lib/format.js";
+import { number, plural } from "../lib/format.js";
 import { covers, showKey } from "../lib/key.js";
 import { h } from "../ui/dom.js";
 import { banner } from "../ui/notice.js";
+
+/** How many keys a request can leave out. */
+const KEYS_MAX = 1000;
+const TOO_MANY =
+  `The history lacks the earlier values of more than ${number(KEYS_MAX)} keys. Restore the other keys and directories ` +
+  "one by one, or leave out a whole directory with `dtkv rollback --except`.";
 
 export class LeftOut {
   /** @type {Set<Key>} */
@@ -34,6 +40,7 @@ export class LeftOut {
   addMissing(error) {
     const known = this.#missing.size;
     for (const name of error instanceof ApiError ? error.missing : []) this.#missing.add(keyOf(name));
+    if (this.#missing.size > KEYS_MAX) throw new Error(TOO_MANY);
     return this.#missing.size > known;
   }
 

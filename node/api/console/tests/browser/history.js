@@ -145,6 +145,7 @@ test("a restore leaves out unchecked keys, and those whose values were erased", 
   await button(page.getByRole("row").filter({ hasText: "the release" }), "Restore directory").click();
   await sees(dialog, /0 created, 2 changed, 2 removed.*lacks the earlier value of 1 key/);
   assert.deepEqual([await box("password").isChecked(), await box("password").isDisabled()], [false, true]);
+  assert.equal(await box("url").evaluate((input) => input.parentElement?.getClientRects().length), 1);
   await box("url").uncheck();
   await box("dir").uncheck();
   await box("pool").press("Space");
@@ -158,6 +159,17 @@ test("a restore leaves out unchecked keys, and those whose values were erased", 
   await answer(page, "Restore");
   await sees(dialog, "Restored in one step");
   assert.deepEqual(await Promise.all([...keys, "part.dir.key"].map((key) => get(key))), ["v", "new", "new", "new"]);
+});
+
+test("a restore that lacks too many values says what works instead", async (page) => {
+  const parts = ["a", "b"].map((part) => range(0, 510).map((at) => `erased.${part}.${at}`));
+  for (const keys of parts) await putAll(keys);
+  await change("PUT", "keys/erased.url?reason=the+release", "new");
+  for (const part of ["a", "b"]) await change("DELETE", `keys/erased.${part}?recursive`);
+  await change("POST", "forget/erased?recursive");
+  await openKey(page, "erased?show=history");
+  await button(page.getByRole("row").filter({ hasText: "the release" }), "Restore directory").click();
+  await sees(page.getByRole("dialog"), /more than 1,000 keys.*dtkv rollback --except/);
 });
 
 test("a removed key is found beyond the first page, and restored", async (page) => {
