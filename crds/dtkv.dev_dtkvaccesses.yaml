@@ -133,6 +133,13 @@ spec:
                       required:
                       - secretName
                       type: object
+                    group:
+                      description: >-
+                        Every person whose token lists this group. It has nothing to do with numbered
+                        groups.
+                      maxLength: 255
+                      minLength: 1
+                      type: string
                     serviceAccount:
                       description: >-
                         Pods with a projected token of this ServiceAccount, for the audience
@@ -165,10 +172,17 @@ spec:
                       required:
                       - secretName
                       type: object
+                    user:
+                      description: >-
+                        A person, by the user claim of the cluster's spec.access.oidc; usually an
+                        e-mail address.
+                      maxLength: 255
+                      minLength: 1
+                      type: string
                   type: object
                   x-kubernetes-validations:
-                  - message: "each item of spec.who needs exactly one of serviceAccount, certificate, token and anyone: true"
-                    rule: "(has(self.serviceAccount) ? 1 : 0) + (has(self.certificate) ? 1 : 0) + (has(self.token) ? 1 : 0) + (has(self.anyone) && self.anyone ? 1 : 0) == 1"
+                  - message: "each item of spec.who needs exactly one of serviceAccount, certificate, token, user, group and anyone: true"
+                    rule: "(has(self.serviceAccount) ? 1 : 0) + (has(self.certificate) ? 1 : 0) + (has(self.token) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.anyone) && self.anyone ? 1 : 0) == 1"
                 maxItems: 32
                 minItems: 1
                 type: array

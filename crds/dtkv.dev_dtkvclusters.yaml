@@ -80,6 +80,58 @@ spec:
                     - Log
                     - Enforce
                     type: string
+                  oidc:
+                    description: >-
+                      OpenID Connect provider whose users and groups DtKvAccess can name. A change
+                      restarts no node. Requires version 0.26.0 on all nodes.
+                    properties:
+                      audiences:
+                        description: Client ids whose tokens are accepted.
+                        items:
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        maxItems: 16
+                        minItems: 1
+                        type: array
+                      ca:
+                        description: CAs of the provider's server, in PEM. Defaults to the public CAs.
+                        maxLength: 32768
+                        minLength: 1
+                        type: string
+                      groupsClaim:
+                        description: >-
+                          Claim that lists the user's groups, or a path like realm_access.roles. Defaults
+                          to groups.
+                        maxLength: 255
+                        minLength: 1
+                        type: string
+                      keys:
+                        description: >-
+                          JSON Web Key Set, for nodes that cannot reach the provider. With it, the
+                          provider is never contacted.
+                        maxLength: 32768
+                        minLength: 1
+                        type: string
+                      trustUnverifiedEmail:
+                        description: >-
+                          Accept an e-mail address without email_verified. Only for providers whose users
+                          cannot choose their address.
+                        type: boolean
+                      url:
+                        description: The issuer, exactly as in the claim iss. Nodes fetch its keys by discovery.
+                        maxLength: 1024
+                        pattern: ^https://
+                        type: string
+                      userClaim:
+                        description: Claim that names the user. Defaults to email.
+                        maxLength: 255
+                        minLength: 1
+                        type: string
+                    required:
+                    - audiences
+                    - url
+                    type: object
                 type: object
               autoscale:
                 description: >-

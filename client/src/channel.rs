@@ -367,7 +367,7 @@ mod tests {
     fn a_token_is_sent_in_plaintext_only_to_loopback() {
         let files = dtkv_credentials::Files { token: Some("secret".into()), ..Default::default() };
         let source = crate::credentials::Source::Fixed(Arc::new(Credentials::new(files).unwrap()));
-        let reach = Reach { keyring: Arc::new(Keyring::open(&source).unwrap()), ..Reach::default() };
+        let reach = Reach { keyring: Arc::new(Keyring::open(&source, None).unwrap()), ..Reach::default() };
         let channels = Channels::new(ClusterId::default(), Duration::ZERO, reach);
         let is_sent =
             ["localhost:1", "[::1]:1", "node.example:1"].map(|to| channels.endpoint(&to.into()).is_ok());

@@ -6,7 +6,7 @@ pub(crate) mod links;
 use crate::admin::Admin;
 use crate::channel::{Address, Reach, is_tls, parse_address};
 use crate::connection::Hooks;
-use crate::credentials::{Keyring, Origin, Secrets, Source};
+use crate::credentials::{Keyring, Origin, Secrets, Source, TokenSource};
 use crate::dispatch::numbering::Identity;
 use crate::dispatch::{Handle, Options, Shared};
 use crate::error::Error;
@@ -102,6 +102,7 @@ pub struct ClientBuilder {
     maps_id: bool,
     label: String,
     hooks: Hooks,
+    token: Option<TokenSource>,
 }
 
 impl Default for ClientBuilder {
@@ -110,6 +111,7 @@ impl Default for ClientBuilder {
             maps_id: true,
             label: String::new(),
             hooks: Hooks::default(),
+            token: None,
             options: Options {
                 request_timeout: Duration::from_secs(5),
                 connect_timeout: Duration::from_secs(5),
@@ -305,6 +307,17 @@ impl ClientBuilder {
         self.fixed_credentials(Arc::default())
     }
 
+    /// For the command line: takes the token from a function, and the rest of the credentials as usual.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn token_source(
+        mut self,
+        read: impl Fn() -> Result<String, String> + Send + Sync + 'static,
+    ) -> ClientBuilder {
+        self.token = Some(TokenSource(Arc::new(read)));
+        self
+    }
+
     /// For the programs of DtKV that keep credentials in memory.
     #[doc(hidden)]
     #[must_use]
@@ -350,7 +363,7 @@ impl ClientBuilder {
         if addresses.is_empty() {
             return Err(Error::invalid("name at least one endpoint, for example 127.0.0.1:9332"));
         }
-        let keyring = Arc::new(Keyring::open(&self.options.credentials)?);
+        let keyring = Arc::new(Keyring::open(&self.options.credentials, self.token.take())?);
         let credentials = keyring.current();
         let is_tls = is_tls(&endpoints, !credentials.authorities().is_empty())?;
         // In plaintext, no certificate is shown.

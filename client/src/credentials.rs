@@ -50,6 +50,16 @@ pub(crate) enum Origin {
     Program(Arc<dyn Fn() -> Result<Secrets, BoxError> + Send + Sync>),
 }
 
+/// Returns a token that replaces the one of the [`Origin`].
+#[derive(Clone)]
+pub(crate) struct TokenSource(pub Arc<dyn Fn() -> Result<String, String> + Send + Sync>);
+
+impl fmt::Debug for TokenSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TokenSource")
+    }
+}
+
 impl Origin {
     fn read(&self) -> Result<Files, Problem> {
         let (files, lack) = match self {
@@ -65,10 +75,6 @@ impl Origin {
             return Err(Problem(lack.to_owned()));
         }
         Ok(files)
-    }
-
-    fn unusable(&self, problem: &Problem) -> Error {
-        Error::unusable_credentials(format!("the credentials in {self:?} cannot be used: {problem}"))
     }
 }
 
@@ -94,23 +100,32 @@ pub(crate) enum Source {
 #[derive(Default)]
 pub(crate) struct Keyring {
     origin: Option<Origin>,
+    token: Option<TokenSource>,
     current: RwLock<Arc<Credentials>>,
 }
 
 impl Keyring {
-    pub fn open(source: &Source) -> Result<Keyring, Error> {
+    pub fn open(source: &Source, token: Option<TokenSource>) -> Result<Keyring, Error> {
         let origin = match source {
-            Source::Fixed(fixed) => return Ok(Keyring { origin: None, current: fixed.clone().into() }),
-            Source::Changing(origin) => origin.clone(),
+            Source::Fixed(fixed) => {
+                return Ok(Keyring { current: fixed.clone().into(), ..Keyring::default() });
+            }
+            Source::Changing(origin) => Some(origin.clone()),
             Source::Environment => match std::env::var_os(VARIABLE).filter(|value| !value.is_empty()) {
-                Some(directory) => Origin::Directory(directory.into()),
-                None if Path::new(DEFAULT_DIRECTORY).is_dir() => Origin::Directory(DEFAULT_DIRECTORY.into()),
-                None => return Ok(Keyring::default()),
+                Some(directory) => Some(Origin::Directory(directory.into())),
+                None if Path::new(DEFAULT_DIRECTORY).is_dir() => {
+                    Some(Origin::Directory(DEFAULT_DIRECTORY.into()))
+                }
+                None => None,
             },
         };
-        let loaded = origin.read().and_then(Credentials::for_client);
-        let loaded = loaded.map_err(|problem| origin.unusable(&problem))?;
-        Ok(Keyring { origin: Some(origin), current: Arc::new(loaded).into() })
+        let keyring = Keyring { origin, token, ..Keyring::default() };
+        if keyring.can_change() {
+            let loaded =
+                Credentials::for_client(keyring.read()?).map_err(|problem| keyring.unusable(&problem))?;
+            *keyring.current.write() = Arc::new(loaded);
+        }
+        Ok(keyring)
     }
 
     pub fn current(&self) -> Arc<Credentials> {
@@ -118,17 +133,33 @@ impl Keyring {
     }
 
     pub fn can_change(&self) -> bool {
-        self.origin.is_some()
+        self.origin.is_some() || self.token.is_some()
     }
 
     /// Reads them again, which blocks. After an error, the credentials stay as they were.
     pub fn reload(&self) -> Result<(), Error> {
-        let Some(origin) = &self.origin else { return Ok(()) };
-        self.take(origin.read()).map_err(|problem| origin.unusable(&problem))
+        if !self.can_change() {
+            return Ok(());
+        }
+        self.take(self.read()?).map_err(|problem| self.unusable(&problem))
     }
 
-    fn take(&self, files: Result<Files, Problem>) -> Result<(), Problem> {
-        let (files, old) = (files?, self.current());
+    fn read(&self) -> Result<Files, Error> {
+        let files = self.origin.as_ref().map_or_else(|| Ok(Files::default()), Origin::read);
+        let mut files = files.map_err(|problem| self.unusable(&problem))?;
+        if let Some(TokenSource(token)) = &self.token {
+            files.token = Some(token().map_err(Error::unusable_credentials)?);
+        }
+        Ok(files)
+    }
+
+    fn unusable(&self, problem: &Problem) -> Error {
+        let place = self.origin.as_ref().map(|origin| format!(" in {origin:?}")).unwrap_or_default();
+        Error::unusable_credentials(format!("the credentials{place} cannot be used: {problem}"))
+    }
+
+    fn take(&self, files: Files) -> Result<(), Problem> {
+        let old = self.current();
         if files == *old.files() {
             return Ok(());
         }
@@ -155,14 +186,14 @@ mod tests {
     fn only_good_credentials_of_the_same_identity_replace_the_old_ones() {
         let files = |token: String| Files { token: Some(token), ..Files::default() };
         let first = Arc::new(Credentials::new(files(generate("a").unwrap())).unwrap());
-        let keyring = Keyring::open(&Source::Fixed(first.clone())).unwrap();
+        let keyring = Keyring::open(&Source::Fixed(first.clone()), None).unwrap();
         for bad in [String::new(), generate("b").unwrap()] {
-            assert!(keyring.take(Ok(files(bad))).is_err());
+            assert!(keyring.take(files(bad)).is_err());
         }
-        keyring.take(Ok(first.files().clone())).unwrap();
+        keyring.take(first.files().clone()).unwrap();
         assert!(Arc::ptr_eq(&keyring.current(), &first), "connections are not renewed without a change");
         let second = files(generate("a").unwrap());
-        keyring.take(Ok(second.clone())).unwrap();
+        keyring.take(second.clone()).unwrap();
         assert_eq!(*keyring.current().files(), second);
     }
 
@@ -174,7 +205,7 @@ mod tests {
             let token = stored.read().clone().ok_or("the vault is sealed")?;
             Ok(Secrets::default().token(&format!("\u{feff}{token}")))
         };
-        let keyring = Keyring::open(&Source::Changing(Origin::Program(Arc::new(read)))).unwrap();
+        let keyring = Keyring::open(&Source::Changing(Origin::Program(Arc::new(read))), None).unwrap();
         let second = generate("a").ok();
         token.write().clone_from(&second);
         keyring.reload().unwrap();

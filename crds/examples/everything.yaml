@@ -97,6 +97,13 @@ spec:
     keyType: Rsa2048
   access:
     mode: Enforce
+    oidc:
+      url: https://login.example.com/realms/corp
+      audiences: [dtkv-console, dtkv-cli]
+      userClaim: email
+      groupsClaim: groups
+      trustUnverifiedEmail: false
+      keys: '{"keys": []}' # only if nodes cannot reach the provider; otherwise ca can name its CAs
   keyspaces:
     - namespace: shop
       quota: 20Gi

@@ -71,6 +71,14 @@ pub struct Who {
     /// The holder of a static token that the operator creates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<ClientSecret>,
+    /// A person, by the user claim of the cluster's spec.access.oidc; usually an e-mail address.
+    #[schemars(length(min = 1, max = 255))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Every person whose token lists this group. It has nothing to do with numbered groups.
+    #[schemars(length(min = 1, max = 255))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
     /// Every client, with or without credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub anyone: Option<bool>,
@@ -169,7 +177,7 @@ pub struct DtKvAccessStatus {
 fn one_identity() -> Rule {
     Rule::new(
         "(has(self.serviceAccount) ? 1 : 0) + (has(self.certificate) ? 1 : 0) + (has(self.token) ? 1 : 0) + \
-         (has(self.anyone) && self.anyone ? 1 : 0) == 1",
+         (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.anyone) && self.anyone ? 1 : 0) == 1",
     )
-    .message("each item of spec.who needs exactly one of serviceAccount, certificate, token and anyone: true")
+    .message("each item of spec.who needs exactly one of serviceAccount, certificate, token, user, group and anyone: true")
 }

@@ -17,7 +17,7 @@ pub use parts::{
     Enforcement, Groups, Metadata, OnEvictionTimeout, Placement, PodTemplate, PullPolicy, Rebalance,
     RebalanceMode, Recovery, ReplaceLostNodes, Retention, Storage, Upgrade, UpgradeStrategy,
 };
-pub use security::{Access, AccessMode, IssuerRef, KeyType, Tls, TlsMode, TlsStage};
+pub use security::{Access, AccessMode, IssuerRef, KeyType, Oidc, Tls, TlsMode, TlsStage};
 pub use status::{
     DtKvClusterStatus, FailedNodes, GroupsStatus, Layout, LayoutNode, Move, Operation, WorkProgress,
 };

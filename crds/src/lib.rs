@@ -26,7 +26,7 @@ pub use access::{
     Allow, Audit, ClientSecret, DtKvAccess, DtKvAccessSpec, DtKvAccessStatus, ServiceAccountRef, Verb, Who,
 };
 pub use backup::{BackupLocation, BackupPhase, DtKvBackup, DtKvBackupSpec, DtKvBackupStatus, Keep};
-pub use cluster::{Access, AccessMode, IssuerRef, KeyType, Tls, TlsMode, TlsStage};
+pub use cluster::{Access, AccessMode, IssuerRef, KeyType, Oidc, Tls, TlsMode, TlsStage};
 pub use cluster::{Autoscale, BackupSource, Bootstrap, Splits};
 pub use cluster::{
     DtKvCluster, DtKvClusterSpec, Enforcement, Groups, Leaders, Metadata, OnEvictionTimeout, Placement,

@@ -171,6 +171,7 @@ mod cluster {
         pub mod callers;
         mod company;
         mod limits;
+        mod people;
         mod renewal;
         mod rights;
         mod tokens;

@@ -9,7 +9,7 @@ long_options=(--long --seeds 10)
 long_parts=(
   "all|$needs_of_all|the same as e2e/test --all"
   "unit|tests|the tests without a cluster, with their planted mistakes and ten times the seeds"
-  "slow|tests clusters libraries kubernetes cert-manager|the tests in modules named long"
+  "slow|tests clusters libraries kubernetes cert-manager oidc|the tests in modules named long"
   "crates||each crate without the features of the others, and rustdoc of all crates"
   "seeds||100 plain seeds of the simulation, and 125 with splits or a history"
   "mixed-seeds||200 seeds with three to five additions each"

@@ -45,6 +45,7 @@ pub use variables::{parse, read, with_plain_usage};
 
 pub use dtkv_cli::report::Layout;
 
+use crate::token_command::TokenCommand;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use dtkv_cli::console::ConsoleArgs;
 use std::path::PathBuf;
@@ -69,6 +70,7 @@ Configuration: flags override DTKV_* variables, which override the file ~/.confi
 group are one setting, so -g also overrides DTKV_KEYSPACE.
   endpoints = [\"10.0.0.1:9332\", \"10.0.0.2:9332\"]
   credentials = \"/etc/dtkv/credentials\"
+  token_command = \"my-login --print-token\"    # not used if a flag or variable names credentials
   keyspace = \"config\"    # or: group = 1
   timeout = \"5s\"
   consistency = \"linearizable\"
@@ -111,6 +113,9 @@ pub struct Global {
     /// Directory with any of ca.crt, tls.crt, tls.key and token; default: /var/run/secrets/dtkv if it exists
     #[arg(long, global = true, env = "DTKV_CREDENTIALS", hide_env_values = true, value_name = "DIR")]
     pub credentials: Option<PathBuf>,
+    /// Command that prints your token, or an ExecCredential as for kubectl; it runs without a shell
+    #[arg(long, global = true, env = "DTKV_TOKEN_COMMAND", hide_env_values = true, value_name = "COMMAND")]
+    pub token_command: Option<TokenCommand>,
     /// Keyspace of the keys
     #[arg(short = 'K', long, global = true, env = "DTKV_KEYSPACE", hide_env_values = true)]
     #[arg(value_parser = parse_keyspace, value_name = "NAME")]
@@ -332,6 +337,7 @@ Environment of the command:
   DTKV_KEYSPACE       the keyspace of the lock, if it is in one
   DTKV_GROUP          otherwise its group, in place of an inherited DTKV_KEYSPACE
   DTKV_CREDENTIALS    the directory of credentials, if one was named
+  DTKV_TOKEN_COMMAND  the command that prints the token, if one was named
   DTKV_REASON         the text of --reason, if there is one
 
 Exit codes: that of the command, 128 + N if signal N ended it, and

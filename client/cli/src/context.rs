@@ -139,6 +139,9 @@ pub fn configured(builder: ClientBuilder, settings: &Settings) -> ClientBuilder 
     match &settings.credentials {
         Credentials::Default => builder,
         Credentials::Named(directory) => builder.credentials(directory),
+        Credentials::Command(command, directory) => {
+            command.configure(directory.iter().fold(builder, ClientBuilder::credentials))
+        }
         Credentials::None => builder.without_credentials(),
     }
 }

@@ -7,6 +7,7 @@ mod input;
 mod output;
 mod run;
 mod settings;
+mod token_command;
 
 use std::process::ExitCode;
 

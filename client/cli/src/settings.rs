@@ -1,9 +1,11 @@
 //! Settings of a command. Flags override the environment, which overrides the configuration file.
 
 use crate::args::{Freshness, Global, Layout, write_duration};
+use crate::token_command::TokenCommand;
 use dtkv_cli::error::CommandError;
 use dtkv_client::input::{self, Unreadable};
 use serde::Deserialize;
+use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,6 +17,7 @@ pub struct File {
     #[serde(default)]
     endpoints: Vec<String>,
     credentials: Option<PathBuf>,
+    token_command: Option<TokenCommand>,
     keyspace: Option<String>,
     group: Option<u32>,
     #[serde(default, deserialize_with = "crate::args::deserialize_duration")]
@@ -77,14 +80,41 @@ pub enum Credentials {
     /// Those of a pod, if there are any.
     Default,
     Named(PathBuf),
+    /// The token of a command, and the rest from a directory or from the default one.
+    Command(TokenCommand, Option<PathBuf>),
     None,
 }
 
 impl Credentials {
-    /// The variable that gives them to another process, which may change its working directory.
-    pub fn variable(&self) -> Option<(&'static str, PathBuf)> {
-        let Credentials::Named(directory) = self else { return None };
-        Some(("DTKV_CREDENTIALS", std::path::absolute(directory).unwrap_or_else(|_| directory.clone())))
+    /// Applies flags or the file. A directory also replaces an earlier command, whose token would win over it.
+    fn with(&self, directory: Option<PathBuf>, command: Option<TokenCommand>) -> Credentials {
+        match (directory, command.filter(|_| !TokenCommand::is_ancestor())) {
+            (directory, Some(command)) => {
+                Credentials::Command(command, directory.or_else(|| self.directory().cloned()))
+            }
+            (Some(directory), None) => Credentials::Named(directory),
+            (None, None) => self.clone(),
+        }
+    }
+
+    fn directory(&self) -> Option<&PathBuf> {
+        match self {
+            Credentials::Named(directory) | Credentials::Command(_, Some(directory)) => Some(directory),
+            _ => None,
+        }
+    }
+
+    /// The variables that give them to another process, which may change its working directory.
+    pub fn variables(&self) -> Vec<(&'static str, OsString)> {
+        let mut variables = Vec::new();
+        if let Some(directory) = self.directory() {
+            let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
+            variables.push(("DTKV_CREDENTIALS", absolute.into()));
+        }
+        if let Credentials::Command(command, _) = self {
+            variables.push(("DTKV_TOKEN_COMMAND", command.line().into()));
+        }
+        variables
     }
 
     /// Advice for when a node refuses these credentials.
@@ -93,6 +123,9 @@ impl Credentials {
         match self {
             Credentials::Named(directory) => {
                 format!("Check the credentials in {}, or name others {how}", directory.display())
+            }
+            Credentials::Command(..) => {
+                format!("Check the token command, and name the directory with the cluster's ca.crt {how}")
             }
             _ => format!("Name credentials {how}"),
         }
@@ -127,7 +160,7 @@ impl Settings {
         let defaults = Settings {
             endpoints: if file.endpoints.is_empty() { vec!["127.0.0.1:9332".into()] } else { file.endpoints },
             address_map: Vec::new(),
-            credentials: file.credentials.map_or(Credentials::Default, Credentials::Named),
+            credentials: Credentials::Default.with(file.credentials, file.token_command),
             keyspace: file.keyspace,
             group: file.group.unwrap_or(1),
             timeout: file.timeout.unwrap_or(Duration::from_secs(5)),
@@ -148,10 +181,7 @@ impl Settings {
         Settings {
             endpoints: endpoints.clone(),
             address_map: address_map.clone(),
-            credentials: global
-                .credentials
-                .clone()
-                .map_or_else(|| self.credentials.clone(), Credentials::Named),
+            credentials: self.credentials.with(global.credentials.clone(), global.token_command.clone()),
             keyspace: global
                 .keyspace
                 .clone()

@@ -1,5 +1,7 @@
 //! The access file, which says who may do what. Nodes read it, and the operator writes it.
 
+use crate::names::is_label;
+use crate::oidc::{self, Provider};
 use crate::{Problem, token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -25,6 +27,9 @@ pub struct AccessFile {
     /// Whose tokens of ServiceAccounts are accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub issuer: Vec<Issuer>,
+    /// Whose tokens of people are accepted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub oidc: Vec<Provider>,
 }
 
 /// What happens to a call that no rule allows.
@@ -67,7 +72,7 @@ pub enum Audit {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
-    /// `sa:NAMESPACE/NAME`, `cert:DNS_NAME`, `token:NAME` or [`ANYONE`].
+    /// `sa:NAMESPACE/NAME`, `cert:DNS_NAME`, `token:NAME`, `user:PROVIDER/NAME`, `group:PROVIDER/NAME` or [`ANYONE`].
     pub who: Vec<String>,
     /// `None`: all numbered groups, unless the rule is for keyspaces.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -130,6 +135,13 @@ impl AccessFile {
         for (number, rule) in (1..).zip(&file.allow) {
             rule.check().map_err(|problem| Problem(format!("[[allow]] number {number}: {problem}")))?;
         }
+        for (at, provider) in file.oidc.iter().enumerate() {
+            let located = |problem: &str| Problem(format!("[[oidc]] number {}: {problem}", at + 1));
+            provider.check().map_err(|problem| located(&problem.0))?;
+            if file.oidc[..at].iter().any(|other| other.name == provider.name || other.url == provider.url) {
+                return Err(located("an earlier one has the same name or url; list each provider once"));
+            }
+        }
         for (name, hashes) in &file.tokens {
             token::check_name(name)?;
             let is_hex =
@@ -160,6 +172,10 @@ impl AccessFile {
             if self.issuer.is_empty() && rule.who.iter().any(|who| who.starts_with("sa:")) {
                 warn("no ServiceAccount can log in; add an [[issuer]]");
             }
+            let mut providers = rule.who.iter().filter_map(|who| oidc::provider_of(who));
+            if let Some(name) = providers.find(|name| self.oidc.iter().all(|known| known.name != *name)) {
+                warn(&format!("no [[oidc]] has the name {name}; add one, or correct who"));
+            }
         }
         all
     }
@@ -179,7 +195,8 @@ impl Rule {
         let problem = |text: &str| Err(Problem(text.to_owned()));
         if self.who.is_empty() || !self.who.iter().all(|who| is_identity(who)) {
             return problem(
-                "who must list sa:NAMESPACE/NAME, cert:DNS_NAME, token:NAME or anyone, in lower case",
+                "who must list sa:NAMESPACE/NAME, cert:DNS_NAME, token:NAME or anyone, in lower case, or \
+                 user:PROVIDER/NAME or group:PROVIDER/NAME with the name of an [[oidc]]",
             );
         }
         if self.verbs.is_empty() {
@@ -222,7 +239,12 @@ fn is_identity(who: &str) -> bool {
             |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-._".contains(&byte);
         !name.is_empty() && name.bytes().all(is_allowed)
     };
+    let of_provider = |rest: &str, is_valid: fn(&str) -> bool| {
+        rest.split_once('/').is_some_and(|(provider, name)| is_label(provider) && is_valid(name))
+    };
     match who.split_once(':') {
+        Some(("user", rest)) => of_provider(rest, oidc::is_user_name),
+        Some(("group", rest)) => of_provider(rest, oidc::is_group_name),
         Some(("sa", account)) => {
             account.split_once('/').is_some_and(|(space, name)| is_name(space) && is_name(name))
         }
@@ -281,6 +303,7 @@ mod tests {
             }],
             tokens: [("a.b".to_owned(), Hashes::Several(vec![token::hash("1"), token::hash("2")]))].into(),
             issuer: vec![Issuer { url: "u".into(), audience: "a".into(), keys: "{\"keys\":\n[]}".into() }],
+            oidc: Vec::new(),
         };
         assert_eq!(AccessFile::parse(&file.render()), Ok(file));
     }

@@ -131,10 +131,10 @@ impl Credentials {
         self.authorization.as_ref()
     }
 
-    /// The identity that nodes will see. A token takes precedence over a certificate.
+    /// The identity that nodes will see, or the [`token::account`] of a person. A token takes precedence over a certificate.
     pub fn identity(&self) -> Option<String> {
         match &self.files.token {
-            Some(text) => token::claimed_identity(text.trim()),
+            Some(text) => token::claimed_owner(text.trim()),
             None => names::identity(&self.names),
         }
     }

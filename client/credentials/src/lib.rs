@@ -15,6 +15,8 @@ pub mod inspect;
 #[cfg(feature = "manage")]
 pub mod issue;
 pub mod names;
+#[cfg(feature = "manage")]
+pub mod oidc;
 pub mod owner;
 #[cfg(feature = "manage")]
 mod signer;

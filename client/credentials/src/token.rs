@@ -1,11 +1,10 @@
-//! Bearer tokens: those of ServiceAccounts, and static ones. Both name their identity, so a client knows its own
-//! without asking.
+//! Bearer tokens: those of ServiceAccounts and of people, and static ones. All name their holder, so a client knows
+//! its ids without asking.
 
 use crate::names::is_label;
 use crate::{Problem, fingerprint, hex};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use serde::Deserialize;
 
 /// Maximum length of a token.
 pub const BYTES_MAX: usize = 8 << 10;
@@ -49,15 +48,33 @@ pub fn service_account(subject: &str) -> Option<String> {
     Some(format!("sa:{namespace}/{name}"))
 }
 
-/// The identity that a token claims. Nothing is verified.
+/// What the client ids of a person depend on. Only nodes know which claim names the user, but clients can read these two.
+/// Stored nodes contain such ids, so this must never change.
+pub fn account(issuer: &str, subject: &str) -> String {
+    format!("oidc:{issuer}#{subject}")
+}
+
+/// The identity that a token claims; `None` for that of a person. Nothing is verified.
 pub fn claimed_identity(token: &str) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Claims {
-        sub: String,
+    match static_name(token) {
+        Some(name) => Some(format!("token:{name}")),
+        None => service_account(claims(token)?["sub"].as_str()?),
     }
-    if let Some(name) = static_name(token) {
-        return Some(format!("token:{name}"));
-    }
-    let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
-    service_account(&serde_json::from_slice::<Claims>(&claims).ok()?.sub)
+}
+
+/// What the client ids of a token's holder depend on: its identity, or the [`account`] of a person. Nothing is verified.
+pub fn claimed_owner(token: &str) -> Option<String> {
+    claimed_identity(token).or_else(|| {
+        let claims = claims(token)?;
+        Some(account(claims["iss"].as_str()?, claims["sub"].as_str()?))
+    })
+}
+
+/// When a token claims to expire, in seconds since the Unix epoch.
+pub fn claimed_expiry(token: &str) -> Option<u64> {
+    claims(token)?["exp"].as_u64()
+}
+
+fn claims(token: &str) -> Option<serde_json::Value> {
+    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()
 }

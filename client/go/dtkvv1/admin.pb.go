@@ -1444,7 +1444,9 @@ type AccessState struct {
 	// Why the current file is not in use; empty if it is.
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Everybody may operate the cluster.
-	OpenOperate   bool `protobuf:"varint,4,opt,name=open_operate,json=openOperate,proto3" json:"open_operate,omitempty"`
+	OpenOperate bool `protobuf:"varint,4,opt,name=open_operate,json=openOperate,proto3" json:"open_operate,omitempty"`
+	// The node accepts an access file with OpenID Connect providers, users and groups.
+	SupportsOidc  bool `protobuf:"varint,5,opt,name=supports_oidc,json=supportsOidc,proto3" json:"supports_oidc,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1507,6 +1509,13 @@ func (x *AccessState) GetOpenOperate() bool {
 	return false
 }
 
+func (x *AccessState) GetSupportsOidc() bool {
+	if x != nil {
+		return x.SupportsOidc
+	}
+	return false
+}
+
 type WhoAmIRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1545,7 +1554,7 @@ func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
 
 type WhoAmIResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// sa:NAMESPACE/NAME, cert:DNS_NAME, token:NAME or, without credentials, anyone.
+	// sa:NAMESPACE/NAME, cert:DNS_NAME, token:NAME, user:PROVIDER/NAME or, without credentials, anyone.
 	Identity string `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
 	// off, log or enforce. Unless it is enforce, everybody may read and write.
 	Mode string `protobuf:"bytes,2,opt,name=mode,proto3" json:"mode,omitempty"`
@@ -7233,12 +7242,13 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x11ClientConnections\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\rR\x04open\x12\x17\n" +
 	"\aidle_ms\x18\x02 \x01(\x04R\x06idleMs\x12\x1c\n" +
-	"\taddresses\x18\x03 \x03(\tR\taddresses\"{\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xa0\x01\n" +
 	"\vAccessState\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x1b\n" +
 	"\tfile_hash\x18\x02 \x01(\tR\bfileHash\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12!\n" +
-	"\fopen_operate\x18\x04 \x01(\bR\vopenOperate\"\x0f\n" +
+	"\fopen_operate\x18\x04 \x01(\bR\vopenOperate\x12#\n" +
+	"\rsupports_oidc\x18\x05 \x01(\bR\fsupportsOidc\"\x0f\n" +
 	"\rWhoAmIRequest\"\xb7\x01\n" +
 	"\x0eWhoAmIResponse\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +

@@ -72,7 +72,7 @@ pub enum FindingKind {
     Overloaded,
     /// A node is stopping.
     Stopping,
-    /// A node cannot use its certificate files or its access file.
+    /// A node cannot use its certificate files or its access file, or cannot fetch the keys of an issuer.
     UnusableFile,
     /// The certificate of a node expires soon, or has expired.
     CertificateExpires,

@@ -227,7 +227,7 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
             "send less at a time, or add nodes and run `dtkv cluster rebalance`",
         ),
         Stopping => of_node("is stopping".to_owned(), "other nodes take over its groups until it is started again"),
-        UnusableFile => of_node(detail.clone(), "correct the file, which the node then uses without a restart"),
+        UnusableFile => of_node(detail.clone(), "correct the cause; the node needs no restart"),
         CertificateExpires => of_node(
             format!("has a certificate {detail}"),
             "renew it with `dtkv cert node` and the same CA. If that expires too, take the steps of `dtkv cert ca --help`: \

@@ -178,16 +178,62 @@ pub struct Access {
     /// counted. Enforce: they are refused. A change restarts no node.
     #[serde(default)]
     pub mode: AccessMode,
+    /// OpenID Connect provider whose users and groups DtKvAccess can name. A change restarts no node. Requires version
+    /// 0.26.0 on all nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oidc: Option<Oidc>,
+}
+
+/// An OpenID Connect provider.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = issuer_has_tls(), validation = one_source_of_keys())]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Oidc {
+    /// The issuer, exactly as in the claim iss. Nodes fetch its keys by discovery.
+    #[schemars(length(max = 1024))]
+    pub url: String,
+    /// Client ids whose tokens are accepted.
+    #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 255)))]
+    pub audiences: Vec<String>,
+    /// Claim that names the user. Defaults to email.
+    #[schemars(length(min = 1, max = 255))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user_claim: Option<String>,
+    /// Claim that lists the user's groups, or a path like realm_access.roles. Defaults to groups.
+    #[schemars(length(min = 1, max = 255))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub groups_claim: Option<String>,
+    /// Accept an e-mail address without email_verified. Only for providers whose users cannot choose their address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trust_unverified_email: Option<bool>,
+    /// CAs of the provider's server, in PEM. Defaults to the public CAs.
+    #[schemars(length(min = 1, max = 32768))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
+    /// JSON Web Key Set, for nodes that cannot reach the provider. With it, the provider is never contacted.
+    #[schemars(length(min = 1, max = 32768))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<String>,
 }
 
 impl Access {
     /// Rules apply in this mode.
     pub fn new(mode: AccessMode) -> Access {
-        Access { mode }
+        Access { mode, oidc: None }
     }
 }
 
 fn one_signer() -> Rule {
     Rule::new("!has(self.caSecretName) || !has(self.issuerRef)")
         .message("spec.tls.caSecretName and spec.tls.issuerRef cannot be combined")
+}
+
+fn issuer_has_tls() -> Rule {
+    Rule::new("self.url.startsWith('https://')").message("spec.access.oidc.url must begin with https://")
+}
+
+fn one_source_of_keys() -> Rule {
+    Rule::new("!has(self.ca) || !has(self.keys)")
+        .message("spec.access.oidc.ca and spec.access.oidc.keys cannot be combined")
 }

@@ -14,3 +14,5 @@ cases:
 - {name: no groups, new: {spec: {allow: [{prefix: a, verbs: [read], groups: []}]}}, refused: groups}
 - {name: a group that is none, new: {spec: {allow: [{prefix: a, verbs: [read], groups: [-1]}]}}, refused: groups}
 - {name: another cluster, old: {}, new: {spec: {clusterRef: {name: others}}}, refused: clusterRef cannot be changed}
+- {name: people, new: {spec: {who: [{user: ann@example.com}, {group: Domain Admins}]}}}
+- {name: a user in a group, new: {spec: {who: [{user: a, group: b}]}}, refused: exactly one}

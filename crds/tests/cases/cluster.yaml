@@ -174,3 +174,7 @@ cases:
 - {name: a backup in a directory, new: {spec: {bootstrap: {backup: {from: {url: /b}, id: latest}}}}, refused: url must be like}
 - {name: a backup without TLS, new: {spec: {bootstrap: {backup: {from: {url: "s3://b", endpoint: "http://s3"}, id: latest}}}}, refused: allowHttp}
 - {name: more nodes without moves, new: {spec: {autoscale: {maxNodes: 5}, rebalance: {mode: Manual}}}, refused: requires spec.rebalance.mode}
+- {name: a provider, new: {spec: {access: {oidc: {url: "https://login.example", audiences: [dtkv]}}}}}
+- {name: a provider without TLS, new: {spec: {access: {oidc: {url: "http://login.example", audiences: [dtkv]}}}}, refused: url}
+- {name: a provider for no audience, new: {spec: {access: {oidc: {url: "https://login.example", audiences: []}}}}, refused: audiences}
+- {name: a CA beside static keys, new: {spec: {access: {oidc: {url: "https://a", audiences: [a], ca: a, keys: b}}}}, refused: cannot be combined}

@@ -114,6 +114,8 @@ fn one_example_names_every_field() {
             match value.get(name) {
                 // It cannot be combined with issuerRef.
                 None if name == "caSecretName" => {}
+                // It cannot be combined with keys.
+                None if name == "ca" => {}
                 // It is in restore.yaml.
                 None if name == "bootstrap" => {}
                 None => absent.push(inner),

@@ -165,7 +165,7 @@ async fn run_on_shared_cluster(name: &str) -> Result<()> {
 }
 
 /// The command for a script that opens the console of `node`.
-fn script(name: &str, scheme: &str, cluster: &Cluster, node: u64) -> Command {
+pub fn script(name: &str, scheme: &str, cluster: &Cluster, node: u64) -> Command {
     let mut command = Command::new("node");
     command
         .arg("--test-reporter=spec")
@@ -176,7 +176,7 @@ fn script(name: &str, scheme: &str, cluster: &Cluster, node: u64) -> Command {
 }
 
 /// Runs a script to its end. It requests faults on standard error, and waits for a line on standard input.
-async fn run(mut script: Command, mut cluster: Cluster) -> Result<()> {
+pub async fn run(mut script: Command, mut cluster: Cluster) -> Result<()> {
     cluster.wait_for_labels().await?;
     script.stdin(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = script.spawn().context("start Node.js, which e2e/tools/console.sh installs")?;

@@ -3,9 +3,12 @@
 //! A `policy` is one version of the access file. It turns a caller's token (`jwt`) or certificate into a `pass`, which
 //! has the `grants` of that identity. A `check` compares the `needs` of a call or `frame` with these grants. Once the
 //! answer is known, `writes` audits the `effects`. Some callers meet a `bar`, whatever the rules say.
+//!
+//! The tokens of `people` are verified with keys from `discovery`.
 
 mod bar;
 mod check;
+mod discovery;
 pub(crate) mod effects;
 mod frame;
 mod grants;
@@ -13,6 +16,7 @@ mod jwt;
 mod label;
 mod needs;
 mod pass;
+mod people;
 mod policy;
 mod realm;
 mod writes;
@@ -21,9 +25,11 @@ pub(crate) use frame::FrameOps;
 pub use grants::Right;
 pub use needs::{Need, needs};
 pub use pass::Pass;
+pub(crate) use policy::Principal;
 pub(crate) use realm::Realm;
 pub(crate) use writes::Writes;
 
+use discovery::{Discovery, Refresh};
 use dtkv_contract::v1;
 use dtkv_credentials::access_file::{AccessFile, Mode};
 use dtkv_credentials::fingerprint;
@@ -34,11 +40,13 @@ use dtkv_node_base::telemetry::registered;
 use dtkv_node_net::accept::Entrance;
 use dtkv_node_net::audit::Line;
 use dtkv_text::input;
+use futures::future::join_all;
 use policy::Policy;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// The rules of one node.
@@ -56,6 +64,7 @@ pub struct AccessControl {
     find_realm: OnceLock<realm::FindRealm>,
     reading: LastReading,
     refused: IntCounterVec,
+    key_refreshes: IntCounterVec,
     mode: IntGaugeVec,
     differing_peers: IntGauge,
 }
@@ -70,6 +79,14 @@ impl AccessControl {
         let refused = registered(registry, IntCounterVec::new(refused, &["reason"]));
         for reason in ["unauthenticated", "forbidden", "logged", "connections"] {
             refused.with_label_values(&[reason]).reset();
+        }
+        let key_refreshes = Opts::new(
+            "dtkv_access_key_refreshes_total",
+            "Attempts to fetch the keys of OpenID Connect providers.",
+        );
+        let key_refreshes = registered(registry, IntCounterVec::new(key_refreshes, &["outcome"]));
+        for refresh in Refresh::ALL {
+            key_refreshes.with_label_values(&[refresh.label()]).reset();
         }
         let mode = if config.access.file.is_some() { Mode::Enforce } else { Mode::Off };
         let limits = &config.limits;
@@ -99,13 +116,14 @@ impl AccessControl {
             find_realm: OnceLock::new(),
             reading: LastReading::new(registered(registry, failures)),
             refused,
+            key_refreshes,
         }
     }
 
     /// Reads the file; blocks. If it is missing or invalid, the previous rules stay in effect.
     pub fn reload(&self) {
         let Some(path) = &self.file else { return };
-        let known = self.policy.borrow().hash.clone();
+        let known = self.policy.borrow().clone();
         let loaded = load(path, &known).map(|policy| {
             let Some(policy) = policy else { return };
             tracing::info!(mode = policy.mode.name(), hash = policy.hash, "loaded the access file");
@@ -114,13 +132,38 @@ impl AccessControl {
             let describe = |policy: &Policy| format!("mode {}, file {}", policy.mode.name(), policy.hash);
             let mut detail = describe(&policy);
             let before = self.policy.send_replace(Arc::new(policy));
-            if !known.is_empty() {
+            if !known.hash.is_empty() {
                 detail += &format!("; before: {}", describe(&before));
             }
             self.entrance.audit.write(rules_line(detail));
             self.entrance.peers.set_own(rules);
         });
         self.reading.note(loaded);
+    }
+
+    /// Keeps the keys of the providers in the current file up to date. Never returns.
+    pub async fn refresh_keys(self: Arc<Self>, interval: Duration) {
+        let mut policies = self.policy.subscribe();
+        loop {
+            let current: Vec<Arc<Discovery>> = policies.borrow().discoveries().cloned().collect();
+            let runs = join_all(current.iter().map(|it| it.run(interval, |refresh| self.apply(refresh))));
+            let has_others = |policy: &Arc<Policy>| {
+                !policy.discoveries().map(Arc::as_ptr).eq(current.iter().map(Arc::as_ptr))
+            };
+            tokio::select! {
+                biased;
+                _ = policies.wait_for(has_others) => {}
+                _ = runs, if !current.is_empty() => {}
+            }
+        }
+    }
+
+    /// After a change of keys, all tokens are verified again, including those of open streams.
+    fn apply(&self, refresh: Refresh) {
+        if refresh == Refresh::Changed {
+            self.policy.send_modify(|policy| policy.forget_logins());
+        }
+        self.key_refreshes.with_label_values(&[refresh.label()]).inc();
     }
 
     /// To be called whenever [`Entrance::peers`] has changed. The callers of open streams are judged again.
@@ -157,6 +200,7 @@ impl AccessControl {
             file_hash: policy.hash.clone(),
             problem: self.problem().unwrap_or_default(),
             open_operate: self.is_operate_open && policy.mode != Mode::Enforce,
+            supports_oidc: true,
         }
     }
 }
@@ -166,15 +210,15 @@ impl AccessControl {
 /// # Errors
 /// What is wrong with it.
 pub fn check_file(path: &Path) -> Result<Vec<String>, String> {
-    Ok(load(path, "")?.iter().flat_map(Policy::warnings).collect())
+    Ok(load(path, &Policy::without_rules(Mode::Off))?.iter().flat_map(Policy::warnings).collect())
 }
 
 fn rules_line(detail: String) -> Line {
     Line { verb: "rules", count: 1, outcome: "ok", detail: Some(detail), ..Line::default() }
 }
 
-/// None if the file still has the known hash.
-fn load(path: &Path, known: &str) -> Result<Option<Policy>, String> {
+/// None if the file is still the known one.
+fn load(path: &Path, known: &Policy) -> Result<Option<Policy>, String> {
     let read = || -> anyhow::Result<Option<Policy>> {
         let mut bytes = Vec::new();
         std::fs::File::open(path)?.take(input::TEXT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
@@ -184,10 +228,10 @@ fn load(path: &Path, known: &str) -> Result<Option<Policy>, String> {
             input::TEXT_BYTES_MAX
         );
         let hash = fingerprint(&bytes);
-        if hash == known {
+        if hash == known.hash {
             return Ok(None);
         }
-        Ok(Some(Policy::new(AccessFile::parse(&input::read(&bytes[..])?)?, hash)?))
+        Ok(Some(Policy::new(AccessFile::parse(&input::read(&bytes[..])?)?, hash, known)?))
     };
     read().map_err(|problem| format!("cannot use access.file = {}: {problem}", path.display()))
 }

@@ -161,6 +161,9 @@ settings! {
         file: Option<PathBuf> = None,
         /// How often the file is read again, in ms.
         reload_interval_ms: u64 = 10_000,
+        /// How often the keys of OpenID Connect providers are fetched again, in ms. A withdrawn key is accepted for up to
+        /// this time.
+        oidc_refresh_interval_ms: u64 = 300_000,
         /// Everybody may operate the cluster (create and destroy groups, change members), unless the file's
         /// mode is "enforce". Not set: true if tls.mode is "off", otherwise false.
         open_operate: Option<bool> = None,

@@ -42,7 +42,7 @@ pub(super) fn open(
     Arc::new(access)
 }
 
-/// Starts the loops that reload them, and the one that follows the rules of the peers.
+/// Starts the loops that reload them, refresh the keys of issuers, and follow the rules of the peers.
 pub(super) fn spawn_loops(
     config: &Config,
     access: &Arc<AccessControl>,
@@ -67,6 +67,9 @@ pub(super) fn spawn_loops(
     };
     let interval = Duration::from_millis(config.access.reload_interval_ms);
     loops.spawn(reloads.every(supervisor, "access-reload", interval, rules));
+
+    let interval = Duration::from_millis(config.access.oidc_refresh_interval_ms);
+    loops.spawn(supervisor.guard("issuer-keys", access.clone().refresh_keys(interval)));
 
     let (access, store) = (access.clone(), store.clone());
     loops.spawn(supervisor.run("peer-access", move |task| follow_peers(access, store, task)));

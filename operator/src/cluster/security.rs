@@ -16,6 +16,7 @@ mod keyspace_rules;
 mod migration;
 mod offer;
 pub mod orphans;
+mod people;
 pub mod report;
 mod reserve;
 mod retention;

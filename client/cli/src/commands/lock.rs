@@ -132,7 +132,7 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
     let mut command = Command::new(program);
     command
         .envs(context.settings.owner.as_ref().map(|owner| ("DTKV_OWNER", owner.to_string())))
-        .envs(context.settings.credentials.variable())
+        .envs(context.settings.credentials.variables())
         .envs(reason_variable(&context.settings))
         .args(arguments)
         .env("DTKV_LOCK", &args.key)
@@ -159,6 +159,6 @@ pub async fn run_apart(settings: &Settings, args: &LockArgs) -> Result<Exit, Com
     let _interrupts = unix::signal(SignalKind::interrupt())?;
     let owner = settings.owner.as_ref().map(|owner| ("DTKV_OWNER", owner.to_string()));
     let mut program = tokio::process::Command::new(std::env::current_exe()?);
-    program.envs(settings.credentials.variable()).envs(reason_variable(settings));
+    program.envs(settings.credentials.variables()).envs(reason_variable(settings));
     Ok(process::ended(program.args(settings.flags()).args(args.words()).envs(owner).status().await?))
 }

@@ -70,9 +70,10 @@ fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, Comma
     if !global.endpoints.is_empty()
         || global.config.is_some()
         || global.credentials.is_some()
+        || global.token_command.is_some()
         || global.owner.is_some()
     {
-        let advice = "-e, --config, --credentials and --owner cannot be changed in a shell; exit and start another one with them";
+        let advice = "-e, --config, --credentials, --token-command and --owner cannot be changed in a shell; exit and start another one with them";
         return Err(CommandError::usage(advice));
     }
     let line = context.with(context.settings.with(&cli.global));

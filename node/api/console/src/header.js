@@ -54,6 +54,8 @@ export function createHeader() {
 function accountOf({ identity, mode }) {
   const name = identity !== "anyone" && h("span", { class: "muted clipped", title: identity }, identity);
   if (storedToken()) return [name, button("Sign out", signOut)];
+  // A proxy or the relay has signed a user in.
+  if (identity.startsWith("user:")) return [name];
   return mode === "off" ? [name] : [name, h("a", { class: "button", href: href({ page: "sign-in" }) }, "Sign in")];
 }
 

@@ -1,5 +1,6 @@
 // The pages for a caller that the node refuses.
 
+/** @import { ApiError } from "./api/http.js" */
 /** @import { Page } from "./route.js" */
 import { request } from "./api/http.js";
 import { forgetToken, isSafeForTokens, isToken, storedToken, storeToken } from "./api/token.js";
@@ -10,11 +11,12 @@ import { Notice } from "./ui/notice.js";
 const NOT_ENCRYPTED =
   "This connection is not encrypted, so the console will not send a token. Use https, or run `dtkv console`.";
 
-/** @param {() => void} onSignedIn @param {Error} [refusal] @returns {Page} */
+/** @param {() => void} onSignedIn @param {ApiError} [refusal] @returns {Page} */
 export function signInPage(onSignedIn, refusal) {
   const input = textInput({ type: "password", required: true });
   const notice = new Notice();
-  if (refusal && storedToken()) {
+  // A proxy may have sent a token. Without any, the node answers FORBIDDEN with status 401.
+  if (refusal && (storedToken() || refusal.code === "UNAUTHENTICATED" || refusal.status === 403)) {
     notice.fail(refusal);
     forgetToken();
   }
@@ -30,7 +32,7 @@ export function signInPage(onSignedIn, refusal) {
 
   const tokenForm = form(
     () => signIn().catch((error) => notice.fail(error)),
-    h("p", {}, prose("Paste a token from `dtkv token`, or that of a ServiceAccount.")),
+    h("p", {}, prose("Paste a token from `dtkv token`, an ID token, or that of a ServiceAccount.")),
     field("Token", input, "Only this tab keeps it, until you sign out or close the tab."),
     notice.element,
     h("button", { class: "primary" }, "Sign in"),

@@ -1,7 +1,10 @@
-//! Verifies the tokens of ServiceAccounts offline. The key decides the algorithm, never the token.
+//! Verifies the tokens of ServiceAccounts and of people, without a request. The key decides the algorithm, never the token.
 
+use super::discovery::Discovery;
+use super::people::User;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use dtkv_credentials::oidc::Provider;
 use dtkv_credentials::{Problem, access_file, token};
 use dtkv_node_net::audit::shortened;
 use ring::signature::{
@@ -9,26 +12,63 @@ use ring::signature::{
     UnparsedPublicKey,
 };
 use serde::Deserialize;
+use serde_json::Value;
+use std::sync::Arc;
 
 /// How far the issuer's clock may be ahead.
 const CLOCK_SKEW_SECONDS: u64 = 60;
 /// `ring` has no P-521.
 const SUPPORTED: &str = "nodes support RS256 (from 2048 bits), ES256 and ES384, but not ES512";
+const MALFORMED: &str = "it is neither one of `dtkv token` nor a JWT with iss, sub, aud and exp, such as an ID token or a projected token";
 
 pub(super) struct Issuer {
     url: String,
-    audience: String,
-    keys: Vec<Key>,
+    audiences: Vec<String>,
+    keys: Keys,
+    /// None for an issuer of ServiceAccounts.
+    provider: Option<Provider>,
 }
 
-enum Key {
-    Rs256(RsaPublicKeyComponents<Vec<u8>>),
-    Ecdsa(UnparsedPublicKey<Vec<u8>>),
+enum Keys {
+    Static(Arc<KeySet>),
+    Discovered(Arc<Discovery>),
 }
 
-#[derive(Deserialize)]
-struct KeySet {
-    keys: Vec<serde_json::Value>,
+/// The usable keys of a JSON Web Key Set.
+#[derive(Default, PartialEq)]
+pub(super) struct KeySet(Vec<Key>);
+
+#[derive(PartialEq)]
+struct Key {
+    id: Option<String>,
+    material: Material,
+}
+
+#[derive(PartialEq)]
+enum Material {
+    Rsa {
+        n: Vec<u8>,
+        e: Vec<u8>,
+    },
+    /// An uncompressed point.
+    P256(Vec<u8>),
+    P384(Vec<u8>),
+}
+
+/// Whom a verified token names.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    ServiceAccount(String),
+    User(User),
+}
+
+/// A token whose signature has not been checked.
+struct Token<'t> {
+    signed: &'t str,
+    signature: Vec<u8>,
+    header: Value,
+    claims: Claims,
+    payload: Value,
 }
 
 #[derive(Deserialize)]
@@ -49,101 +89,205 @@ enum AudienceClaim {
 }
 
 impl Issuer {
-    /// Skips unsupported kinds of keys, so that the rest of the file is still used.
     pub fn new(issuer: &access_file::Issuer) -> Result<Issuer, Problem> {
-        let set: KeySet = serde_json::from_str(&issuer.keys).map_err(|error| {
-            Problem(format!("the keys of {} are not a JSON Web Key Set: {error}", issuer.url))
-        })?;
-        let keys = set.keys.iter().filter_map(Key::new).collect();
-        Ok(Issuer { url: issuer.url.clone(), audience: issuer.audience.clone(), keys })
+        let keys = Keys::parse(&issuer.url, &issuer.keys)?;
+        Ok(Issuer { url: issuer.url.clone(), audiences: vec![issuer.audience.clone()], keys, provider: None })
+    }
+
+    /// Takes over the cached keys from `before`, so that a change of rules does not depend on the provider.
+    pub fn of_people(provider: &Provider, before: &[Issuer]) -> Result<Issuer, Problem> {
+        let cached = before.iter().filter_map(Issuer::discovery).find(|it| it.serves(provider));
+        let keys = match (&provider.keys, cached) {
+            (Some(text), _) => Keys::parse(&provider.url, text)?,
+            (None, Some(cached)) => Keys::Discovered(cached.clone()),
+            (None, None) => Keys::Discovered(Arc::new(Discovery::new(provider))),
+        };
+        let (url, audiences) = (provider.url.clone(), provider.audiences.clone());
+        Ok(Issuer { url, audiences, keys, provider: Some(provider.clone()) })
+    }
+
+    pub fn discovery(&self) -> Option<&Arc<Discovery>> {
+        match &self.keys {
+            Keys::Static(_) => None,
+            Keys::Discovered(discovery) => Some(discovery),
+        }
     }
 
     pub fn warning(&self) -> Option<String> {
-        let url = &self.url;
-        self.keys.is_empty().then(|| {
+        let (url, is_empty) = (&self.url, self.keys().len() == 0);
+        if let Some(problem) = self.discovery().and_then(|it| it.problem()) {
+            let effect = if is_empty { "its tokens are refused" } else { "the cached keys stay in use" };
+            return Some(format!("cannot fetch the keys of the issuer {url}, so {effect}: {problem}"));
+        }
+        (is_empty && self.discovery().is_none_or(|it| it.has_fetched())).then(|| {
             format!("cannot use any key of the issuer {url}, so its tokens are refused; {SUPPORTED}")
         })
+    }
+
+    fn keys(&self) -> Arc<KeySet> {
+        match &self.keys {
+            Keys::Static(keys) => keys.clone(),
+            Keys::Discovered(discovery) => discovery.keys(),
+        }
+    }
+
+    fn has_signed(&self, token: &Token<'_>) -> bool {
+        self.keys().0.iter().any(|key| key.has_signed(token.signed.as_bytes(), &token.signature))
+    }
+
+    /// Whether the token may be signed by a key that is newer than the cached ones.
+    fn may_have_new_key(&self, token: &Token<'_>) -> bool {
+        let is_cached = |id: &str| self.keys().0.iter().any(|key| key.id.as_deref() == Some(id));
+        self.url == token.claims.iss
+            && self.discovery().is_some()
+            && !token.header["kid"].as_str().is_some_and(is_cached)
+    }
+
+    fn subject(&self, token: &Token<'_>) -> Result<Subject, String> {
+        let Some(provider) = &self.provider else {
+            let identity =
+                token::service_account(&token.claims.sub).ok_or("its subject is not a ServiceAccount")?;
+            return Ok(Subject::ServiceAccount(identity));
+        };
+        User::from_claims(provider, &token.claims.sub, &token.payload).map(Subject::User)
+    }
+}
+
+impl Keys {
+    fn parse(url: &str, text: &str) -> Result<Keys, Problem> {
+        let keys = KeySet::parse(text.as_bytes())
+            .map_err(|error| Problem(format!("the keys of {url} are not a JSON Web Key Set: {error}")))?;
+        Ok(Keys::Static(Arc::new(keys)))
+    }
+}
+
+impl KeySet {
+    /// Skips unsupported kinds of keys, so that the others are still used.
+    pub fn parse(json: &[u8]) -> serde_json::Result<KeySet> {
+        #[derive(Deserialize)]
+        struct Document {
+            keys: Vec<Value>,
+        }
+        let mut keys: Vec<Key> =
+            serde_json::from_slice::<Document>(json)?.keys.iter().filter_map(Key::new).collect();
+        // Another order is no rotation.
+        keys.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(KeySet(keys))
+    }
+
+    pub fn len(&self) -> usize {
+        self.0.len()
     }
 }
 
 impl Key {
-    fn new(key: &serde_json::Value) -> Option<Key> {
+    fn new(key: &Value) -> Option<Key> {
         let bytes = |name: &str| decode(key[name].as_str()?);
-        match key["kty"].as_str()? {
-            "RSA" => {
+        let point = || Some([vec![4], bytes("x")?, bytes("y")?].concat());
+        let material = match (key["kty"].as_str()?, key["crv"].as_str()) {
+            _ if key["use"] == "enc" => return None,
+            ("RSA", _) => {
                 let n: Vec<u8> = bytes("n")?.into_iter().skip_while(|byte| *byte == 0).collect();
-                (256..=1024)
-                    .contains(&n.len())
-                    .then_some(Key::Rs256(RsaPublicKeyComponents { n, e: bytes("e")? }))
+                (256..=1024).contains(&n.len()).then_some(Material::Rsa { n, e: bytes("e")? })?
             }
-            "EC" => {
-                let algorithm = match key["crv"].as_str()? {
-                    "P-256" => &ECDSA_P256_SHA256_FIXED,
-                    "P-384" => &ECDSA_P384_SHA384_FIXED,
-                    _ => return None,
-                };
-                let uncompressed = [vec![4], bytes("x")?, bytes("y")?].concat();
-                Some(Key::Ecdsa(UnparsedPublicKey::new(algorithm, uncompressed)))
-            }
-            _ => None,
-        }
+            ("EC", Some("P-256")) => Material::P256(point()?),
+            ("EC", Some("P-384")) => Material::P384(point()?),
+            _ => return None,
+        };
+        Some(Key { id: key["kid"].as_str().map(str::to_owned), material })
     }
 
     fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
-        match self {
-            Key::Rs256(key) => key.verify(&RSA_PKCS1_2048_8192_SHA256, message, signature).is_ok(),
-            Key::Ecdsa(key) => key.verify(message, signature).is_ok(),
+        let verified = match &self.material {
+            Material::Rsa { n, e } => {
+                RsaPublicKeyComponents { n, e }.verify(&RSA_PKCS1_2048_8192_SHA256, message, signature)
+            }
+            Material::P256(point) => {
+                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signature)
+            }
+            Material::P384(point) => {
+                UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, point).verify(message, signature)
+            }
+        };
+        verified.is_ok()
+    }
+}
+
+impl Token<'_> {
+    fn parse(text: &str) -> Option<Token<'_>> {
+        let (signed, signature) = text.rsplit_once('.')?;
+        let (header, payload) = signed.split_once('.')?;
+        let payload = decode(payload)?;
+        Some(Token {
+            signed,
+            signature: decode(signature)?,
+            header: decode(header).and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default(),
+            claims: serde_json::from_slice(&payload).ok()?,
+            payload: serde_json::from_slice(&payload).ok()?,
+        })
+    }
+
+    fn is_for(&self, issuer: &Issuer) -> bool {
+        match &self.claims.aud {
+            AudienceClaim::One(audience) => issuer.audiences.contains(audience),
+            AudienceClaim::Several(audiences) => audiences.iter().any(|it| issuer.audiences.contains(it)),
         }
     }
+
+    /// Only for messages.
+    fn unsupported_algorithm(&self) -> Option<String> {
+        let name = self.header["alg"].as_str().filter(|name| !["RS256", "ES256", "ES384"].contains(name))?;
+        Some(shortened(name.as_bytes()))
+    }
 }
 
-/// Returns the identity and the time of expiry, which the caller has to check.
-pub(super) fn verify(issuers: &[Issuer], text: &str, now_seconds: u64) -> Result<(String, u64), String> {
-    let (signed, claims, signature) =
-        split(text).ok_or("it is neither one of `dtkv token` nor a projected token of a ServiceAccount")?;
-    let has_signed =
-        |issuer: &&Issuer| issuer.keys.iter().any(|key| key.has_signed(signed.as_bytes(), &signature));
-    let (named, others): (Vec<_>, Vec<_>) = issuers.iter().partition(|issuer| issuer.url == claims.iss);
-    let signers: Vec<&Issuer> = named.into_iter().filter(has_signed).collect();
-    let Some(first) = signers.first() else {
-        let claimed = shortened(claims.iss.as_bytes());
-        // Only the holder of a real token learns what the file says.
-        return Err(match (others.into_iter().find(has_signed), unsupported_algorithm(signed)) {
-            (Some(Issuer { url, .. }), _) => format!(
-                "its issuer is {claimed}, but the access file has its key under {url}; correct the url, or add an [[issuer]]"
-            ),
-            (None, Some(algorithm)) => {
-                format!("it is not signed in a supported way ({algorithm}); {SUPPORTED}")
-            }
-            (None, None) => {
-                format!("it is not signed by a key that the access file has for its issuer {claimed}")
-            }
-        });
+/// Returns the subject and the time of expiry, which the caller has to check.
+pub(super) fn verify(issuers: &[Issuer], text: &str, now_seconds: u64) -> Result<(Subject, u64), String> {
+    let token = Token::parse(text).ok_or(MALFORMED)?;
+    let named = issuers.iter().filter(|issuer| issuer.url == token.claims.iss);
+    let signers: Vec<&Issuer> = named.filter(|issuer| issuer.has_signed(&token)).collect();
+    let first = signers.first().ok_or_else(|| why_unsigned(issuers, &token))?;
+    // One URL may issue for both ServiceAccounts and people.
+    let subjects = signers.iter().filter(|issuer| token.is_for(issuer)).map(|issuer| issuer.subject(&token));
+    let Some(subject) = subjects.reduce(Result::or) else {
+        return Err(format!("it is for another audience; ask for one for {}", first.audiences.join(" or ")));
     };
-    let audiences = match &claims.aud {
-        AudienceClaim::One(audience) => std::slice::from_ref(audience),
-        AudienceClaim::Several(audiences) => audiences,
-    };
-    if !signers.iter().any(|issuer| audiences.contains(&issuer.audience)) {
-        return Err(format!("it is for another audience; ask for one for {}", first.audience));
-    }
-    if claims.nbf > now_seconds + CLOCK_SKEW_SECONDS {
+    if token.claims.nbf > now_seconds + CLOCK_SKEW_SECONDS {
         return Err("it is not valid yet; check the clock of this node".to_owned());
     }
-    Ok((token::service_account(&claims.sub).ok_or("its subject is not a ServiceAccount")?, claims.exp))
+    Ok((subject?, token.claims.exp))
 }
 
-/// Only for messages.
-fn unsupported_algorithm(signed: &str) -> Option<String> {
-    let header: serde_json::Value = serde_json::from_slice(&decode(signed.split_once('.')?.0)?).ok()?;
-    let name = header["alg"].as_str().filter(|name| !["RS256", "ES256", "ES384"].contains(name))?;
-    Some(shortened(name.as_bytes()))
+/// The cache whose refresh may bring the key of this token.
+pub(super) fn stale_discovery<'i>(issuers: &'i [Issuer], text: &str) -> Option<&'i Arc<Discovery>> {
+    let token = Token::parse(text).filter(|token| token.unsupported_algorithm().is_none())?;
+    issuers.iter().find(|issuer| issuer.may_have_new_key(&token) && !issuer.has_signed(&token))?.discovery()
 }
 
-fn split(text: &str) -> Option<(&str, Claims, Vec<u8>)> {
-    let (signed, signature) = text.rsplit_once('.')?;
-    let claims = serde_json::from_slice(&decode(signed.split_once('.')?.1)?).ok()?;
-    Some((signed, claims, decode(signature)?))
+/// Only the holder of a real token learns what the file says.
+fn why_unsigned(issuers: &[Issuer], token: &Token<'_>) -> String {
+    let claimed = shortened(token.claims.iss.as_bytes());
+    let mut others = issuers.iter().filter(|issuer| issuer.url != token.claims.iss);
+    if let Some(Issuer { url, provider, .. }) = others.find(|issuer| issuer.has_signed(token)) {
+        let section = if provider.is_some() { "oidc" } else { "issuer" };
+        return format!(
+            "its issuer is {claimed}, but the access file has its key under {url}; correct the url, or add an [[{section}]]"
+        );
+    }
+    if let Some(algorithm) = token.unsupported_algorithm() {
+        return format!("it is not signed in a supported way ({algorithm}); {SUPPORTED}");
+    }
+    match issuers.iter().find(|issuer| issuer.may_have_new_key(token)).and_then(Issuer::discovery) {
+        Some(discovery) if discovery.problem().is_some() || !discovery.has_fetched() => {
+            format!(
+                "this node lacks its key, and cannot fetch the keys of {claimed} now; `dtkv status` says why"
+            )
+        }
+        Some(_) => format!(
+            "it is not signed by a current key of {claimed}; if the key is new, try again in a few seconds"
+        ),
+        None => format!("it is not signed by a key that this node has for its issuer {claimed}"),
+    }
 }
 
 fn decode(text: &str) -> Option<Vec<u8>> {
@@ -177,7 +321,7 @@ mod tests {
                 [r#"{"alg":"RS256"}"#, claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part)).join(".");
             verify(&issuers, &format!("{signed}.{SIGNATURE}"), 0)
         };
-        assert_eq!(with(claims), Ok(("sa:shop/cart".to_owned(), 7)));
+        assert_eq!(with(claims), Ok((Subject::ServiceAccount("sa:shop/cart".to_owned()), 7)));
         assert!(with(&claims.replace("cart", "bank")).unwrap_err().contains("not signed"));
     }
 

@@ -1,17 +1,20 @@
 //! Identifies a caller when its call begins, and again during a stream when the rules change.
 
 use super::bar::Bar;
-use super::policy::{Holder, Login, Policy};
+use super::policy::{Holder, Login, Policy, Principal};
 use super::{AccessControl, Need, Right};
-use axum::http::HeaderValue;
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, HeaderValue};
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::access_file::{ANYONE, Mode};
 use dtkv_credentials::{owner, token};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::{Failure, Limit};
+use dtkv_node_base::peer_v1::Person;
 use dtkv_node_net::accept::{EXPIRY_GRACE_SECONDS, Origin};
 use dtkv_node_net::audit::{Line, shortened};
+use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -61,6 +64,27 @@ impl AccessControl {
     /// The caller for whom a peer vouches. It gets the rights of this identity, not those of the peer.
     pub fn vouched(self: &Arc<Self>, call: &'static str, identity: &str) -> Pass {
         self.unchecked(call, if identity.is_empty() { ANYONE } else { identity }).0
+    }
+
+    /// Like [`AccessControl::vouched`], and a user also gets the rights of its groups.
+    pub(crate) fn vouched_for(self: &Arc<Self>, call: &'static str, principal: &Principal) -> Pass {
+        if principal.person.is_empty() {
+            return self.vouched(call, &principal.identity);
+        }
+        let (pass, policy) = self.unchecked(call, ANYONE);
+        match Person::decode(&principal.person[..]) {
+            Ok(person) => Pass { holder: policy.user(&principal.identity, person), ..pass },
+            Err(_) => pass,
+        }
+    }
+
+    /// A bounded wait for the issuer's keys, if the token names an unknown one. It belongs before [`AccessControl::pass`].
+    #[inline]
+    pub(crate) fn key_refresh(&self, headers: &HeaderMap) -> Option<impl Future<Output = ()> + use<>> {
+        let text = bearer(headers.get(AUTHORIZATION)?)?;
+        let policy = self.policy.borrow().clone();
+        let discovery = policy.stale_discovery(text)?;
+        Some(Box::pin(async move { discovery.request_refresh().await }))
     }
 
     fn unchecked(self: &Arc<Self>, call: &'static str, identity: &str) -> (Pass, Arc<Policy>) {
@@ -131,6 +155,7 @@ fn log_in(
         || format!("the metadata authorization must be `Bearer` and at most {} bytes", token::BYTES_MAX);
     let login = policy.log_in(bearer(authorization).ok_or_else(malformed)?, clock::wall_seconds())?;
     match seconds_left(login.1, grace_seconds) {
+        Some(0) if !login.0.person.is_empty() => Err("it has expired; sign in again".to_owned()),
         Some(0) => Err("it has expired; read it again from its file".to_owned()),
         _ => Ok(login),
     }
@@ -159,6 +184,11 @@ impl Pass {
     /// Like `token:legacy`.
     pub fn identity(&self) -> &str {
         &self.holder.identity
+    }
+
+    /// The caller, for a call that goes to a peer.
+    pub(crate) fn principal(&self) -> Principal {
+        Principal { identity: self.identity().to_owned(), person: self.holder.person.clone() }
     }
 
     /// Why a caller that has shown a certificate still has no identity.
@@ -251,7 +281,7 @@ impl Pass {
             Some(origin) => {
                 self.control.identify(self.call, origin, self.authorization.clone(), EXPIRY_GRACE_SECONDS)?
             }
-            None => self.control.vouched(self.call, self.identity()),
+            None => self.control.vouched_for(self.call, &self.principal()),
         };
         *self =
             Pass { claims: self.claims.take(), reason: self.reason.take(), is_http: self.is_http, ..renewed };
@@ -263,8 +293,7 @@ impl Pass {
         let certificate = self.origin.as_ref().and_then(|origin| origin.certificate.as_ref());
         let certificate = certificate.filter(|shown| shown.identity.as_deref() == Some(self.identity()));
         // Uses the token even while it is ignored, so that a client's id stays valid once access is enforced.
-        let owner_prefix =
-            self.claimed().map(|identity| owner::prefix(&identity)).or(self.holder.owner_prefix);
+        let owner_prefix = self.claimed_owner().map(|name| owner::prefix(&name)).or(self.holder.owner_prefix);
         v1::WhoAmIResponse {
             identity: self.identity().to_owned(),
             mode: self.mode.name().to_owned(),
@@ -285,7 +314,7 @@ impl Pass {
 
     /// Ties a client id to the caller, as the Rust client does. The result stays the same when access is enforced.
     pub fn bind(&self, id: [u8; 16]) -> [u8; 16] {
-        let identity = self.claimed().unwrap_or_else(|| self.identity().to_owned());
+        let identity = self.claimed_owner().unwrap_or_else(|| self.identity().to_owned());
         if identity == ANYONE { id } else { owner::bind(&identity, id) }
     }
 
@@ -308,6 +337,10 @@ impl Pass {
     /// The identity in the token, whether it is accepted or not.
     fn claimed(&self) -> Option<String> {
         self.authorization.as_ref().and_then(bearer).and_then(token::claimed_identity)
+    }
+
+    fn claimed_owner(&self) -> Option<String> {
+        self.authorization.as_ref().and_then(bearer).and_then(token::claimed_owner)
     }
 
     fn failed_login(&self, why: &str) -> Result<(), Failure> {

@@ -1,11 +1,16 @@
 //! One version of the access file, arranged for lookups.
 
+use super::discovery::Discovery;
 use super::grants::{Grant, Grants};
-use super::jwt::{self, Issuer};
+use super::jwt::{self, Issuer, Subject};
+use super::people::User;
+use bytes::Bytes;
 use dtkv_credentials::access_file::{ALL_KEYSPACES, ANYONE, AccessFile, Hashes, Mode, Rule, Verb};
 use dtkv_credentials::{Problem, owner, sha256, token};
+use dtkv_node_base::peer_v1::Person;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap};
+use prost::Message;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 const VERIFIED_MAX: usize = 10_000;
@@ -19,6 +24,16 @@ pub(super) struct Holder {
     pub grants: Grants,
     /// A node or the operator.
     pub is_insider: bool,
+    /// The encoded [`Person`] of a user; empty for others.
+    pub person: Bytes,
+}
+
+/// A caller as one node vouches for it to another. The default is anyone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Principal {
+    pub identity: String,
+    /// The encoded [`Person`] of a user; empty for others.
+    pub person: Bytes,
 }
 
 /// The holder of a token, and when the token expires, in seconds since the Unix epoch.
@@ -28,7 +43,7 @@ pub(super) struct Policy {
     pub mode: Mode,
     /// Hash of the file; empty if there is none.
     pub hash: String,
-    /// The identities that rules name.
+    /// The identities, and the groups of users, that rules name.
     holders: HashMap<String, Arc<Holder>>,
     anyone: Arc<Holder>,
     /// The rules that audit each write.
@@ -36,14 +51,27 @@ pub(super) struct Policy {
     tokens: BTreeMap<String, Hashes>,
     issuers: Vec<Issuer>,
     doubtful_rules: Vec<String>,
+    verified: Mutex<Verified>,
+}
+
+#[derive(Default)]
+struct Verified {
     /// By the hash of the token.
-    verified: Mutex<HashMap<[u8; 32], Login>>,
+    logins: HashMap<[u8; 32], Login>,
+    /// Counts changes of keys, so that a verification that overlaps one is not cached.
+    generation: u64,
 }
 
 impl Holder {
     pub fn new(identity: &str, grants: Vec<Arc<Grant>>) -> Holder {
         let owner_prefix = (identity != ANYONE).then(|| owner::prefix(identity));
-        Holder { identity: identity.to_owned(), owner_prefix, grants: Grants::new(grants), is_insider: false }
+        Holder {
+            identity: identity.to_owned(),
+            owner_prefix,
+            grants: Grants::new(grants),
+            is_insider: false,
+            person: Bytes::new(),
+        }
     }
 }
 
@@ -63,18 +91,22 @@ impl Policy {
         }
     }
 
-    pub fn new(file: AccessFile, hash: String) -> Result<Policy, Problem> {
-        let issuers = file.issuer.iter().map(Issuer::new).collect::<Result<_, _>>()?;
-        let mut named: HashMap<&str, Vec<Arc<Grant>>> = HashMap::new();
+    pub fn new(file: AccessFile, hash: String, before: &Policy) -> Result<Policy, Problem> {
+        let of_people = file.oidc.iter().map(|provider| Issuer::of_people(provider, &before.issuers));
+        let issuers = file.issuer.iter().map(Issuer::new).chain(of_people).collect::<Result<_, _>>()?;
+        let mut named: HashMap<String, Vec<Arc<Grant>>> = HashMap::new();
         let mut audited = Vec::new();
         for rule in file.allow.iter().filter(|_| file.mode != Mode::Off) {
             let grant = Arc::new(Grant::new(rule));
             audited.extend(grant.audits_each.then(|| grant.clone()));
-            rule.who.iter().for_each(|who| named.entry(who).or_default().push(grant.clone()));
+            rule.who
+                .iter()
+                .for_each(|who| named.entry(normalized(&file, who)).or_default().push(grant.clone()));
         }
         let public = named.remove(ANYONE).unwrap_or_default();
-        let holder = |(who, own): (&str, Vec<_>)| {
-            (who.to_owned(), Arc::new(Holder::new(who, [own, public.clone()].concat())))
+        let holder = |(who, own): (String, Vec<_>)| {
+            let holder = Holder::new(&who, [own, public.clone()].concat());
+            (who, Arc::new(holder))
         };
         let holders = named.into_iter().map(holder).collect();
         let anyone = Arc::new(Holder::new(ANYONE, public));
@@ -107,6 +139,20 @@ impl Policy {
         }
     }
 
+    /// A user has the rules for its identity and for each of its groups.
+    pub fn user(&self, identity: &str, mut person: Person) -> Arc<Holder> {
+        person.groups.retain(|group| self.holders.contains_key(group));
+        let own = self.holder(identity);
+        let holders = std::iter::once(&own).chain(person.groups.iter().filter_map(|it| self.holders.get(it)));
+        let mut seen = HashSet::new();
+        let grants = holders.flat_map(|holder| holder.grants.all()).filter(|it| seen.insert(Arc::as_ptr(it)));
+        Arc::new(Holder {
+            owner_prefix: Some(person.owner_prefix.to_be_bytes()),
+            person: person.encode_to_vec().into(),
+            ..Holder::new(identity, grants.cloned().collect())
+        })
+    }
+
     /// Anyone with a node's private key can read its data, so rules for nodes would protect nothing.
     pub fn insider(&self, identity: &str) -> Arc<Holder> {
         let verbs = vec![Verb::Operate, Verb::Read, Verb::Write];
@@ -121,22 +167,58 @@ impl Policy {
     /// Checks everything about a token except its expiry.
     pub fn log_in(&self, text: &str, now_seconds: u64) -> Result<Login, String> {
         let key = sha256(text.as_bytes());
-        if let Some(login) = self.verified.lock().get(&key) {
-            return Ok(login.clone());
-        }
+        let generation = {
+            let verified = self.verified.lock();
+            if let Some(login) = verified.logins.get(&key) {
+                return Ok(login.clone());
+            }
+            verified.generation
+        };
         let login = match token::static_name(text) {
             Some(name) => (self.static_holder(name, text)?, None),
             None => {
-                let (identity, not_after) = jwt::verify(&self.issuers, text, now_seconds)?;
-                (self.holder(&identity), Some(not_after))
+                let (subject, not_after) = jwt::verify(&self.issuers, text, now_seconds)?;
+                (self.holder_of(subject), Some(not_after))
             }
         };
         let mut verified = self.verified.lock();
-        if verified.len() >= VERIFIED_MAX {
-            verified.clear();
+        if verified.logins.len() >= VERIFIED_MAX {
+            verified.logins.clear();
         }
-        verified.insert(key, login.clone());
+        if verified.generation == generation {
+            verified.logins.insert(key, login.clone());
+        }
         Ok(login)
+    }
+
+    pub fn forget_logins(&self) {
+        let mut verified = self.verified.lock();
+        verified.logins.clear();
+        verified.generation += 1;
+    }
+
+    /// The caches of keys that are in use.
+    pub fn discoveries(&self) -> impl Iterator<Item = &Arc<Discovery>> {
+        self.issuers.iter().filter_map(Issuer::discovery).filter(|_| self.mode != Mode::Off)
+    }
+
+    /// The cache whose refresh may bring the key of this token.
+    pub fn stale_discovery(&self, text: &str) -> Option<Arc<Discovery>> {
+        self.discoveries().next()?;
+        let key = sha256(text.as_bytes());
+        if self.verified.lock().logins.contains_key(&key) {
+            return None;
+        }
+        jwt::stale_discovery(&self.issuers, text).cloned()
+    }
+
+    fn holder_of(&self, subject: Subject) -> Arc<Holder> {
+        match subject {
+            Subject::ServiceAccount(identity) => self.holder(&identity),
+            Subject::User(User { identity, groups, owner_prefix }) => {
+                self.user(&identity, Person { groups, owner_prefix: u64::from_be_bytes(owner_prefix) })
+            }
+        }
     }
 
     fn static_holder(&self, name: &str, text: &str) -> Result<Arc<Holder>, String> {
@@ -149,4 +231,12 @@ impl Policy {
             }
         }
     }
+}
+
+/// An item of `who`, spelled as tokens produce it.
+fn normalized(file: &AccessFile, who: &str) -> String {
+    let user = who.strip_prefix("user:").and_then(|rest| rest.split_once('/'));
+    let known =
+        user.and_then(|(provider, name)| Some(file.oidc.iter().find(|it| it.name == provider)?.user(name)));
+    known.unwrap_or_else(|| who.to_owned())
 }

@@ -99,7 +99,7 @@ impl Service {
                     let hop = Hop {
                         to,
                         method: C::METHOD,
-                        identity: pass.identity(),
+                        principal: pass.principal(),
                         label: if needs == Needs::Write { pass.label() } else { Bytes::new() },
                         reason: pass.reason(),
                         group,

@@ -10,6 +10,7 @@ mod route;
 pub(crate) use directory::Directory;
 pub(crate) use route::{Route, Target, may_retry};
 
+use crate::access::Principal;
 use crate::admission::Budget;
 use crate::caller::{Caller, Forwarding, Once};
 use crate::errors;
@@ -49,8 +50,8 @@ pub(crate) struct PeerClient {
 pub(crate) struct Hop<'a> {
     pub to: NodeId,
     pub method: &'static str,
-    /// The identity of the caller.
-    pub identity: &'a str,
+    /// The caller.
+    pub principal: Principal,
     /// For a write: its encoded label.
     pub label: Bytes,
     /// For a write: why the caller makes it.
@@ -74,7 +75,7 @@ impl Hop<'_> {
         Hop {
             to,
             method,
-            identity: "",
+            principal: Principal::default(),
             label: Bytes::new(),
             reason: "",
             is_http: false,
@@ -114,7 +115,8 @@ impl PeerClient {
         let call = pb::ForwardedCall {
             method: hop.method.to_owned(),
             request: request.encode_to_vec().into(),
-            identity: hop.identity.to_owned(),
+            identity: hop.principal.identity,
+            person: hop.principal.person,
             owner_label: hop.label,
             reason: hop.reason.to_owned(),
             is_http: hop.is_http,

@@ -155,13 +155,13 @@ impl Service {
                 Target::Here => self.answer_frame(pass, request, deadline).await,
                 Target::Peer(to) => {
                     let left = deadline.saturating_duration_since(clock::now());
-                    let (identity, is_write) = (pass.identity(), needs == Needs::Write);
+                    let is_write = needs == Needs::Write;
                     let timeout = left - margin(left);
                     let label = if is_write { pass.label() } else { Bytes::new() };
                     let hop = Hop {
                         to,
                         method: METHOD,
-                        identity,
+                        principal: pass.principal(),
                         label,
                         reason: pass.reason(),
                         group,

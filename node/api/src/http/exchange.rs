@@ -57,6 +57,9 @@ impl Exchange {
         mut head: Parts,
         body: &mut Incoming,
     ) -> Result<Exchange, ProblemDetails> {
+        if let Some(refresh) = service.0.access.key_refresh(&head.headers) {
+            refresh.await;
+        }
         let pass = let_in(&service, route, &mut head)?;
         let Named { group, keyspace, key } = route.matches(head.uri.path()).unwrap_or_default();
         let group = group.unwrap_or("0");

@@ -20,7 +20,7 @@ use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::supervisor::{catch_panic, catch_panic_in};
-use futures::future::{BoxFuture, ready};
+use futures::future::{BoxFuture, Either, ready};
 use futures::{FutureExt, StreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::{Frame, Incoming};
@@ -35,6 +35,7 @@ use tonic::{Code, Status};
 use tower::ServiceExt;
 
 /// The gate of one connection.
+#[derive(Clone)]
 pub(super) struct Gate {
     pub service: Service,
     /// All services but Kv.
@@ -49,14 +50,28 @@ type Answer = BoxFuture<'static, Result<Response<Body>, Status>>;
 impl Gate {
     /// Begins a call. Also returns whether it is light; see [`calls::is_light`].
     pub fn answer(&self, request: Request<Incoming>) -> (bool, impl Future<Output = Response<Body>> + use<>) {
-        let (mut request, service) = (request.map(Body::new), self.service.clone());
+        let (request, service) = (request.map(Body::new), self.service.clone());
         if !is_grpc(&request) {
             return (
                 false,
                 service.answer_http(request, self.account.clone(), self.is_late).boxed().left_future(),
             );
         }
-        let (caller, invalid) = Caller::read(request.headers());
+        // First, so that a wait for keys counts against the deadline.
+        let caller = Caller::read(request.headers());
+        let refresh = catch_panic_in(|| service.0.access.key_refresh(request.headers())).unwrap_or_default();
+        let Some(refresh) = refresh else { return self.answer_grpc(request, service, caller) };
+        let gate = self.clone();
+        (false, refresh.then(move |()| gate.answer_grpc(request, service, caller).1).boxed().left_future())
+    }
+
+    fn answer_grpc(
+        &self,
+        mut request: Request<Body>,
+        service: Service,
+        (caller, invalid): (Caller, Option<Failure>),
+    ) -> (bool, Either<BoxFuture<'static, Response<Body>>, impl Future<Output = Response<Body>> + use<>>)
+    {
         let wanted = request.headers().get(cluster_id::METADATA).cloned();
         let Some((name, row)) = rights::row(request.uri().path()) else {
             let unknown =

@@ -1,5 +1,6 @@
 //! Answers the calls that peers forward to this node.
 
+use crate::access::Principal;
 use crate::caller::audience::Audience;
 use crate::calls::forward::relay::LOCATE;
 use crate::calls::{self, frame, renewal};
@@ -76,20 +77,20 @@ impl Service {
 
     async fn answer_call(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
         let (request, timeout) = (call.request, Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX));
+        let principal = Principal { identity: call.identity, person: call.person };
         let pass = || {
-            let pass = self.0.access.vouched("", &call.identity);
+            let pass = self.0.access.vouched_for("", &principal);
             pass.labelled(&call.owner_label).because(&call.reason).over_http(call.is_http)
         };
         let control = &self.0.control;
         // Boxed, so that small calls do not carry the state of large ones.
         let response = match call.method.as_str() {
             StateWatch::METHOD => {
-                Box::pin(self.watch_once::<StateWatch>(&call.identity, call.shard_stamp, request, timeout))
-                    .await
+                Box::pin(self.watch_once::<StateWatch>(&principal, call.shard_stamp, request, timeout)).await
             }
             WatchEventsRequest::METHOD => {
                 Box::pin(self.watch_once::<WatchEventsRequest>(
-                    &call.identity,
+                    &principal,
                     call.shard_stamp,
                     request,
                     timeout,

@@ -12,7 +12,7 @@ mod state;
 
 pub(crate) use state::StateWatch;
 
-use crate::access::Pass;
+use crate::access::{Pass, Principal};
 use crate::admission::Hold;
 use crate::caller::{Caller, Forwarding};
 use crate::calls::forward::{Hop, Route, Target, may_retry};
@@ -72,7 +72,7 @@ enum Supplier {
 struct Watcher<W> {
     service: Service,
     caller: Caller,
-    identity: String,
+    principal: Principal,
     request: W,
     /// For a watch on one partition of a keyspace: its shard, which changes with each split.
     home: Option<Box<v1::Shard>>,
@@ -99,11 +99,11 @@ impl Service {
             self.limit_watch(caller, request.group(), cost, is_resumed).await?;
         }
         let _hold = self.0.watch_budgets.take_stream(request.group(), request.encoded_len())?;
-        let (service, identity) = (self.clone(), String::new());
+        let (service, principal) = (self.clone(), Principal::default());
         let mut watcher = Watcher {
             service,
             caller,
-            identity,
+            principal,
             request,
             home: home.map(Box::new),
             source: None,
@@ -137,7 +137,7 @@ impl Service {
     /// The next response to a request that a peer has forwarded.
     pub(crate) async fn watch_once<W: Plain>(
         &self,
-        identity: &str,
+        principal: &Principal,
         stamp: u64,
         request: Bytes,
         wait: Duration,
@@ -147,7 +147,7 @@ impl Service {
         let _in_flight =
             self.0.budget.take(request.group(), request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
         request.prepare()?;
-        let mut permit = Permit::new(self.0.access.vouched(W::METHOD, identity), &request)?;
+        let mut permit = Permit::new(self.0.access.vouched_for(W::METHOD, principal), &request)?;
         let mut feed = Feed::open(self, &request, stamp).await?;
         let mut response = self.unless_stopping(feed.next(&request, Duration::ZERO)).await?;
         if !wait.is_zero() && W::end(&response).is_none() && request.can_wait(&response) {
@@ -165,7 +165,7 @@ impl Service {
 impl<W: Plain> Watcher<W> {
     async fn next(&mut self, permit: &mut Permit) -> Result<W::Response, Failure> {
         let service = self.service.clone();
-        permit.identity().clone_into(&mut self.identity);
+        self.principal = permit.principal();
         let result = {
             // Each future that wraps another by value would hold it twice.
             let next = pin!(self.find_next());
@@ -279,7 +279,7 @@ impl<W: Plain> Watcher<W> {
                 let hop = Hop {
                     to: *peer,
                     method: W::METHOD,
-                    identity: &self.identity,
+                    principal: self.principal.clone(),
                     label: Bytes::new(),
                     reason: "",
                     group: self.request.group(),

@@ -102,6 +102,13 @@ impl Config {
         within(problems, "access.reload_interval_ms", self.access.reload_interval_ms, 10, 600_000);
         within(
             problems,
+            "access.oidc_refresh_interval_ms",
+            self.access.oidc_refresh_interval_ms,
+            100,
+            86_400_000,
+        );
+        within(
+            problems,
             "audit.file_bytes_max",
             self.audit.file_bytes_max,
             ByteSize(64 << 10),

@@ -17,6 +17,8 @@ pub struct Loaded {
     pub access_file: String,
     /// Why it does not use the current access file.
     pub access_problem: Option<String>,
+    /// Whether it accepts an access file with a provider, users and groups.
+    pub supports_oidc: bool,
     /// Its clients without TLS.
     pub plaintext: Clients,
     /// Its clients with TLS.

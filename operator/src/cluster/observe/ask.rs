@@ -250,6 +250,7 @@ fn loaded(identity: &IdentityResponse) -> Loaded {
         tls_problem: Some(tls.problem).filter(|problem| !problem.is_empty()),
         access_file: access.file_hash,
         access_problem: Some(access.problem).filter(|problem| !problem.is_empty()),
+        supports_oidc: access.supports_oidc,
         plaintext: tls.plaintext.map(clients).unwrap_or_default(),
         encrypted: tls.encrypted.map(clients).unwrap_or_default(),
     }

@@ -4,6 +4,7 @@
 use super::certificates::Certificates;
 use super::grant::Grant;
 use super::keeper::{AT_ONCE, Keeper, file};
+use super::people::{self, Obstacle};
 use super::tokens::Accepted;
 use super::{bundles, issuer, keyspace_rules, migration, rules};
 use crate::api::Namespaced;
@@ -50,6 +51,8 @@ pub struct Rules {
     pub left_out_of_keyspaces: keyspace_rules::LeftOut,
     /// Why nodes cannot check the tokens of ServiceAccounts.
     pub lacks_issuer: Option<String>,
+    /// Why the specified OpenID Connect provider is not in the file.
+    pub lacks_provider: Option<Obstacle>,
     /// The CAs of the certificates of clients.
     pub authorities: Vec<String>,
     /// The namespaces that lack the current CAs; `None` if nothing was tried.
@@ -85,10 +88,13 @@ impl Rules {
             live.as_mut().map(|it| it.allow.split_off(it.allow.len().saturating_sub(record.keyspace_rules)));
         let is_loaded =
             keeper.nodes.values().all(|node| node.as_ref().is_some_and(|it| it.access_file == hash));
+        let cluster = &keeper.objects.cluster;
+        let provider = people::wanted(cluster, &keeper.nodes, live.as_ref().and_then(|it| it.oidc.first()));
+        self.lacks_provider = people::specified(cluster).and(provider.clone().err());
         let (mut wanted, namespaces) = match list(keeper.api, &keeper.name).await {
             Ok(objects) => {
                 let accepted = Accepted { file: live.as_ref(), is_loaded };
-                let grants = fitting(objects, keeper).into_iter();
+                let grants = fitting(objects, keeper, provider.as_ref().err()).into_iter();
                 let grants: Vec<_> =
                     grants.map(|it| it.with_secrets(keeper, certificates, accepted)).collect();
                 self.grants = stream::iter(grants).buffered(AT_ONCE).collect().await;
@@ -101,6 +107,11 @@ impl Rules {
                 (live.clone().unwrap_or_default(), record.published_in.clone())
             }
         };
+        wanted.oidc = provider.into_iter().collect();
+        if wanted.oidc.is_empty() {
+            // Rules that could not be read again may still name some.
+            people::remove_from(&mut wanted.allow);
+        }
         record.keyspace_rules = self.add_keyspaces(keeper, &mut wanted, of_keyspaces.unwrap_or_default());
         wanted.mode = match rules::mode(keeper.objects.cluster.access_mode()) {
             Mode::Enforce if migration::lacks_rules(keeper.objects) => Mode::Log,
@@ -176,10 +187,11 @@ impl Rules {
 }
 
 /// Translates the objects, and leaves out those for which the file has no room.
-fn fitting(objects: Vec<DtKvAccess>, keeper: &Keeper<'_>) -> Vec<Grant> {
+fn fitting(objects: Vec<DtKvAccess>, keeper: &Keeper<'_>, no_people: Option<&Obstacle>) -> Vec<Grant> {
     let mut room = RULES_BYTES_MAX;
     let fit = |object: DtKvAccess| {
-        let grant = Grant::of(&object, &keeper.cluster_id, keyspace_rules::are_readable(keeper.objects));
+        let grant =
+            Grant::of(&object, &keeper.cluster_id, keyspace_rules::are_readable(keeper.objects), no_people);
         let Some(left) = room.checked_sub(grant.bytes()) else {
             let why = format!("all rules together exceed {} KiB; use fewer", RULES_BYTES_MAX >> 10);
             return Grant::refused(object, "TooLarge", &why);

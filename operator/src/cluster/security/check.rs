@@ -2,6 +2,7 @@
 
 use super::cert_manager::GROUP;
 use super::holder::is_free;
+use super::people;
 use crate::api::Namespaced;
 use crate::cluster::specification::validate::is_at_least;
 use dtkv_crds::{AccessMode, DtKvCluster, DtKvClusterSpec, TlsMode, names};
@@ -32,6 +33,9 @@ pub fn spec_errors(cluster: &DtKvCluster) -> Vec<String> {
         if is_set && !is_on {
             spec_errors.push(format!("{what} requires TLS: set tls.mode to Optional or Required"));
         }
+    }
+    if let Some(Err(why)) = people::specified(cluster).map(people::provider) {
+        spec_errors.push(format!("access.oidc: {why}"));
     }
     let tls = spec.tls.clone().unwrap_or_default();
     for name in tls.extra_names.iter().filter(|name| !is_free(name)) {

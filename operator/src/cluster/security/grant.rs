@@ -4,6 +4,7 @@
 use super::certificates::Certificates;
 use super::holder::Holder;
 use super::keeper::Keeper;
+use super::people::{self, Obstacle};
 use super::rules;
 use super::tokens::{self, Accepted};
 use crate::cluster::keyspaces::TOO_OLD;
@@ -51,12 +52,20 @@ impl Grant {
     }
 
     /// Translates an object, without its Secrets.
-    pub fn of(object: &DtKvAccess, cluster_id: &str, knows_keyspaces: bool) -> Grant {
+    pub fn of(
+        object: &DtKvAccess,
+        cluster_id: &str,
+        knows_keyspaces: bool,
+        no_people: Option<&Obstacle>,
+    ) -> Grant {
         let mut grant = Grant::empty(object.clone());
         for (at, who) in object.spec.who.iter().enumerate() {
-            match rules::identity(object, who, cluster_id) {
-                Ok(identity) => drop(grant.who.insert(at, identity)),
-                Err(why) => grant.left_out.push(("Invalid", format!("spec.who[{at}]: {why}"))),
+            match (rules::identity(object, who, cluster_id), no_people) {
+                (Ok(identity), Some((reason, why))) if people::is_named(&identity) => {
+                    grant.left_out.push((reason, format!("spec.who[{at}]: {why}")));
+                }
+                (Ok(identity), _) => drop(grant.who.insert(at, identity)),
+                (Err(why), _) => grant.left_out.push(("Invalid", format!("spec.who[{at}]: {why}"))),
             }
         }
         for (at, allow) in object.spec.allow.iter().enumerate().filter(|_| !grant.who.is_empty()) {

@@ -129,9 +129,11 @@ impl<'a> Report<'a> {
         decision.events.extend(all.map(|(reason, note)| Event { reason, note, warning: true }));
         decision.conditions.push(tls);
         if cluster.access_mode() != AccessMode::Off {
-            let verdict = match (self.access(), warnings::left_out(self.security)) {
-                ((true, ..), Some((reason, message))) => (false, reason, message),
-                (verdict, _) => verdict,
+            let lacks_provider = self.security.rules.lacks_provider.clone();
+            let verdict = match (self.access(), lacks_provider, warnings::left_out(self.security)) {
+                ((true, ..) | (_, "Loading", _), Some((reason, message)), _)
+                | ((true, ..), _, Some((reason, message))) => (false, reason, message),
+                (verdict, ..) => verdict,
             };
             decision.conditions.push(condition(ACCESS_READY, verdict));
         }

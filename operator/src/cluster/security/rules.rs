@@ -1,9 +1,11 @@
 //! Translates a `DtKvAccess` into rules of the access file. Pure.
 
 use super::holder::ISSUED;
-use dtkv_crds::{AccessMode, Allow, ClientSecret, DtKvAccess, Who, names};
+use super::people::PROVIDER;
+use dtkv_crds::{AccessMode, Allow, ClientSecret, DtKvAccess, ServiceAccountRef, Who, names};
 use dtkv_credentials::access_file::{ANYONE, Audit, Mode, Rule, Verb};
 use dtkv_credentials::names::{Name, Role, is_label};
+use dtkv_credentials::oidc::{self, NAME_BYTES_MAX};
 use dtkv_credentials::token::check_name;
 use kube::ResourceExt;
 
@@ -23,18 +25,39 @@ pub fn identity(access: &DtKvAccess, who: &Who, cluster_id: &str) -> Result<Stri
         }
         check_name(name).map(|()| name.clone()).map_err(|problem| problem.0)
     };
-    match (&who.service_account, &who.certificate, &who.token, who.anyone == Some(true)) {
-        (Some(account), None, None, false) => {
-            let namespace = account.namespace.clone().or(access.namespace()).unwrap_or_default();
-            service_account(&namespace, &account.name)
-        }
-        (None, Some(secret), None, false) => {
-            Ok(format!("cert:{}", Name::new(Role::Client(name(secret)?), cluster_id)))
-        }
-        (None, None, Some(secret), false) => Ok(format!("token:{}", name(secret)?)),
-        (None, None, None, true) => Ok(ANYONE.to_owned()),
-        _ => Err("set exactly one of serviceAccount, certificate, token and anyone".to_owned()),
+    let namespace =
+        |account: &ServiceAccountRef| account.namespace.clone().or(access.namespace()).unwrap_or_default();
+    let named = [
+        who.service_account.as_ref().map(|account| service_account(&namespace(account), &account.name)),
+        who.certificate
+            .as_ref()
+            .map(|it| Ok(format!("cert:{}", Name::new(Role::Client(name(it)?), cluster_id)))),
+        who.token.as_ref().map(|secret| Ok(format!("token:{}", name(secret)?))),
+        who.user.as_deref().map(user),
+        who.group.as_deref().map(group),
+        (who.anyone == Some(true)).then(|| Ok(ANYONE.to_owned())),
+    ];
+    let mut named = named.into_iter().flatten();
+    match (named.next(), named.next()) {
+        (Some(identity), None) => identity,
+        _ => Err("set exactly one of serviceAccount, certificate, token, user, group and anyone".to_owned()),
     }
+}
+
+fn user(name: &str) -> Result<String, String> {
+    if !oidc::is_user_name(name) {
+        return Err(format!(
+            "user must have at most {NAME_BYTES_MAX} bytes of letters, digits and ASCII punctuation, without blanks or double quotes"
+        ));
+    }
+    Ok(oidc::user(PROVIDER, name))
+}
+
+fn group(name: &str) -> Result<String, String> {
+    if !oidc::is_group_name(name) {
+        return Err(format!("group must have at most {NAME_BYTES_MAX} bytes, without control characters"));
+    }
+    check_characters("group", name).map(|()| oidc::group(PROVIDER, name))
 }
 
 /// The identity of a ServiceAccount, or its mistake.
@@ -70,14 +93,16 @@ pub fn rule(who: Vec<String>, allow: &Allow) -> Result<Rule, String> {
 
 /// Returns the rule if the nodes will accept it.
 pub fn checked(rule: Rule) -> Result<Rule, String> {
-    // The API server reads an applied object as YAML, which refuses or changes these. That would break the whole file.
+    check_characters("prefix", rule.prefix.as_deref().unwrap_or_default())?;
+    rule.check().map(|()| rule).map_err(|problem| problem.0)
+}
+
+/// The API server reads an applied object as YAML, which refuses or changes some characters. That would break the whole file.
+pub fn check_characters(field: &str, text: &str) -> Result<(), String> {
     let is_unsafe =
         |it: &char| matches!(it, '\u{80}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}');
-    if let Some(character) = rule.prefix.iter().flat_map(|prefix| prefix.chars()).find(is_unsafe) {
-        return Err(format!(
-            "prefix contains the control character U+{:04X}; remove it",
-            u32::from(character)
-        ));
+    match text.chars().find(is_unsafe).map(u32::from) {
+        Some(code) => Err(format!("{field} contains the control character U+{code:04X}; remove it")),
+        None => Ok(()),
     }
-    rule.check().map(|()| rule).map_err(|problem| problem.0)
 }

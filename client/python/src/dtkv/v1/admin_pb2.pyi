@@ -260,16 +260,18 @@ class ClientConnections(_message.Message):
     def __init__(self, open: _Optional[int] = ..., idle_ms: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AccessState(_message.Message):
-    __slots__ = ("mode", "file_hash", "problem", "open_operate")
+    __slots__ = ("mode", "file_hash", "problem", "open_operate", "supports_oidc")
     MODE_FIELD_NUMBER: _ClassVar[int]
     FILE_HASH_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     OPEN_OPERATE_FIELD_NUMBER: _ClassVar[int]
+    SUPPORTS_OIDC_FIELD_NUMBER: _ClassVar[int]
     mode: str
     file_hash: str
     problem: str
     open_operate: bool
-    def __init__(self, mode: _Optional[str] = ..., file_hash: _Optional[str] = ..., problem: _Optional[str] = ..., open_operate: bool = ...) -> None: ...
+    supports_oidc: bool
+    def __init__(self, mode: _Optional[str] = ..., file_hash: _Optional[str] = ..., problem: _Optional[str] = ..., open_operate: bool = ..., supports_oidc: bool = ...) -> None: ...
 
 class WhoAmIRequest(_message.Message):
     __slots__ = ()

@@ -47,5 +47,7 @@ export async function readHistory(node, signal) {
 
 /** @param {AbortSignal} signal */
 export async function readCaller(signal) {
-  return /** @type {Caller} */ (await request("whoami", { signal }));
+  const caller = /** @type {Caller} */ (await request("whoami", { signal }));
+  // A proxy renews the token, and that must not replace the page.
+  return { ...caller, expires_ms: undefined };
 }

@@ -29,6 +29,14 @@ const OTHER_CLUSTER = {
   outcome: "did_not_happen",
 };
 
+/** @type {Failure} */
+const SIGNED_OUT = {
+  status: 401,
+  code: "SIGNED_OUT",
+  detail: "Your session has ended. Sign in again in another tab to keep your edits, or reload this page.",
+  outcome: "did_not_happen",
+};
+
 /** @type {string | null} The first cluster that has answered. A tunnel may lead to another one later. */
 let clusterId = null;
 let isOtherCluster = false;
@@ -38,6 +46,7 @@ export class ApiError extends Error {
   constructor({ status, code, detail, outcome, missing = [] }) {
     super(detail);
     this.code = code;
+    this.status = status;
     /** The keys that a restore must leave out, because the history lacks their values. */
     this.missing = missing;
     this.isUnreachable = status === 0;
@@ -104,6 +113,7 @@ export async function request(path, options, timeoutMs = TIMEOUT_MS) {
 async function failureOf(response) {
   if (response.headers.get("Content-Type")?.startsWith("application/problem+json")) return response.json();
   // A proxy in front of the node has answered.
+  if (response.status === 401) return SIGNED_OUT;
   return { ...UNREACHABLE, status: response.status, detail: `The server returned HTTP status ${response.status}.` };
 }
 

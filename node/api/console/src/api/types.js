@@ -53,6 +53,7 @@
  * @property {"off" | "log" | "enforce"} mode
  * @property {boolean} [may_act_for_owners]
  * @property {string} [owner_prefix]
+ * @property {number} [expires_ms]
  * @property {Right[]} rights
  */
 

@@ -158,6 +158,7 @@ mod tests {
             request: "request".into(),
             timeout_us: 7,
             identity: "token:shop".into(),
+            person: "person".into(),
             owner_label: "label".into(),
             reason: "why".into(),
             is_http: true,

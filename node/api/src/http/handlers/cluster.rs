@@ -13,7 +13,7 @@ use serde::Serialize;
 
 #[derive(Serialize, JsonSchema)]
 pub struct Identity {
-    /// `sa:NAMESPACE/NAME`, `cert:DNS_NAME`, `token:NAME` or, without credentials, `anyone`.
+    /// `sa:NAMESPACE/NAME`, `cert:DNS_NAME`, `token:NAME`, `user:PROVIDER/NAME` or, without credentials, `anyone`.
     identity: String,
     /// `off`, `log` or `enforce`.
     mode: String,

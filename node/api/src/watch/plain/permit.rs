@@ -1,7 +1,7 @@
 //! The right of a plain watch to its keys, for as long as it runs.
 
 use super::Plain;
-use crate::access::{Need, Pass, Realm};
+use crate::access::{Need, Pass, Principal, Realm};
 use bytes::Bytes;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
@@ -25,8 +25,8 @@ impl Permit {
         permit.check().map(|()| permit)
     }
 
-    pub fn identity(&self) -> &str {
-        self.pass.identity()
+    pub fn principal(&self) -> Principal {
+        self.pass.principal()
     }
 
     fn check(&self) -> Result<(), Failure> {

@@ -5,6 +5,7 @@ mod cert_manager;
 mod certificates;
 mod defaults;
 mod keyspaces;
+mod people;
 mod rights;
 
 use super::*;

@@ -1,0 +1,148 @@
+//! People sign in with the tokens of an OpenID Connect provider.
+
+mod long;
+mod provider;
+mod rotation;
+
+use super::callers::{bearer, client, kv, refused};
+use crate::cluster::http::curl::Curl;
+use crate::cluster::plain_client::put;
+use anyhow::{Context, Result, ensure};
+use dtkv_client::admin::NewKeyspace;
+use dtkv_client::v1::failure::Reason::{Forbidden, Unauthenticated};
+use dtkv_client::v1::{HistoryLimits, WatchEventsRequest};
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use provider::{Key, Provider};
+use serde_json::{Value, json};
+use std::time::UNIX_EPOCH;
+
+const RULES: &str = r#"
+mode = "enforce"
+allow = [
+    { who = ["group:corp/Shop Team"], prefix = "shop", verbs = ["read", "write"] },
+    { who = ["group:corp/Shop Team"], keyspaces = ["config"], prefix = "", verbs = ["read", "write"], audit = "each" },
+    { who = ["user:corp/Ann@example.com"], prefix = "ann", verbs = ["write"] },
+]
+"#;
+
+async fn start(name: &str, options: ClusterOptions) -> Result<(Cluster, Provider)> {
+    let cluster = Cluster::start(name, "it has rules", options.with_rules()).await?;
+    let provider = Provider::start(&cluster).await?;
+    cluster.set_rules(&format!("{RULES}{}", provider.section("corp"))).await?;
+    Ok((cluster, provider))
+}
+
+/// Writes through node 1 over gRPC.
+async fn put_with(cluster: &Cluster, token: &str) -> Result<Result<(), tonic::Status>> {
+    cluster.keys().store_token("person", token)?;
+    Ok(kv(cluster, 1, "person").await?.put(put("shop")).await.map(drop))
+}
+
+async fn create_config(cluster: &Cluster) -> Result<()> {
+    let history = HistoryLimits { age_ms: 86_400_000, size_bytes: 1 << 20 };
+    cluster
+        .client()
+        .admin()
+        .keyspace_create(&NewKeyspace::new("config").replicas(1).history(history))
+        .await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_current_token_of_the_provider_for_this_cluster_is_accepted() -> Result<()> {
+    let (cluster, corp) = start("oidc-claims", ClusterOptions::new(1, 1)).await?;
+    let partner = Provider::start(&cluster).await?;
+    let sections = corp.section("corp") + &partner.static_section("partner");
+    cluster.set_rules(&format!("{RULES}{sections}")).await?;
+    let (good, now) = (corp.token(json!({})), UNIX_EPOCH.elapsed()?.as_secs());
+    put_with(&cluster, &good).await??;
+    let (other, signature) =
+        (corp.token(json!({"sub": "8"})), good.rsplit('.').next().context("a signature")?);
+    let altered = format!("{}.{signature}", other.rsplit_once('.').context("a signature")?.0);
+    for (token, reason, words) in [
+        (corp.token(json!({"exp": now - 1})), Unauthenticated, "has expired; sign in again"),
+        (corp.token(json!({"exp": null})), Unauthenticated, "with iss, sub, aud and exp"),
+        (corp.token(json!({"nbf": now + 3_600})), Unauthenticated, "not valid yet"),
+        (corp.token(json!({"aud": ["wiki"]})), Unauthenticated, "ask for one for console or dtkv"),
+        (corp.token(json!({"email_verified": null})), Unauthenticated, "not verified"),
+        (corp.token(json!({"sub": "system:serviceaccount:a:b"})), Unauthenticated, "is a ServiceAccount"),
+        (altered, Unauthenticated, "not signed"),
+        (partner.token(json!({"iss": corp.url})), Unauthenticated, "has its key under"),
+        (Key::new().sign(&partner.claims(json!({}))), Unauthenticated, "not signed"),
+        (partner.token(json!({})), Forbidden, "user:partner/ann@example.com may not"),
+        (corp.token(json!({"groups": ["shop team"]})), Forbidden, "user:corp/ann@example.com may not"),
+    ] {
+        refused(put_with(&cluster, &token).await?, reason, words)?;
+    }
+    ensure!(partner.connections() == 0, "a provider with static keys was contacted");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn groups_and_ownership_hold_on_a_node_that_forwards_and_the_records_name_the_person() -> Result<()> {
+    let audit = tempfile::NamedTempFile::new()?;
+    let options = ClusterOptions::new(1, 1).with("audit.file", format!("{:?}", audit.path()));
+    let (mut cluster, corp) = start("oidc-groups", options).await?;
+    create_config(&cluster).await?;
+    cluster.add_node(2).await?;
+    let directory = cluster.keys().store_token("ann", &corp.token(json!({})))?;
+    let ann = client(&cluster, "ann").await?;
+    ann.group(1).put_temp("ann", "v", PATIENCE).await?;
+    refused(ann.group(1).put("bank", "v").await, Forbidden, "write ann; read, write shop")?;
+
+    let mut forwarding = kv(&cluster, 2, "ann").await?;
+    let watch = WatchEventsRequest { group_id: 1, keys: vec!["shop".into()], ..Default::default() };
+    let mut events = forwarding.watch_events(watch).await?.into_inner();
+    forwarding.put(put("shop")).await?;
+    while events.message().await?.context("the watch has ended")?.events.is_empty() {}
+    let curl =
+        Curl::with_tls(&cluster, 2).await?.with(&format!("-H 'Authorization: {}'", bearer(&cluster, "ann")?));
+    curl.expect("-X DELETE", "keys/shop", 200).await?;
+    ensure!(curl.send("-X PUT -d v", "keys/shop?ttl=1m&owner=job").await?.status < 300);
+
+    let credentials = format!("--credentials={}", directory.display());
+    let written = cluster.dtkv(&[&credentials, "-K", "config", "put", "color", "red"]).await?;
+    let history = cluster.dtkv(&["-K", "config", "history", "color"]).await?;
+    ensure!(history.stdout.contains("as user:corp/ann@example.com"), "{written:?}\n{history:?}");
+    wait_until("the write in the audit", PATIENCE, async || {
+        let text = std::fs::read_to_string(audit.path())?;
+        let mut lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        Ok(lines.any(|line| line["key"] == "color" && line["who"] == "user:corp/ann@example.com"))
+    })
+    .await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_line_gets_its_token_from_a_command_and_renews_it() -> Result<()> {
+    let (cluster, corp) = start("oidc-command", ClusterOptions::new(1, 1)).await?;
+    let scratch = tempfile::tempdir()?;
+    let (file, runs) = (scratch.path().join("credential"), scratch.path().join("runs"));
+    // The stated expiry makes the command run again soon.
+    let issue = |token: String| -> Result<()> {
+        let soon = k8s_openapi::jiff::Timestamp::now() + std::time::Duration::from_secs(2);
+        let credential = json!({"status": {"token": token, "expirationTimestamp": soon.to_string()}});
+        Ok(dtkv_credentials::write_file(&file, &credential.to_string(), true)?)
+    };
+    issue(corp.token(json!({})))?;
+    let command = format!("--token-command=sh -c 'cat {} && echo >> {}'", file.display(), runs.display());
+    let credentials = format!("--credentials={}", cluster.keys().path("anyone").display());
+    let dtkv = dtkv_e2e::cluster::host::program("dtkv")?.display().to_string();
+    let nested = cluster
+        .dtkv(&[&credentials, &command, "lock", "shop", "--", &dtkv, "-e", &cluster.endpoints()[0], "whoami"])
+        .await?;
+    ensure!(nested.stdout.contains("user:corp/ann@example.com"), "{nested:?}");
+
+    issue(corp.token(json!({})))?;
+    std::fs::remove_file(&runs)?;
+    let arguments = [&credentials, &command, "watch", "shop"];
+    let renew = async {
+        wait_until("the first run", PATIENCE, async || Ok(runs.exists())).await?;
+        // Only the new token lacks the right, so the end of the watch shows that it is in use.
+        issue(corp.token(json!({"groups": []})))
+    };
+    let (watched, ()) = tokio::try_join!(cluster.dtkv(&arguments), renew)?;
+    ensure!(watched.stderr.contains("may not read shop"), "{watched:?}");
+    cluster.finish()
+}

@@ -1,0 +1,82 @@
+//! Translates `spec.access.oidc` into the access file. Pure.
+//!
+//! Nodes up to 0.25.0 refuse a whole file that has a provider, a user or a group, so these wait until all nodes know them.
+
+use super::keeper::LoadedByNode;
+use super::rules;
+use dtkv_crds::{DtKvCluster, Oidc};
+use dtkv_credentials::access_file::{AccessFile, Rule};
+use dtkv_credentials::oidc::{self, Provider};
+use dtkv_operator_decide::draft::nodes;
+
+/// The name of the provider in identities, which histories keep.
+pub const PROVIDER: &str = "oidc";
+
+/// Why the file cannot name people, as a reason and a message.
+pub type Obstacle = (&'static str, String);
+
+pub fn specified(cluster: &DtKvCluster) -> Option<&Oidc> {
+    cluster.spec.access.as_ref()?.oidc.as_ref()
+}
+
+/// The section for the field, or its mistake.
+pub fn provider(spec: &Oidc) -> Result<Provider, String> {
+    let provider = Provider {
+        name: PROVIDER.to_owned(),
+        url: spec.url.clone(),
+        audiences: spec.audiences.clone(),
+        user_claim: spec.user_claim.clone(),
+        groups_claim: spec.groups_claim.clone(),
+        trust_unverified_email: spec.trust_unverified_email == Some(true),
+        ca: spec.ca.clone(),
+        keys: spec.keys.clone(),
+    };
+    let is_key_set =
+        |text: &String| serde_json::from_str::<serde_json::Value>(text).is_ok_and(|it| it["keys"].is_array());
+    if !provider.keys.iter().all(is_key_set) {
+        return Err("keys must be a JSON Web Key Set, like {\"keys\": [...]}".to_owned());
+    }
+    rules::check_characters(
+        "a field",
+        &AccessFile { oidc: vec![provider.clone()], ..AccessFile::default() }.render(),
+    )?;
+    provider.check().map(|()| provider).map_err(|problem| problem.0)
+}
+
+/// The section to write. Once `live` has one, neither a silent node nor a mistake in the field withdraws it.
+pub fn wanted(
+    cluster: &DtKvCluster,
+    loaded: &LoadedByNode,
+    live: Option<&Provider>,
+) -> Result<Provider, Obstacle> {
+    let missing = || ("NoProvider", "users and groups require spec.access.oidc of the cluster".to_owned());
+    let spec = specified(cluster).ok_or_else(missing)?;
+    let with = |support: Option<bool>| {
+        let matching = loaded.iter().filter(|(_, node)| node.as_ref().map(|it| it.supports_oidc) == support);
+        matching.map(|(id, _)| *id).collect::<Vec<_>>()
+    };
+    let (too_old, silent) = (with(Some(false)), with(None));
+    if !too_old.is_empty() {
+        let advice = "raise spec.version of the cluster, or wait for the upgrade to finish";
+        return Err((
+            "NodesTooOld",
+            format!("OpenID Connect requires 0.26.0 or later on {}; {advice}", nodes(too_old)),
+        ));
+    }
+    if live.is_none() && (loaded.is_empty() || !silent.is_empty()) {
+        let who = if silent.is_empty() { "the nodes".to_owned() } else { nodes(silent) };
+        return Err(("Loading", format!("waiting for {who} to report support for OpenID Connect")));
+    }
+    provider(spec)
+        .or_else(|why| live.cloned().ok_or(("Invalid", format!("spec.access.oidc of the cluster: {why}"))))
+}
+
+/// Whether an item of `who` is a user or a group.
+pub fn is_named(who: &str) -> bool {
+    oidc::provider_of(who).is_some()
+}
+
+pub fn remove_from(rules: &mut Vec<Rule>) {
+    rules.iter_mut().for_each(|rule| rule.who.retain(|who| !is_named(who)));
+    rules.retain(|rule| !rule.who.is_empty());
+}
