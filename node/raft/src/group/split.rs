@@ -109,8 +109,10 @@ impl Copier {
             replica.with_copy(|machine, index| Some((machine.next_piece(self.attempt, room)?, index)));
         let (mut piece, index) =
             taken.filter(|_| !replica.is_disputed()).ok_or_else(|| self.group.cannot_copy())?;
-        piece.clock_ms = piece.clock_ms.max(replica.expired_ms());
-        piece.expiry_delay_ms = self.group.expiry_delay().as_millis() as u64;
+        // This may be the last piece, and the first thing that the process does after a pause.
+        let clock_ms = replica.clock_ms();
+        piece.expiry_delay_ms = replica.outages().delay_with_open_outage(clock::now()).as_millis() as u64;
+        piece.clock_ms = piece.clock_ms.max(clock_ms.saturating_sub(piece.expiry_delay_ms));
         Ok((piece, index))
     }
 

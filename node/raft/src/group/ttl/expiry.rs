@@ -154,6 +154,13 @@ impl Group {
         self.0.replica.outages().delay(clock::now())
     }
 
+    /// Makes the replica believe that the group has not worked for this long, until its next check.
+    #[cfg(test)]
+    pub fn begin_outage(&self, age: Duration) {
+        self.0.replica.note_quorum(Some(Quorum::Heard(age)));
+        self.0.replica.note_quorum(Some(Quorum::Lost));
+    }
+
     /// Whether owners cannot renew their TTLs although the nodes answer.
     fn refuses_renewals(&self) -> bool {
         let is_recent = |dropped: Instant| clock::now() < dropped + DELAYED_FOR;

@@ -283,6 +283,12 @@ impl Outages {
     pub fn delay(&self, now: Instant) -> Duration {
         self.0.lock().as_ref().map_or(Duration::ZERO, |record| record.delay(now))
     }
+
+    /// The same if the group works from now on: an outage counts although it has not ended, or no check has seen it yet.
+    pub fn delay_with_open_outage(&self, now: Instant) -> Duration {
+        let delay = |record: &Record| record.delay_after(Duration::ZERO, now).max(record.grace_at(now));
+        self.0.lock().as_ref().map_or(Duration::ZERO, delay)
+    }
 }
 
 #[cfg(test)]
