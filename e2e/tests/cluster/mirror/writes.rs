@@ -142,6 +142,26 @@ async fn keys_return_after_a_temporary_directory_of_the_target_has_taken_them_al
     finish(cluster, names).await
 }
 
+/// The comparison has listed the key as a value, at the end of a page, when an event makes it a directory.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_value_that_becomes_a_directory_during_a_comparison_keeps_its_keys() -> Result<()> {
+    let cluster = Cluster::share("mirror-stale-page", 1).await?;
+    let (names, [source, target]) = pair(&cluster, 0, [1, 1]).await?;
+    let shell = shell(&cluster, &names[0], &cluster, &names[1])?;
+    let fills_a_page = vec![b'v'; 600 << 10];
+    source.batch_put(["a", "b", "k", "l"].map(|key| (key, &fills_a_page))).await?;
+    target.batch_put(["k", "l"].map(|key| (key, &fills_a_page))).await?;
+    target.put_temp("a", "in the way", Duration::from_secs(3_600)).await?;
+    let mirror = Mirror::start(&shell, "--once --overwrite")?;
+    mirror.wait_for("in the way of a").await?;
+    source.txn().then(TxnOp::remove("k")).then(TxnOp::put("k.x", "v").create_parents()).commit().await?;
+    wait_until("a lag", PATIENCE, async || Ok(mirror.metric("lag_seconds").await? > 1.0)).await?;
+    target.remove("a").await?;
+    mirror.exits(0, "followed").await?;
+    assert_equal(&source, &target, "").await?;
+    finish(cluster, names).await
+}
+
 mod long {
     use super::*;
 

@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 const PARTITIONS_AT_ONCE: usize = 1_024;
 /// Each answer can have a value of 1 MiB.
 const GETS_AT_ONCE: usize = 64;
+const FORCED_AT_ONCE: usize = 256;
 
 /// A key that the mirror has written, or found as it should be.
 pub struct Receipt {
@@ -122,10 +123,21 @@ impl<'a> Writer<'a> {
 
     /// Writes the differences that a comparison has found, in batches like an import. They are sorted by key.
     pub async fn copy(&self, changes: Vec<Change>) -> Result<(), Error> {
-        let (mut removals, writes): (Vec<_>, Vec<_>) =
-            changes.into_iter().partition(|change| change.action == Action::Removed);
+        let (mut removals, mut new_dirs, mut writes) = (Vec::<Change>::new(), Vec::new(), Vec::new());
+        for change in changes {
+            if change.action == Action::Removed {
+                removals.push(change);
+            } else if change.value.is_none() && removals.pop_if(|last| last.key == change.key).is_some() {
+                new_dirs.push(change);
+            } else {
+                writes.push(change);
+            }
+        }
         removals.dedup_by(|next, removed| covers(&removed.key, &next.key));
         self.write_batches([removals]).await?;
+        // An event may have replaced the value since it was listed. A removal would then take the keys of the directory along.
+        let forced = stream::iter(&new_dirs).map(|dir| self.force(dir));
+        forced.buffer_unordered(FORCED_AT_ONCE).try_collect::<()>().await?;
         // Only a batch for one shard returns its index.
         let map = self.map().await?;
         let mut by_shard: BTreeMap<Option<u32>, Vec<Change>> = BTreeMap::new();
