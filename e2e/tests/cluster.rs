@@ -146,6 +146,7 @@ mod cluster {
     /// `dtkv mirror`.
     mod mirror {
         mod model;
+        mod outages;
         mod safety;
         mod sites;
         mod takeover;

@@ -4,6 +4,7 @@ mod audit;
 mod compare;
 mod dry_run;
 mod metrics;
+mod probe;
 mod side;
 mod state;
 mod term;

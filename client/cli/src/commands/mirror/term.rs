@@ -3,6 +3,7 @@
 
 use super::audit::{Audit, is_gap};
 use super::compare::{self, Comparison};
+use super::probe::{Goal, Probe};
 use super::state::{self, State};
 use super::write::Writer;
 use super::{Found, Mirror, OVERWRITE_ADVICE, Stop, Totals, units, unmarked};
@@ -13,11 +14,9 @@ use dtkv_client::{Compare, Event, Group, LockToken, TxnOp, WatchCursor};
 use futures::future::try_join_all;
 use jiff::Timestamp;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 const TICK: Duration = Duration::from_millis(100);
-/// How often the mirror asks the source how far it is.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// After a crash, the next mirror repeats the writes of this time.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Well within the age of event histories, and rare enough for the history of a keyspace.
@@ -25,15 +24,6 @@ const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(30);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Each can have a value of 1 MiB on both sides.
 const REPAIRS_AT_ONCE: usize = 32;
-
-/// Once the feed has reached `cursor`, the target has every write from before `time`.
-struct Goal {
-    cursor: WatchCursor,
-    time: Timestamp,
-    asked_at: Instant,
-    /// When to request a progress mark, if no event has reached the goal by then.
-    mark_due: Option<Instant>,
-}
 
 pub struct Term<'a> {
     mirror: &'a Mirror,
@@ -106,28 +96,23 @@ impl<'a> Term<'a> {
 
     /// Returns only with `is_once`, or with an error.
     pub async fn run(&mut self, is_once: bool, totals: &mut Totals) -> Result<(), Stop> {
-        let (mirror, known) = (self.mirror, self.cursor.clone());
-        let mut probe = Box::pin(Goal::probe(mirror, &known, Instant::now()));
+        let probe = Probe::default();
+        tokio::select! {
+            Err(error) = probe.run(&self.mirror.source, self.cursor.clone()) => Err(error.into()),
+            result = self.work(&probe, is_once, totals) => result,
+        }
+    }
+
+    async fn work(&mut self, probe: &Probe, is_once: bool, totals: &mut Totals) -> Result<(), Stop> {
         loop {
-            tokio::select! {
-                biased;
-                goal = &mut probe => {
-                    let goal = goal?;
-                    probe.set(Goal::probe(mirror, &known, goal.asked_at + PROBE_INTERVAL));
-                    self.goal.get_or_insert(goal);
-                }
-                () = self.ready() => {}
-            }
+            self.ready(probe).await;
             self.follow(totals).await?;
             if self.comparison.is_some() {
-                self.compare(totals).await?;
-                // The pages were read at different times, so only a later goal shows that no write is left in part.
-                self.goal = None;
-                probe.set(Goal::probe(mirror, &known, Instant::now()));
+                self.compare(probe, totals).await?;
             } else if self.has_gap() {
                 self.compare_again().await?;
             } else {
-                self.check_goal();
+                self.check_goal(probe);
                 self.repair(totals).await?;
             }
             if is_once && self.is_done().await? {
@@ -148,7 +133,7 @@ impl<'a> Term<'a> {
     }
 
     /// Waits until there may be work.
-    async fn ready(&self) {
+    async fn ready(&self, probe: &Probe) {
         let is_repairing = self.has_caught_up && self.audit.has_suspects();
         let Some(feed) = self.feed.as_ref().filter(|_| self.comparison.is_none() && !is_repairing) else {
             return;
@@ -156,6 +141,7 @@ impl<'a> Term<'a> {
         tokio::select! {
             () = feed.ready() => {}
             () = self.audit.ready() => {}
+            () = probe.ready() => {}
             () = sleep(TICK) => {}
         }
     }
@@ -189,7 +175,7 @@ impl<'a> Term<'a> {
     }
 
     /// Takes one step of the comparison.
-    async fn compare(&mut self, totals: &mut Totals) -> Result<(), Stop> {
+    async fn compare(&mut self, probe: &Probe, totals: &mut Totals) -> Result<(), Stop> {
         let Term { comparison: Some(comparison), writer, audit, .. } = self else { return Ok(()) };
         let write = async |changes| {
             writer.copy(changes).await?;
@@ -200,6 +186,9 @@ impl<'a> Term<'a> {
         if comparison.is_complete() {
             log(&format!("the comparison has ended after {compared}"));
             self.comparison = None;
+            // The pages were read at different times, so only a later goal shows that no write is left in part.
+            self.goal = None;
+            probe.restart();
             self.mirror.metrics.end_comparison();
             self.save().await?;
         } else if self.progress_at.elapsed() >= PROGRESS_INTERVAL {
@@ -222,7 +211,8 @@ impl<'a> Term<'a> {
         self.save().await
     }
 
-    fn check_goal(&mut self) {
+    fn check_goal(&mut self, probe: &Probe) {
+        self.goal = self.goal.take().or_else(|| probe.take());
         let Some(goal) = &mut self.goal else { return };
         if state::has_reached(&self.cursor, &goal.cursor) {
             if !std::mem::replace(&mut self.has_caught_up, true) {
@@ -297,15 +287,6 @@ impl<'a> Term<'a> {
         self.saved_at = Instant::now();
         self.has_unsaved_writes = self.audit.is_expecting();
         Ok(())
-    }
-}
-
-impl Goal {
-    async fn probe(mirror: &Mirror, known: &WatchCursor, at: Instant) -> Result<Goal, CommandError> {
-        sleep_until(at).await;
-        let (time, asked_at) = (Timestamp::now(), Instant::now());
-        let cursor = mirror.source.cursor_after(known).await?;
-        Ok(Goal { cursor, time, asked_at, mark_due: Some(Instant::now() + 2 * TICK) })
     }
 }
 

@@ -1,0 +1,35 @@
+//! A mirror continues after an outage of a whole side.
+
+use super::sites::{Mirror, create, shell, wait_equal, with_parents};
+use anyhow::Result;
+use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+
+async fn wait_for_lag(mirror: &Mirror, seconds: f64) -> Result<()> {
+    wait_until("a lag", PATIENCE, async || Ok(mirror.metric("lag_seconds").await? > seconds)).await
+}
+
+/// The repair and the probe both search for the nodes of the source.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repair_that_begins_during_an_outage_of_the_source_ends_after_it() -> Result<()> {
+    let mut old = Cluster::start("mirror-outage", "it stops its node", ClusterOptions::new(1, 1)).await?;
+    let new = Cluster::share("mirror-outage-to", 1).await?;
+    let name = format!("{}-to", new.keyspace_name());
+    let (source, target) = (create(&old, "from", 1, 1).await?, create(&new, &name, 1, 1).await?);
+    let shell = shell(&old, "from", &new, &name)?;
+    source.put_with("p.key", "ours", with_parents()).await?;
+    let mirror = Mirror::start(&shell, "--timeout 2s")?;
+    mirror.wait_for("caught up").await?;
+    old.node_mut(1).pause()?;
+    mirror.wait_for("still trying").await?;
+    target.put("p.key", "theirs").await?;
+    wait_for_lag(&mirror, 6.0).await?;
+    old.kill_all()?;
+    old.restart_all().await?;
+    source.put("p.later", "v").await?;
+    wait_equal(&source, &target, "").await?;
+    mirror.stop().await?;
+    new.client().admin().keyspace_destroy(&name).await?;
+    old.finish()?;
+    new.finish()
+}
