@@ -24,13 +24,16 @@ use metrics::Metrics;
 use serde::Serialize;
 use side::Side;
 use state::{OwnKeys, State};
-use std::time::Duration;
+use std::cell::Cell;
+use std::time::{Duration, Instant};
 use term::Term;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
 
 /// For each of the last two steps: saving the cursor, and releasing the lock.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Writes rely for so long on a state that the mirror has seen.
+const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const OVERWRITE_ADVICE: &str = "See the differences with --dry-run. To make the target equal to the source, run \
      the mirror with --once --overwrite.";
 
@@ -99,6 +102,8 @@ struct Mirror {
     target: Side,
     own_keys: OwnKeys,
     metrics: Metrics,
+    /// When the state was last known to exist.
+    state_seen_at: Cell<Option<Instant>>,
 }
 
 pub async fn run(settings: Settings, args: &MirrorArgs) -> Result<Exit, CommandError> {
@@ -163,7 +168,8 @@ impl Mirror {
         })?;
         let target = Side::open("target", target, dir, retry_limit).await.map_err(failure)?;
         let own_keys = OwnKeys::of(dir, target.depth)?;
-        let mirror = Mirror { source, target, own_keys, metrics: Metrics::new()? };
+        let mirror =
+            Mirror { source, target, own_keys, metrics: Metrics::new()?, state_seen_at: Cell::default() };
         mirror.check_sides().await?;
         Ok(mirror)
     }
@@ -218,6 +224,21 @@ impl Mirror {
             (None, None) => Found::Empty,
         };
         Ok((found, latest))
+    }
+
+    /// To be called before writes. If the state has been removed, the target has new writers, whose keys must stay.
+    async fn require_state(&self) -> Result<(), Stop> {
+        if self.state_seen_at.get().is_none_or(|at| at.elapsed() >= STATE_CHECK_INTERVAL) {
+            let asked_at = Instant::now();
+            self.target.get(&self.own_keys.state).await?.ok_or_else(|| self.state_removed())?;
+            self.state_seen_at.set(Some(asked_at));
+        }
+        Ok(())
+    }
+
+    fn state_removed(&self) -> CommandError {
+        let key = show(&self.own_keys.state);
+        CommandError::refused(format!("{key} was removed, so the target is no longer a mirror"))
     }
 
     /// Works whenever this process has the lock.

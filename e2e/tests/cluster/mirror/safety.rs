@@ -122,6 +122,38 @@ async fn a_mirror_whose_state_is_removed_leaves_the_new_writers_alone() -> Resul
     cluster.finish()
 }
 
+/// Somebody has failed over without stopping the mirror, and the source returns.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mirror_whose_state_is_removed_neither_follows_nor_compares() -> Result<()> {
+    let cluster = Cluster::share("mirror-promoted", 1).await?;
+    for is_comparing in [false, true] {
+        let names = ["from", "to"].map(|side| format!("{}-{side}", cluster.keyspace_name()));
+        let (source, target) =
+            (create(&cluster, &names[0], 0, 1).await?, create(&cluster, &names[1], 0, 1).await?);
+        let shell = shell(&cluster, &names[0], &cluster, &names[1])?;
+        if is_comparing {
+            // This holds the mirror up at the first of three pages.
+            target.put_temp("a", "in the way", 10 * PATIENCE).await?;
+            source.batch_put(["a", "b", "c"].map(|key| (key, vec![b'v'; 600 << 10]))).await?;
+        }
+        let mirror = Mirror::start(&shell, "")?;
+        mirror.wait_for(if is_comparing { "in the way of a" } else { "caught up" }).await?;
+        mirror.signal(Signal::STOP)?;
+        target.remove("%mirror.%.state").await?;
+        target.remove("a").await?;
+        source.put("z", "old site").await?;
+        // The mirror relies on its last check for a second.
+        tokio::time::sleep(std::time::Duration::from_millis(1_100)).await;
+        mirror.signal(Signal::CONT)?;
+        mirror.exits(1, "no longer a mirror").await?;
+        promise!(target.get("z").await?.is_none(), "the old site has written after the fail-over");
+        for name in names {
+            cluster.client().admin().keyspace_destroy(&name).await?;
+        }
+    }
+    cluster.finish()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rights_for_the_directory_and_the_state_are_enough() -> Result<()> {
     let cluster =

@@ -167,6 +167,9 @@ impl<'a> Term<'a> {
 
     async fn apply(&mut self, entries: Vec<Vec<Event>>, totals: &mut Totals) -> Result<(), Stop> {
         let times = Vec::from_iter(entries.iter().flatten().map(|event| event.time_ms));
+        if !times.is_empty() {
+            self.mirror.require_state().await?;
+        }
         self.writer.follow(units::pack(entries, self.mirror.source.depth)).await?;
         self.has_unsaved_writes |= !times.is_empty();
         totals.followed += times.len();
@@ -176,8 +179,9 @@ impl<'a> Term<'a> {
 
     /// Takes one step of the comparison.
     async fn compare(&mut self, probe: &Probe, totals: &mut Totals) -> Result<(), Stop> {
-        let Term { comparison: Some(comparison), writer, audit, .. } = self else { return Ok(()) };
+        let Term { mirror, comparison: Some(comparison), writer, audit, .. } = self else { return Ok(()) };
         let write = async |changes| {
+            mirror.require_state().await?;
             writer.copy(changes).await?;
             Ok(audit.update(writer.take_receipts()).await?)
         };
@@ -280,9 +284,7 @@ impl<'a> Term<'a> {
         let txn = condition.into_iter().fold(self.guarded.txn(), |txn, condition| txn.when(condition));
         let txn = txn.then(TxnOp::put(&own_keys.state, value));
         if !target.retry(|| txn.clone().commit()).await?.succeeded {
-            let message =
-                format!("{} was removed, so the target is no longer a mirror", show(&own_keys.state));
-            return Err(CommandError::refused(message).into());
+            return Err(self.mirror.state_removed().into());
         }
         self.saved_at = Instant::now();
         self.has_unsaved_writes = self.audit.is_expecting();
