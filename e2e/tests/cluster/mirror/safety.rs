@@ -32,6 +32,11 @@ async fn other_keys_and_another_source_need_the_flag() -> Result<()> {
         lines.starts_with(r#"{"action":"changed","key":"a.changed","value":"new","old":"old"}"#),
         "{lines}"
     );
+    let long = "é".repeat(1_000);
+    target.put("c.d", &long).await?;
+    let lines = shell.run("dtkv mirror $TO --dry-run -o json").await?;
+    promise!(lines.contains(&format!(r#""key":"c.d","old":"{long}""#)), "a value is cut off: {lines}");
+    target.put("c.d", "3").await?;
     promise!(tree(&target, "").await? == before && target.get("%mirror").await?.is_none(), "it has written");
     shell.run("dtkv mirror $TO --once --overwrite").await?;
     assert_equal(&source, &target, "").await?;

@@ -11,9 +11,8 @@ use std::collections::VecDeque;
 
 /// One page of the source can stand against any number of keys in the target.
 const CHANGES_MAX: usize = 16_384;
-const KEY_BYTES_MAX: usize = 4 << 20;
-/// As in the plans of import.
-const OLD_BYTES_MAX: usize = 256;
+/// Of their keys and old values.
+const BYTES_MAX: usize = 4 << 20;
 
 /// The mirrored nodes of one side, page by page.
 struct Listing<'a> {
@@ -132,7 +131,7 @@ impl<'a> Comparison<'a> {
         self.source.side.cursor_after(&self.cursor).await?;
         let mut wanted = std::mem::take(&mut self.source.nodes);
         self.compared += wanted.len();
-        let (mut changes, mut key_bytes) = (Vec::new(), 0);
+        let (mut changes, mut bytes) = (Vec::new(), 0);
         loop {
             let is_next = |found: &Node| match wanted.front() {
                 Some(wanted) => by_segment(&found.key, &wanted.key).is_le(),
@@ -143,11 +142,12 @@ impl<'a> Comparison<'a> {
                 wanted.front().is_some_and(|next| found.as_ref().is_none_or(|found| found.key == next.key));
             let wanted = if is_pair { wanted.pop_front() } else { None };
             let Some(node) = wanted.as_ref().or(found.as_ref()) else { return write(changes).await };
-            key_bytes += node.key.len();
+            bytes +=
+                node.key.len() + found.as_ref().and_then(|found| found.value.as_ref()).map_or(0, Bytes::len);
             diff(wanted, found, &mut changes, totals);
-            if changes.len() >= CHANGES_MAX || key_bytes >= KEY_BYTES_MAX {
+            if changes.len() >= CHANGES_MAX || bytes >= BYTES_MAX {
                 write(std::mem::take(&mut changes)).await?;
-                key_bytes = 0;
+                bytes = 0;
             }
         }
     }
@@ -155,8 +155,8 @@ impl<'a> Comparison<'a> {
 
 /// Adds the changes that turn the node which the target has into the one that the source has.
 pub fn diff(wanted: Option<Node>, found: Option<Node>, changes: &mut Vec<Change>, totals: &mut Totals) {
-    let old = found.as_ref().and_then(|node| node.value.as_ref());
-    let old = old.map(|value| value[..value.len().min(OLD_BYTES_MAX)].to_vec());
+    // In full, because users save from a dry run what only the target has.
+    let old = || found.as_ref().and_then(|node| node.value.as_deref()).map(<[u8]>::to_vec);
     let change = |action, node: &Node, old| {
         let value = node.value.as_deref().filter(|_| action != Action::Removed).map(<[u8]>::to_vec);
         Change { action, key: node.key.to_vec(), value, old }
@@ -165,13 +165,13 @@ pub fn diff(wanted: Option<Node>, found: Option<Node>, changes: &mut Vec<Change>
         (Some(wanted), Some(found)) if wanted.value == found.value => totals.same += 1,
         (Some(wanted), Some(found)) if wanted.dir == found.dir => {
             totals.changed += 1;
-            changes.push(change(Action::Changed, wanted, old));
+            changes.push(change(Action::Changed, wanted, old()));
         }
         _ => {
             totals.removed += usize::from(found.is_some());
             totals.created += usize::from(wanted.is_some());
-            changes.extend(found.map(|found| change(Action::Removed, &found, old)));
-            changes.extend(wanted.map(|wanted| change(Action::Created, &wanted, None)));
+            changes.extend(found.as_ref().map(|found| change(Action::Removed, found, old())));
+            changes.extend(wanted.as_ref().map(|wanted| change(Action::Created, wanted, None)));
         }
     }
 }
