@@ -60,6 +60,9 @@ async fn a_write_to_one_partition_arrives_as_one_and_nothing_temporary_does() ->
         source.txn().then(TxnOp::remove("p.dir.a0")).then(TxnOp::put("p.dir.a0.x", "").create_parents());
     txn.then(TxnOp::mkdir("p.empty")).commit().await?;
     arrives_whole("a transaction").await?;
+    let deep = (0..1_000).map(|number| (format!("p.deep.{number}{}", ".d".repeat(10)), "v"));
+    source.batch_put_with(deep, with_parents()).await?;
+    arrives_whole("a batch with more new parents than a plan takes").await?;
     let large = random_value()?;
     source.batch_put((0..3).map(|number| (format!("p.large{number}"), &large))).await?;
     arrives_whole("3 MiB").await?;

@@ -1,7 +1,7 @@
 //! Packs the writes of the source into transactions, and splits none that fits into one. Pure.
 
 use dtkv_client::cost::parent_bytes;
-use dtkv_client::key::covers;
+use dtkv_client::key::{covers, is_below};
 use dtkv_client::keyspace::partition;
 use dtkv_client::limits::{BATCH_BYTES_MAX, BATCH_ITEMS_MAX, CREATED_BYTES_MAX, CREATED_NODE_BYTES};
 use dtkv_client::{Event, EventKind};
@@ -51,7 +51,7 @@ struct Lane {
 
 impl Lane {
     fn add(&mut self, write: Vec<Change>) {
-        let is_covered = covered_removals(&write);
+        let is_covered = covered(&write);
         let needed = write.iter().zip(&is_covered).filter(|(_, is_covered)| !**is_covered);
         let own = needed.fold(Size::default(), |size, (change, _)| size.with(std::slice::from_ref(change)));
         if !own.fits() {
@@ -72,12 +72,17 @@ impl Lane {
     }
 }
 
-/// The events of a recursive removal come from the bottom up, and the last one stands for all of them.
-fn covered_removals(write: &[Change]) -> Vec<bool> {
+/// Which changes a later one implies. The events of a recursive removal come from the bottom up, and the last one stands for
+/// all of them. Those of new parents directly precede the key that has made them.
+fn covered(write: &[Change]) -> Vec<bool> {
     let (mut is_covered, mut removed) = (vec![false; write.len()], None::<&[u8]>);
     for (at, change) in write.iter().enumerate().rev() {
         let is_removal = change.action == Action::Removed;
-        is_covered[at] = is_removal && removed.is_some_and(|dir| covers(dir, &change.key));
+        let is_child = |next: &Change| next.action != Action::Removed && is_below(&next.key, &change.key);
+        is_covered[at] = match is_removal {
+            true => removed.is_some_and(|dir| covers(dir, &change.key)),
+            false => change.value.is_none() && write.get(at + 1).is_some_and(is_child),
+        };
         if !is_covered[at] {
             removed = (is_removal && change.old.is_none()).then_some(&change.key[..]);
         }
@@ -120,7 +125,7 @@ pub fn pack(entries: Vec<Vec<Event>>, depth: u32) -> Vec<Vec<Unit>> {
 
 /// Cuts a large write into transactions.
 pub fn split(write: Vec<Change>) -> Vec<Vec<Change>> {
-    let is_covered = covered_removals(&write);
+    let is_covered = covered(&write);
     let mut lane = Lane::default();
     without_covered(write, is_covered).into_iter().for_each(|change| lane.add(vec![change]));
     lane.units.into_iter().map(|(Unit::Small(changes) | Unit::Large(changes))| changes).collect()
@@ -152,6 +157,18 @@ mod tests {
     fn writes_share_a_transaction_only_as_a_whole() {
         let entries = [600, 424, 1, 1_025, 2].map(|count| values(EventKind::Put, count));
         assert_eq!(sizes(entries.into()), [1_024, 1, -1_025, 2]);
+    }
+
+    #[test]
+    fn new_parents_do_not_count_against_a_transaction() {
+        let with_parents = |number| {
+            let [dir, inner, key] = ["", ".a", ".a.k"].map(|end| format!("p.{number}{end}"));
+            let made = |dir: &str| event(EventKind::Mkdir, dir, true);
+            [made(&dir), made(&inner), event(EventKind::Put, &key, false)]
+        };
+        assert_eq!(sizes(vec![(0..1_024).flat_map(with_parents).collect()]), [1_024]);
+        let left_empty = [(EventKind::Mkdir, "p.d", true), (EventKind::Remove, "p.d.k", false)];
+        assert_eq!(sizes(vec![left_empty.map(|(kind, key, dir)| event(kind, key, dir)).into()]), [2]);
     }
 
     #[test]
