@@ -28,10 +28,11 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 use term::Term;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// For each of the last two steps: saving the cursor, and releasing the lock.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
+const ACQUIRE_DELAY: Duration = Duration::from_millis(100);
 /// Writes rely for so long on a state that the mirror has seen.
 const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const OVERWRITE_ADVICE: &str = "See the differences with --dry-run. To make the target equal to the source, run \
@@ -274,7 +275,7 @@ impl Mirror {
                 let _ = timeout(SHUTDOWN_TIMEOUT, term.finish()).await;
             }
             drop(term);
-            self.metrics.stand_by();
+            self.metrics.deactivate();
             let _ = timeout(SHUTDOWN_TIMEOUT, lock.release()).await;
             match end {
                 None => return interrupted(),
@@ -287,14 +288,24 @@ impl Mirror {
 
     async fn acquire(&self, locks: &Group, args: &MirrorArgs) -> Result<LockGuard, CommandError> {
         let Mirror { target, own_keys, .. } = self;
-        if let Some(lock) = target.retry(|| locks.try_acquire(&own_keys.lock, args.hold)).await? {
-            return Ok(lock);
+        loop {
+            let lock =
+                target.retry(|| locks.try_acquire(&own_keys.lock, args.hold)).await.map_err(failure)?;
+            if let Some(lock) = lock {
+                return Ok(lock);
+            }
+            // During an outage, the attempt also fails while this client still releases its former grant.
+            if target.get(&own_keys.lock).await.map_err(failure)?.is_some() {
+                break;
+            }
+            sleep(ACQUIRE_DELAY).await;
         }
+        self.metrics.stand_by();
         output::log(&format!("standing by: another mirror holds {}", show(&own_keys.lock)));
         let granted = target.retry(|| locks.acquire(&own_keys.lock, args.hold));
-        let Some(limit) = target.retry_limit else { return Ok(granted.await?) };
+        let Some(limit) = target.retry_limit else { return granted.await.map_err(failure) };
         let busy = |_| CommandError::refused("another mirror still runs; stop it, and try again");
-        Ok(timeout(limit.saturating_add(args.hold), granted).await.map_err(busy)??)
+        timeout(limit.saturating_add(args.hold), granted).await.map_err(busy)?.map_err(failure)
     }
 }
 

@@ -31,7 +31,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct Metrics {
     registry: Registry,
-    /// The target has every write from before this time; `None` while the mirror stands by.
+    /// The target has every write from before this time; `None` while another mirror has the lock.
     complete_at: Cell<Option<Timestamp>>,
     active: IntGauge,
     lag: Gauge,
@@ -83,12 +83,18 @@ impl Metrics {
     }
 
     pub fn activate(&self, complete_at: Timestamp) {
+        self.active.set(1);
         self.complete_at.set(Some(complete_at));
+    }
+
+    /// The lag keeps growing, because an outage of the target takes the lock from every mirror.
+    pub fn deactivate(&self) {
+        self.active.set(0);
+        self.end_comparison();
     }
 
     pub fn stand_by(&self) {
         self.complete_at.set(None);
-        self.end_comparison();
     }
 
     pub fn begin_comparison(&self) {
@@ -152,9 +158,7 @@ impl Metrics {
             *response.status_mut() = StatusCode::NOT_FOUND;
             return response;
         }
-        let lag = self.lag_seconds();
-        self.active.set(lag.is_some().into());
-        self.lag.set(lag.unwrap_or(0.0));
+        self.lag.set(self.lag_seconds().unwrap_or(0.0));
         let text = TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default();
         let mut response = Response::new(text);
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(prometheus::TEXT_FORMAT));
