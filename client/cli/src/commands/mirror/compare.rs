@@ -1,4 +1,4 @@
-//! Compares the two sides by a merge join of their sorted listings, with one page of each in memory.
+//! Compares the two sides by a merge join of their sorted listings, with three pages in memory.
 
 use super::side::Side;
 use super::{Stop, Totals, state};
@@ -8,11 +8,14 @@ use dtkv_client::v1::Code;
 use dtkv_client::{Error, ListOptions, Node, WatchCursor};
 use dtkv_transfer::{Action, Change};
 use std::collections::VecDeque;
+use std::time::{Duration, Instant};
 
 /// One page of the source can stand against any number of keys in the target.
 const CHANGES_MAX: usize = 16_384;
 /// Of their keys and old values.
 const BYTES_MAX: usize = 4 << 20;
+/// Events wait during a step, so it reads no further page after this time.
+const STEP_TIME: Duration = Duration::from_millis(250);
 
 /// The mirrored nodes of one side, page by page.
 struct Listing<'a> {
@@ -36,11 +39,6 @@ impl Listing<'_> {
 
     fn is_complete(&self) -> bool {
         matches!(self.next, Next::End)
-    }
-
-    /// Whether the pages so far would have this key.
-    fn reaches(&self, key: &[u8]) -> bool {
-        self.is_complete() || by_segment(key, &self.through).is_le()
     }
 
     async fn read_page(&mut self) -> Result<(), Error> {
@@ -119,31 +117,60 @@ impl<'a> Comparison<'a> {
         self.source.is_complete()
     }
 
-    /// Reads one page of the source, and passes on its differences, sorted by key. Nothing of the source is kept for the next
-    /// step, so the caller may apply events in between.
+    /// Reads some pages of the source, each while the one before is written, and passes on their differences, sorted by key.
+    /// Nothing of the source is kept for the next step, so the caller may apply events in between.
     pub async fn step(
         &mut self,
         totals: &mut Totals,
         mut write: impl AsyncFnMut(Vec<Change>) -> Result<(), Stop>,
     ) -> Result<(), Stop> {
-        self.source.read_page().await?;
+        let Comparison { source, target, cursor, compared } = self;
+        let began = Instant::now();
+        let mut next = Some(Page::read(source, cursor).await?);
+        while let Some(page) = next {
+            *compared += page.nodes.len();
+            let is_last = source.is_complete() || began.elapsed() >= STEP_TIME;
+            let read_ahead =
+                async { if is_last { Ok(None) } else { Page::read(source, cursor).await.map(Some) } };
+            (next, ()) = tokio::try_join!(read_ahead, page.merge(target, totals, &mut write))?;
+        }
+        Ok(())
+    }
+}
+
+/// A page of the source.
+struct Page {
+    nodes: VecDeque<Node>,
+    /// The last key that it covers; `None` for the last page.
+    through: Option<Bytes>,
+}
+
+impl Page {
+    async fn read(source: &mut Listing<'_>, cursor: &WatchCursor) -> Result<Page, Stop> {
+        source.read_page().await?;
         // The page of a source that was replaced would wipe the target.
-        self.source.side.cursor_after(&self.cursor).await?;
-        let mut wanted = std::mem::take(&mut self.source.nodes);
-        self.compared += wanted.len();
+        source.side.cursor_after(cursor).await?;
+        let through = (!source.is_complete()).then(|| source.through.clone());
+        Ok(Page { nodes: std::mem::take(&mut source.nodes), through })
+    }
+
+    async fn merge(
+        mut self,
+        target: &mut Listing<'_>,
+        totals: &mut Totals,
+        write: &mut impl AsyncFnMut(Vec<Change>) -> Result<(), Stop>,
+    ) -> Result<(), Stop> {
         let (mut changes, mut bytes) = (Vec::new(), 0);
         loop {
-            let is_next = |found: &Node| match wanted.front() {
-                Some(wanted) => by_segment(&found.key, &wanted.key).is_le(),
-                None => self.source.reaches(&found.key),
-            };
-            let found = self.target.next_if(is_next).await?;
-            let is_pair =
-                wanted.front().is_some_and(|next| found.as_ref().is_none_or(|found| found.key == next.key));
-            let wanted = if is_pair { wanted.pop_front() } else { None };
+            let next = self.nodes.front().map(|next| &next.key);
+            let end = next.or(self.through.as_ref());
+            let found =
+                target.next_if(|found| end.is_none_or(|end| by_segment(&found.key, end).is_le())).await?;
+            let is_pair = next.is_some_and(|next| found.as_ref().is_none_or(|found| found.key == *next));
+            let wanted = if is_pair { self.nodes.pop_front() } else { None };
             let Some(node) = wanted.as_ref().or(found.as_ref()) else { return write(changes).await };
-            bytes +=
-                node.key.len() + found.as_ref().and_then(|found| found.value.as_ref()).map_or(0, Bytes::len);
+            let old = found.as_ref().and_then(|found| found.value.as_ref());
+            bytes += node.key.len() + old.map_or(0, Bytes::len);
             diff(wanted, found, &mut changes, totals);
             if changes.len() >= CHANGES_MAX || bytes >= BYTES_MAX {
                 write(std::mem::take(&mut changes)).await?;

@@ -1,4 +1,4 @@
-//! The work of a mirror while it has the lock. One loop applies events, compares a page, repairs suspect keys and saves the
+//! The work of a mirror while it has the lock. One loop applies events, compares some pages, repairs suspect keys and saves the
 //! state. These steps never overlap, so nothing that was read from the source is written after a later event.
 
 use super::audit::{Audit, is_gap};
