@@ -1,6 +1,7 @@
 //! Arguments of `mirror`.
 
 use super::values::{Rooted, parse_duration, parse_keyspace, parse_mapped, parse_named_key};
+use crate::token_command::TokenCommand;
 use clap::{ArgGroup, Args};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -41,6 +42,9 @@ pub struct MirrorArgs {
     /// Directory with the credentials for the target, which never gets those of the source
     #[arg(long, value_name = "DIR")]
     pub to_credentials: Option<PathBuf>,
+    /// Like --token-command, for the target; --to-credentials has its ca.crt
+    #[arg(long, requires = "to_credentials", value_name = "COMMAND")]
+    pub to_token_command: Option<TokenCommand>,
     /// Like --address-map, for the nodes of the target
     #[arg(long, value_delimiter = ',', value_parser = parse_mapped, value_name = "ADVERTISED=REACHABLE")]
     pub to_address_map: Vec<(String, String)>,

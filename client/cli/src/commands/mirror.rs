@@ -136,13 +136,18 @@ fn target_settings(source: &Settings, args: &MirrorArgs) -> Settings {
     let global = Global {
         endpoints: args.to.clone(),
         address_map: args.to_address_map.clone(),
+        credentials: args.to_credentials.clone(),
+        token_command: args.to_token_command.clone(),
         keyspace: args.to_keyspace.clone().or_else(|| source.keyspace.clone()),
         timeout: source.has_timeout.then_some(source.timeout),
         reason: Some(source.reason.clone()),
         ..Global::default()
     };
-    let credentials = args.to_credentials.clone().map_or(Credentials::None, Credentials::Named);
-    Settings { credentials, ..Settings::resolve(&global, File::default()) }
+    let settings = Settings::resolve(&global, File::default());
+    match settings.credentials {
+        Credentials::Default => Settings { credentials: Credentials::None, ..settings },
+        _ => settings,
+    }
 }
 
 /// The client id is random even with `--owner`, or two mirrors would hold the lock together.

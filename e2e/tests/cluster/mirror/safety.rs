@@ -178,7 +178,8 @@ async fn rights_for_the_directory_and_the_state_are_enough() -> Result<()> {
     shell.set("DTKV_CREDENTIALS", cluster.keys().path("mirror"));
     let line = "dtkv mirror app.db --to $DTKV_ENDPOINTS --to-keyspace to --once";
     shell.fails(line, 3, "--to-credentials").await?;
-    let line = format!("{line} --to-credentials $DTKV_CREDENTIALS");
+    shell.run("mkdir trust; cp $DTKV_CREDENTIALS/ca.crt trust").await?;
+    let line = format!("{line} --to-credentials trust --to-token-command \"cat $DTKV_CREDENTIALS/token\"");
     shell.fails(&line, 1, "%mirror.app%2Edb").await?;
     cluster.set_rules(&(rules + &allow("to", "%mirror.app%2Edb", "['read', 'write']"))).await?;
     shell.run(&line).await?;
