@@ -94,8 +94,15 @@ async fn groups_and_ownership_hold_on_a_node_that_forwards_and_the_records_name_
     let mut forwarding = kv(&cluster, 2, "ann").await?;
     let watch = WatchEventsRequest { group_id: 1, keys: vec!["shop".into()], ..Default::default() };
     let mut events = forwarding.watch_events(watch).await?.into_inner();
-    forwarding.put(put("shop")).await?;
-    while events.message().await?.context("the watch has ended")?.events.is_empty() {}
+    let mut put_and_receive = async || {
+        forwarding.put(put("shop")).await?;
+        while events.message().await?.context("the watch has ended")?.events.is_empty() {}
+        anyhow::Ok(())
+    };
+    put_and_receive().await?;
+    // The right moves to another group of the person.
+    cluster.set_rules(&(RULES.replace("Shop Team", "Everybody") + &corp.section("corp"))).await?;
+    put_and_receive().await?;
     let curl =
         Curl::with_tls(&cluster, 2).await?.with(&format!("-H 'Authorization: {}'", bearer(&cluster, "ann")?));
     curl.expect("-X DELETE", "keys/shop", 200).await?;

@@ -8,7 +8,7 @@ use serde_json::Value;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct User {
     pub identity: String,
-    /// As rules name them.
+    /// As the claim lists them.
     pub groups: Vec<String>,
     pub owner_prefix: [u8; 8],
 }
@@ -29,7 +29,7 @@ impl User {
         let groups = groups.iter().filter_map(Value::as_str);
         Ok(User {
             identity: provider.user(user_name(provider, claims)?),
-            groups: groups.map(|name| oidc::group(&provider.name, name)).collect(),
+            groups: groups.map(str::to_owned).collect(),
             owner_prefix: owner::prefix(&token::account(&provider.url, subject)),
         })
     }
@@ -95,7 +95,7 @@ mod tests {
         let user = |name: Value| User::from_claims(&provider, "7", &json!({"login": name, "groups": name}));
         for name in ["sa:shop/cart", "token:a", "anyone", "user:other/A", "../other/a"] {
             let User { identity, groups, owner_prefix } = user(json!(name)).unwrap();
-            assert_eq!((identity, groups), (format!("user:corp/{name}"), vec![format!("group:corp/{name}")]));
+            assert_eq!((identity, groups), (format!("user:corp/{name}"), vec![name.to_owned()]));
             assert_ne!(owner_prefix, owner::prefix(name));
         }
         for name in ["", "a as cert:b", "a\"", "a\n", "a\u{202e}", &"a".repeat(256)] {
@@ -113,8 +113,8 @@ mod tests {
                 Provider { user_claim: Some("sub".into()), groups_claim: Some(name.into()), ..corp() };
             User::from_claims(&provider, "7", &claims).unwrap().groups.join(" ")
         };
-        assert_eq!(groups("https://a.example/g"), "group:corp/x");
-        assert_eq!(groups("realm.roles"), "group:corp/y group:corp/z");
+        assert_eq!(groups("https://a.example/g"), "x");
+        assert_eq!(groups("realm.roles"), "y z");
         assert_eq!([groups("realm"), groups("sub.x"), groups("absent")], ["", "", ""]);
     }
 }

@@ -6,7 +6,7 @@ use super::jwt::{self, Issuer, Subject};
 use super::people::User;
 use bytes::Bytes;
 use dtkv_credentials::access_file::{ALL_KEYSPACES, ANYONE, AccessFile, Hashes, Mode, Rule, Verb};
-use dtkv_credentials::{Problem, owner, sha256, token};
+use dtkv_credentials::{Problem, oidc, owner, sha256, token};
 use dtkv_node_base::peer_v1::Person;
 use parking_lot::Mutex;
 use prost::Message;
@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 const VERIFIED_MAX: usize = 10_000;
+/// A person may be in hundreds of groups.
+const VERIFIED_PERSON_BYTES_MAX: usize = 4 << 20;
 
 /// An identity and what it may do.
 #[derive(Debug)]
@@ -58,8 +60,24 @@ pub(super) struct Policy {
 struct Verified {
     /// By the hash of the token.
     logins: HashMap<[u8; 32], Login>,
+    person_bytes: usize,
     /// Counts changes of keys, so that a verification that overlaps one is not cached.
     generation: u64,
+}
+
+impl Verified {
+    fn insert(&mut self, key: [u8; 32], login: Login) {
+        if self.logins.len() >= VERIFIED_MAX || self.person_bytes >= VERIFIED_PERSON_BYTES_MAX {
+            self.clear();
+        }
+        self.person_bytes += login.0.person.len();
+        self.logins.insert(key, login);
+    }
+
+    fn clear(&mut self) {
+        self.logins.clear();
+        self.person_bytes = 0;
+    }
 }
 
 impl Holder {
@@ -140,10 +158,11 @@ impl Policy {
     }
 
     /// A user has the rules for its identity and for each of its groups.
-    pub fn user(&self, identity: &str, mut person: Person) -> Arc<Holder> {
-        person.groups.retain(|group| self.holders.contains_key(group));
-        let own = self.holder(identity);
-        let holders = std::iter::once(&own).chain(person.groups.iter().filter_map(|it| self.holders.get(it)));
+    pub fn user(&self, identity: &str, person: Person) -> Arc<Holder> {
+        let (own, provider) = (self.holder(identity), oidc::provider_of(identity).unwrap_or_default());
+        let of_groups =
+            person.groups.iter().filter_map(|name| self.holders.get(&oidc::group(provider, name)));
+        let holders = std::iter::once(&own).chain(of_groups);
         let mut seen = HashSet::new();
         let grants = holders.flat_map(|holder| holder.grants.all()).filter(|it| seen.insert(Arc::as_ptr(it)));
         Arc::new(Holder {
@@ -182,18 +201,15 @@ impl Policy {
             }
         };
         let mut verified = self.verified.lock();
-        if verified.logins.len() >= VERIFIED_MAX {
-            verified.logins.clear();
-        }
         if verified.generation == generation {
-            verified.logins.insert(key, login.clone());
+            verified.insert(key, login.clone());
         }
         Ok(login)
     }
 
     pub fn forget_logins(&self) {
         let mut verified = self.verified.lock();
-        verified.logins.clear();
+        verified.clear();
         verified.generation += 1;
     }
 
