@@ -128,7 +128,9 @@ pub fn provider_of(who: &str) -> Option<&str> {
 
 /// Whether this can name a user. Histories show it unquoted, so it has no blanks, double quotes or invisible characters.
 pub fn is_user_name(name: &str) -> bool {
-    let is_allowed = |c: char| c.is_alphanumeric() || (c.is_ascii_graphic() && c != '"');
+    // The Hangul fillers count as letters, but look like blanks.
+    let is_filler = |c| matches!(c, '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}');
+    let is_allowed = |c: char| (c.is_alphanumeric() && !is_filler(c)) || (c.is_ascii_graphic() && c != '"');
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed)
 }
 

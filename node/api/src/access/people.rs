@@ -98,7 +98,9 @@ mod tests {
             assert_eq!((identity, groups), (format!("user:corp/{name}"), vec![name.to_owned()]));
             assert_ne!(owner_prefix, owner::prefix(name));
         }
-        for name in ["", "a as cert:b", "a\"", "a\n", "a\u{202e}", &"a".repeat(256)] {
+        for name in
+            ["", "a as cert:b", "a\"", "a\n", "a\u{202e}", "a\u{3164}as\u{3164}cert:b", &"a".repeat(256)]
+        {
             assert!(user(json!(name)).unwrap_err().contains("its claim login must"), "{name}");
         }
         assert!(user(json!(["a"])).unwrap_err().contains("lacks the claim login"));
