@@ -72,7 +72,7 @@ pub fn claimed_owner(token: &str) -> Option<String> {
 
 /// When a token claims to expire, in seconds since the Unix epoch.
 pub fn claimed_expiry(token: &str) -> Option<u64> {
-    claims(token)?["exp"].as_u64()
+    Some(claims(token)?["exp"].as_f64()? as u64)
 }
 
 fn claims(token: &str) -> Option<serde_json::Value> {

@@ -57,15 +57,21 @@ async fn only_a_current_token_of_the_provider_for_this_cluster_is_accepted() -> 
     cluster.set_rules(&format!("{RULES}{sections}")).await?;
     let (good, now) = (corp.token(json!({})), UNIX_EPOCH.elapsed()?.as_secs());
     put_with(&cluster, &good).await??;
+    put_with(&cluster, &corp.token(json!({"nbf": now as f64 - 0.5, "exp": now as f64 + 3_600.5}))).await??;
     let (other, signature) =
         (corp.token(json!({"sub": "8"})), good.rsplit('.').next().context("a signature")?);
     let altered = format!("{}.{signature}", other.rsplit_once('.').context("a signature")?.0);
     for (token, reason, words) in [
-        (corp.token(json!({"exp": now - 1})), Unauthenticated, "has expired; sign in again"),
+        (
+            corp.token(json!({"exp": now - 1})),
+            Unauthenticated,
+            "has expired; sign in again as user:corp/ann@",
+        ),
+        (corp.token(json!({"exp": -1})), Unauthenticated, "has expired"),
         (corp.token(json!({"exp": null})), Unauthenticated, "with iss, sub, aud and exp"),
         (corp.token(json!({"nbf": now + 3_600})), Unauthenticated, "not valid yet"),
         (corp.token(json!({"aud": ["wiki"]})), Unauthenticated, "ask for one for console or dtkv"),
-        (corp.token(json!({"email_verified": null})), Unauthenticated, "not verified"),
+        (corp.token(json!({"email_verified": null})), Unauthenticated, "ann@Example.com is not verified"),
         (corp.token(json!({"sub": "system:serviceaccount:a:b"})), Unauthenticated, "is a ServiceAccount"),
         (altered, Unauthenticated, "not signed"),
         (partner.token(json!({"iss": corp.url})), Unauthenticated, "has its key under"),

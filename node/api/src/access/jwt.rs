@@ -76,9 +76,9 @@ struct Claims {
     iss: String,
     sub: String,
     aud: AudienceClaim,
-    exp: u64,
-    #[serde(default)]
-    nbf: u64,
+    /// Times may have a fraction (RFC 7519).
+    exp: f64,
+    nbf: Option<f64>,
 }
 
 #[derive(Deserialize)]
@@ -252,10 +252,10 @@ pub(super) fn verify(issuers: &[Issuer], text: &str, now_seconds: u64) -> Result
     let Some(subject) = subjects.reduce(Result::or) else {
         return Err(format!("it is for another audience; ask for one for {}", first.audiences.join(" or ")));
     };
-    if token.claims.nbf > now_seconds + CLOCK_SKEW_SECONDS {
+    if token.claims.nbf.is_some_and(|start| start as u64 > now_seconds + CLOCK_SKEW_SECONDS) {
         return Err("it is not valid yet; check the clock of this node".to_owned());
     }
-    Ok((subject?, token.claims.exp))
+    Ok((subject?, token.claims.exp as u64))
 }
 
 /// The cache whose refresh may bring the key of this token.

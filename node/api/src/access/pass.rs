@@ -155,7 +155,9 @@ fn log_in(
         || format!("the metadata authorization must be `Bearer` and at most {} bytes", token::BYTES_MAX);
     let login = policy.log_in(bearer(authorization).ok_or_else(malformed)?, clock::wall_seconds())?;
     match seconds_left(login.1, grace_seconds) {
-        Some(0) if !login.0.person.is_empty() => Err("it has expired; sign in again".to_owned()),
+        Some(0) if !login.0.person.is_empty() => {
+            Err(format!("it has expired; sign in again as {}", login.0.identity))
+        }
         Some(0) => Err("it has expired; read it again from its file".to_owned()),
         _ => Ok(login),
     }

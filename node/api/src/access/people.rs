@@ -51,9 +51,9 @@ fn user_name<'c>(provider: &Provider, claims: &'c Value) -> Result<&'c str, Stri
     // Some providers send a string.
     let is_verified = claims["email_verified"] == true || claims["email_verified"] == "true";
     if wanted == EMAIL && !is_verified && !provider.trust_unverified_email {
-        return Err(
-            "its e-mail address is not verified (email_verified); verify it at the provider".to_owned()
-        );
+        return Err(format!(
+            "its e-mail address {name} is not verified (email_verified); verify it at the provider"
+        ));
     }
     Ok(name)
 }
