@@ -111,8 +111,11 @@ impl Credentials {
             let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
             variables.push(("DTKV_CREDENTIALS", absolute.into()));
         }
-        if let Credentials::Command(command, _) = self {
-            variables.push(("DTKV_TOKEN_COMMAND", command.line().into()));
+        match self {
+            Credentials::Command(command, _) => variables.push(("DTKV_TOKEN_COMMAND", command.line().into())),
+            // An empty variable replaces an inherited one.
+            Credentials::Named(_) => variables.push(("DTKV_TOKEN_COMMAND", OsString::new())),
+            Credentials::Default | Credentials::None => {}
         }
         variables
     }
@@ -124,8 +127,13 @@ impl Credentials {
             Credentials::Named(directory) => {
                 format!("Check the credentials in {}, or name others {how}", directory.display())
             }
-            Credentials::Command(..) => {
-                format!("Check the token command, and name the directory with the cluster's ca.crt {how}")
+            Credentials::Command(_, Some(directory)) => {
+                format!("Check the token command, and the ca.crt in {}.", directory.display())
+            }
+            // A flag or variable would replace a command of the file.
+            Credentials::Command(_, None) => {
+                "Check the token command. For TLS, set credentials in the same place, to a directory with the cluster's ca.crt."
+                    .to_owned()
             }
             _ => format!("Name credentials {how}"),
         }

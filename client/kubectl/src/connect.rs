@@ -7,6 +7,8 @@ use crate::store::credentials;
 use crate::store::{Tunnels, tunnels};
 use std::process::ExitStatus;
 
+const TOKEN_COMMAND: &str = "DTKV_TOKEN_COMMAND";
+
 /// Forwards ports while the command runs, or until interrupted.
 pub async fn run(
     kubernetes: &Kubernetes,
@@ -25,6 +27,10 @@ pub async fn run(
     let mut variables = variables(&tunnels).to_vec();
     let directory = credentials::Directory::follow(kubernetes, &objects, secret).await?;
     variables.extend(directory.iter().map(|it| (credentials::VARIABLE, it.path().display().to_string())));
+    // The token of an inherited command would win over the Secret.
+    if secret.is_some() && std::env::var_os(TOKEN_COMMAND).is_some() {
+        variables.push((TOKEN_COMMAND, String::new()));
+    }
     let Some((program, arguments)) = command.split_first() else {
         output::write(page(&variables, &tunnels))?;
         tokio::signal::ctrl_c().await?;

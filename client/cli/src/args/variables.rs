@@ -29,10 +29,13 @@ fn parse_from(words: &[OsString]) -> Result<Cli, Error> {
     Ok(cli)
 }
 
-/// Leaves at most one of keyspace and group: the flag, if the other comes from a variable.
+/// Drops the variables that a flag replaces: the token command for `--credentials`, and one of keyspace and group.
 pub fn read(matches: &ArgMatches) -> Result<Cli, Error> {
     let mut cli = Cli::from_arg_matches(matches)?;
     check_reason(cli.global.reason.as_deref().unwrap_or_default(), matches)?;
+    if matches.value_source("credentials") > matches.value_source("token_command") {
+        cli.global.token_command = None;
+    }
     let (Some(keyspace), Some(group)) = (matches.value_source("keyspace"), matches.value_source("group"))
     else {
         return Ok(cli);

@@ -1,7 +1,7 @@
 //! Commands that use credentials. The fake node is on loopback, so a token needs no TLS.
 
-use super::User;
 use super::owners::OWNER;
+use super::{User, finish};
 use dtkv_client::v1::TlsState;
 use std::fs;
 
@@ -40,6 +40,25 @@ fn the_command_under_a_lock_gets_the_credentials_of_flag_or_file() {
     assert!(shell.err.contains("cannot be changed in a shell"), "{shell:?}");
     is(shell.out, "a");
     user.fails("--credentials missing ls", 2, "Check the credentials in missing");
+}
+
+#[test]
+fn the_flag_for_credentials_replaces_a_token_command_of_the_environment() {
+    let user = User::new();
+    user.done("token a a");
+    let run = |line: &[&str]| {
+        let mut command = user.bare(line);
+        command.env("DTKV_ENDPOINTS", &user.fake.address).env("DTKV_TOKEN_COMMAND", "false");
+        finish(command, b"")
+    };
+    assert!(run(&["ls"]).err.contains("the token command false failed"));
+    let nested = run(&["--credentials", "a", "lock", "l", "--", env!("CARGO_BIN_EXE_dtkv"), "ls"]);
+    assert_eq!(nested.code, 0, "{nested:?}");
+    user.fails(
+        "--credentials a --token-command false ls",
+        2,
+        "Check the token command, and the ca.crt in a.",
+    );
 }
 
 #[test]
