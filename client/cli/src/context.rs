@@ -125,11 +125,12 @@ impl Context {
 
 /// Connects with the options of the builder and of the settings.
 pub async fn connect(builder: ClientBuilder, settings: &Settings) -> Result<Client, CommandError> {
-    configured(builder, settings).connect(&settings.endpoints).await.map_err(|e| advised(e, settings))
+    let builder = configured(builder, settings).await?;
+    builder.connect(&settings.endpoints).await.map_err(|e| advised(e, settings))
 }
 
-/// Adds the options of the settings to a builder.
-pub fn configured(builder: ClientBuilder, settings: &Settings) -> ClientBuilder {
+/// Adds the options of the settings to a builder. Waits for a token command.
+pub async fn configured(builder: ClientBuilder, settings: &Settings) -> Result<ClientBuilder, CommandError> {
     let builder = builder
         .request_timeout(settings.timeout)
         .connect_timeout(settings.timeout)
@@ -137,12 +138,16 @@ pub fn configured(builder: ClientBuilder, settings: &Settings) -> ClientBuilder 
         .consistency(settings.freshness.into());
     let builder = settings.owner.iter().fold(builder, |builder, owner| builder.owner(&owner.to_string()));
     match &settings.credentials {
-        Credentials::Default => builder,
-        Credentials::Named(directory) => builder.credentials(directory),
+        Credentials::Default => Ok(builder),
+        Credentials::Named(directory) => Ok(builder.credentials(directory)),
         Credentials::Command(command, directory) => {
-            command.configure(directory.iter().fold(builder, ClientBuilder::credentials))
+            let builder = directory.iter().fold(builder, ClientBuilder::credentials);
+            command
+                .configure(builder)
+                .await
+                .map_err(|problem| CommandError::usage(problem).then("Run it yourself to see why."))
         }
-        Credentials::None => builder.without_credentials(),
+        Credentials::None => Ok(builder.without_credentials()),
     }
 }
 

@@ -6,19 +6,20 @@ use crate::output;
 use dtkv_client::ClientBuilder;
 use dtkv_credentials::token::{BYTES_MAX, claimed_expiry};
 use parking_lot::Mutex;
-use rustix::io::Errno;
+use rustix::io::{Errno, ioctl_fionbio};
 use serde::Deserialize;
 use serde_json::Value;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::process::{Child, Command, Stdio};
 use std::str::FromStr;
-use std::sync::{Arc, mpsc};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Set for the command, so that a `dtkv` in it does not start it again.
 const NESTED: &str = "DTKV_IN_TOKEN_COMMAND";
 /// Long enough to sign in with a browser.
 const TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const OUTPUT_BYTES_MAX: u64 = 64 << 10;
 /// For a token that does not say when it expires.
 const ASSUMED_LIFETIME: Duration = Duration::from_secs(600);
@@ -54,9 +55,11 @@ impl TokenCommand {
         &self.0.line
     }
 
-    pub fn configure(&self, builder: ClientBuilder) -> ClientBuilder {
-        let command = self.clone();
-        builder.token_source(move || command.token()).credentials_interval(INTERVAL)
+    /// Waits for the first token on another thread, so that the caller can still handle signals.
+    pub async fn configure(&self, builder: ClientBuilder) -> Result<ClientBuilder, String> {
+        let (first, later) = (self.clone(), self.clone());
+        tokio::task::spawn_blocking(move || first.token()).await.map_err(|error| error.to_string())??;
+        Ok(builder.token_source(move || later.token()).credentials_interval(INTERVAL))
     }
 
     /// Only the first call waits for the command.
@@ -91,37 +94,53 @@ impl TokenCommand {
         let printed = child.and_then(output_of).and_then(|output| parse(&output));
         let (token, expiry) = printed.map_err(|problem| format!("the token command {program} {problem}"))?;
         let now = SystemTime::now();
-        let left = expiry.map_or(Ok(ASSUMED_LIFETIME), |expiry| expiry.duration_since(now));
-        // A command with a cache repeats its token until that expires, so the runs get closer towards the end.
-        let pause = left.map_or(RETRY_AFTER, |left| (left / 2).max(INTERVAL));
-        Ok(Cached { token, renew_at: Some(now + pause) })
+        let expiry = expiry.unwrap_or(now + ASSUMED_LIFETIME);
+        Ok(Cached { token, renew_at: Some(now + pause(expiry, now)) })
     }
 }
 
 fn output_of(mut child: Child) -> Result<Vec<u8>, String> {
-    let (sender, receiver) = mpsc::channel();
-    let pipe = child.stdout.take().expect("it was started with a pipe");
-    std::thread::spawn(move || {
-        let mut output = Vec::new();
-        let _ = sender.send(pipe.take(OUTPUT_BYTES_MAX + 1).read_to_end(&mut output).map(|_| output));
-    });
-    let output = match receiver.recv_timeout(TIMEOUT) {
-        Ok(Ok(output)) if output.len() as u64 <= OUTPUT_BYTES_MAX => Ok(output),
-        Ok(Ok(_)) => Err(format!("printed more than the limit of {OUTPUT_BYTES_MAX} bytes")),
-        Ok(Err(error)) => Err(format!("cannot be read: {error}")),
-        Err(_) => Err(format!("did not finish within {} s", TIMEOUT.as_secs())),
-    };
-    if output.is_err() {
+    let output = read_until_exit(&mut child);
+    if output.is_err() && matches!(child.try_wait(), Ok(None)) {
         let _ = child.kill();
+        let _ = child.wait();
     }
-    let ended = child.wait();
-    let output = output?;
-    match ended {
-        Ok(status) if status.success() => Ok(output),
-        Ok(status) => Err(format!("failed ({status})")),
-        // `dtkv lock` and `dtkv run` reap every child. The output then decides alone.
-        Err(error) if Errno::from_io_error(&error) == Some(Errno::CHILD) => Ok(output),
-        Err(error) => Err(format!("failed: {error}")),
+    output
+}
+
+/// The end of the pipe says nothing: a browser that the command has started may keep it open.
+fn read_until_exit(child: &mut Child) -> Result<Vec<u8>, String> {
+    let pipe = child.stdout.take().expect("it was started with a pipe");
+    ioctl_fionbio(&pipe, true).map_err(|error| format!("cannot be read: {error}"))?;
+    let (mut pipe, mut output, began) = (pipe.take(OUTPUT_BYTES_MAX + 1), Vec::new(), Instant::now());
+    while began.elapsed() < TIMEOUT {
+        let ended = child.try_wait();
+        if let Err(error) = pipe.read_to_end(&mut output)
+            && error.kind() != ErrorKind::WouldBlock
+        {
+            return Err(format!("cannot be read: {error}"));
+        }
+        if pipe.limit() == 0 {
+            return Err(format!("printed more than the limit of {OUTPUT_BYTES_MAX} bytes"));
+        }
+        match ended {
+            Ok(None) => std::thread::sleep(POLL_INTERVAL),
+            Ok(Some(status)) if status.success() => return Ok(output),
+            Ok(Some(status)) => return Err(format!("failed ({status})")),
+            // `dtkv lock` and `dtkv run` reap every child. The output then decides alone.
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::CHILD) => return Ok(output),
+            Err(error) => return Err(format!("failed: {error}")),
+        }
+    }
+    Err(format!("did not finish within {} s", TIMEOUT.as_secs()))
+}
+
+/// The time until the next run. A command with a cache repeats its token until that expires, so the runs get closer
+/// towards the expiry, and back off after it.
+fn pause(expiry: SystemTime, now: SystemTime) -> Duration {
+    match expiry.duration_since(now) {
+        Ok(left) => (left / 2).max(INTERVAL),
+        Err(overdue) => overdue.duration().clamp(INTERVAL, RETRY_AFTER),
     }
 }
 
@@ -208,6 +227,20 @@ mod tests {
             let problem = token(line).unwrap_err();
             assert!(problem.contains(expected) && !problem.contains("secret"), "{line}: {problem}");
         }
+    }
+
+    #[test]
+    fn a_process_that_the_command_leaves_behind_is_not_waited_for() {
+        let id = token("sh -c 'sleep 1000 2>/dev/null & echo $!'").unwrap();
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(id.parse().unwrap()), nix::sys::signal::SIGKILL)
+            .unwrap();
+    }
+
+    #[test]
+    fn a_token_that_has_just_expired_is_replaced_soon() {
+        let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
+        let pauses = [40, 99, 100, 101, 104, 900].map(|now| pause(at(100), at(now)).as_secs());
+        assert_eq!(pauses, [30, 1, 1, 1, 4, 10]);
     }
 
     #[test]

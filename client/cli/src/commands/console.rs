@@ -11,7 +11,7 @@ use dtkv_client::v1::failure::Reason;
 
 pub async fn run(settings: &Settings, args: &ConsoleArgs) -> Result<Exit, CommandError> {
     // Lazily, because nodes may refuse a user who has yet to type in a token.
-    let client = context::configured(client_builder(), settings).connect_lazily(&settings.endpoints);
+    let client = context::configured(client_builder(), settings).await?.connect_lazily(&settings.endpoints);
     run_with(client.map_err(|e| context::advised(e, settings))?, settings, args).await
 }
 

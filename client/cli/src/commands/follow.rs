@@ -60,7 +60,8 @@ impl Follower {
             return Ok(group.clone());
         }
         let settings = self.settings.clone();
-        let connected = context::configured(Client::builder(), &settings).connect(&settings.endpoints).await;
+        let builder = context::configured(Client::builder(), &settings).await?;
+        let connected = builder.connect(&settings.endpoints).await;
         self.has_met_outage = connected.as_ref().is_err_and(is_outage);
         let client = connected.map_err(|error| context::advised(error, &settings))?;
         Ok(self.group.insert(Context { client, settings }.group()).clone())

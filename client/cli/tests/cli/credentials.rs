@@ -1,8 +1,10 @@
 //! Commands that use credentials. The fake node is on loopback, so a token needs no TLS.
 
 use super::owners::OWNER;
-use super::{User, finish};
+use super::run::{Background, wait_for};
+use super::{User, finish, signal};
 use dtkv_client::v1::TlsState;
+use nix::sys::signal::SIGTERM;
 use std::fs;
 
 #[test]
@@ -54,11 +56,18 @@ fn the_flag_for_credentials_replaces_a_token_command_of_the_environment() {
     assert!(run(&["ls"]).err.contains("the token command false failed"));
     let nested = run(&["--credentials", "a", "lock", "l", "--", env!("CARGO_BIN_EXE_dtkv"), "ls"]);
     assert_eq!(nested.code, 0, "{nested:?}");
-    user.fails(
-        "--credentials a --token-command false ls",
-        2,
-        "Check the token command, and the ca.crt in a.",
-    );
+    user.fails("--credentials a --token-command false ls", 2, "the token command false failed");
+    user.fails("--credentials b --token-command pwd ls", 2, "Check the token command, and the ca.crt in b.");
+}
+
+#[test]
+fn a_signal_ends_the_wait_for_a_token_command() {
+    let user = User::new();
+    let command = "--token-command=sh -c 'echo >> began; while [ -e began ]; do sleep 0.1; done'";
+    let mut dtkv = Background::start(&user, &[command, "run", "--env=app", "--", "true"]);
+    wait_for(&user, "began", "\n");
+    signal(&dtkv.0, SIGTERM);
+    assert_eq!(dtkv.code(), Some(143));
 }
 
 #[test]
