@@ -110,6 +110,18 @@ fn is_issuer_url(url: &str) -> bool {
     has_host && authority.is_some_and(|it| !it.contains('@')) && !url.contains(['?', '#'])
 }
 
+/// The items of a JSON Web Key Set, usable or not.
+///
+/// # Errors
+/// If it is no such set.
+pub fn listed_keys(json: &[u8]) -> serde_json::Result<Vec<serde_json::Value>> {
+    #[derive(Deserialize)]
+    struct Document {
+        keys: Vec<serde_json::Value>,
+    }
+    Ok(serde_json::from_slice::<Document>(json)?.keys)
+}
+
 /// How rules name a user of a provider.
 pub fn user(provider: &str, name: &str) -> String {
     format!("user:{provider}/{name}")

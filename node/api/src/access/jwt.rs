@@ -4,7 +4,7 @@ use super::discovery::Discovery;
 use super::people::User;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use dtkv_credentials::oidc::Provider;
+use dtkv_credentials::oidc::{Provider, listed_keys};
 use dtkv_credentials::{Problem, access_file, token};
 use dtkv_node_net::audit::shortened;
 use ring::signature::{
@@ -164,12 +164,7 @@ impl Keys {
 impl KeySet {
     /// Skips unsupported kinds of keys, so that the others are still used.
     pub fn parse(json: &[u8]) -> serde_json::Result<KeySet> {
-        #[derive(Deserialize)]
-        struct Document {
-            keys: Vec<Value>,
-        }
-        let mut keys: Vec<Key> =
-            serde_json::from_slice::<Document>(json)?.keys.iter().filter_map(Key::new).collect();
+        let mut keys: Vec<Key> = listed_keys(json)?.iter().filter_map(Key::new).collect();
         // Another order is no rotation.
         keys.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(KeySet(keys))

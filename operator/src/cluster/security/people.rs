@@ -31,9 +31,7 @@ pub fn provider(spec: &Oidc) -> Result<Provider, String> {
         ca: spec.ca.clone(),
         keys: spec.keys.clone(),
     };
-    let is_key_set =
-        |text: &String| serde_json::from_str::<serde_json::Value>(text).is_ok_and(|it| it["keys"].is_array());
-    if !provider.keys.iter().all(is_key_set) {
+    if provider.keys.iter().any(|text| oidc::listed_keys(text.as_bytes()).is_err()) {
         return Err("keys must be a JSON Web Key Set, like {\"keys\": [...]}".to_owned());
     }
     rules::check_characters(

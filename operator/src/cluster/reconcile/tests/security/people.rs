@@ -74,3 +74,14 @@ async fn a_mistake_keeps_the_provider_and_removing_the_field_withdraws_it() {
     assert!(!are_written(&server, &context, all).await);
     assert_eq!(reason(&server), "NoProvider");
 }
+
+#[tokio::test]
+async fn keys_that_nodes_would_refuse_stay_out_of_the_file() {
+    let (server, context) = with_people().await;
+    let oidc =
+        json!({"url": "https://login.example", "audiences": ["dtkv"], "keys": r#"{"keys": [], "keys": []}"#});
+    let access = serde_json::from_value(json!({"mode": "Enforce", "oidc": oidc})).expect("valid");
+    edit(&server, |spec| spec.access = Some(access));
+    assert!(!are_written(&server, &context, [Some(true); 3]).await);
+    assert!(condition_of(&server, condition::VALID).2.contains("keys must be a JSON Web Key Set"));
+}
