@@ -109,7 +109,8 @@ impl Discovery {
         let (refresh, keys, problem) = match fetched {
             Ok(keys) if Some(&keys) == cached.as_deref() => (Refresh::Unchanged, cached, None),
             Ok(keys) => (Refresh::Changed, Some(Arc::new(keys)), None),
-            Err(problem) => (Refresh::Failed, cached, Some(problem)),
+            // It may quote the provider, and `dtkv status` prints it.
+            Err(problem) => (Refresh::Failed, cached, Some(problem.replace(char::is_control, "?"))),
         };
         match (&problem, self.problem()) {
             (Some(problem), before) if before.as_ref() != Some(problem) => {

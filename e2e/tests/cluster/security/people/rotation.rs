@@ -99,6 +99,7 @@ async fn keys_come_only_from_the_named_issuer_over_trusted_tls() -> Result<()> {
             json!({"issuer": url, "jwks_uri": format!("{plain}{KEYS}")}),
             "does not begin with https://",
         ),
+        (CONFIGURATION, json!({"issuer": "\x1b[2J\n", "jwks_uri": ""}), "calls itself ?[2J?;"),
         (KEYS, json!([]), "is not a JSON Web Key Set"),
         (KEYS, json!({"keys": [], "padding": " ".repeat(256 << 10)}), "larger than the limit"),
         (KEYS, json!({"keys": vec![corp.key.public(); 101]}), "the limit is 100"),
