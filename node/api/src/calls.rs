@@ -153,6 +153,10 @@ pub(crate) fn decode<Q: Message + Default>(request: Bytes) -> Result<Q, Failure>
         .map_err(|error| Failure::internal(format!("a forwarded request cannot be read: {error}")))
 }
 
+pub(crate) fn unknown_method(method: &str) -> Failure {
+    Failure::precondition(format!("this node does not know {method}; upgrade it"))
+}
+
 /// The parts of [`Call`] that depend on whether it reads or writes.
 macro_rules! kind {
     (write) => {
@@ -204,6 +208,12 @@ macro_rules! calls {
             }
         )*
 
+        /// A pattern for the names of these calls. In a match, the compiler reports one that another arm has taken.
+        macro_rules! any_method {
+            () => { $(<$crate::calls::$method as $crate::calls::Call>::METHOD)|* };
+        }
+        pub(crate) use any_method;
+
         /// Answers an encoded request of this caller from this node's replica.
         pub(crate) async fn answer_encoded(
             service: &Service,
@@ -220,7 +230,7 @@ macro_rules! calls {
                     let answer = service.answer_here::<$method>(&request, deadline, Author { pass, once, stamp });
                     Ok(Box::pin(answer).await?.encode_to_vec())
                 })*
-                _ => Err(Failure::precondition(format!("this node does not know {method}; upgrade it"))),
+                _ => Err(unknown_method(method)),
             }
         }
     };
@@ -250,7 +260,7 @@ calls! {
         service.scan(deadline, request).await
     }
 
-    Usage(UsageRequest) -> UsageResponse, read => {
+    ShardUsage(UsageRequest) -> UsageResponse, read => {
         service.usage(deadline, request).await
     }
 

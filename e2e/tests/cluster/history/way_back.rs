@@ -53,7 +53,6 @@ async fn a_full_keyspace_takes_the_steps_that_do_not_grow_it() -> Result<()> {
         "dtkv cp app copy --yes",
         "dtkv mv app.uri deep.uri --dry-run",
         "dtkv mv app.uri deep.uri --yes",
-        "sh http POST 'copy/app?to=copy&dry_run'",
         "echo k=1 | sh http POST 'import/app?file_format=env&dry_run' --data-binary @-",
         "printf 'then rm app.missing\nthen put app.new 1\n' | dtkv txn",
         "printf 'then rm app.uri\nthen rm app.uri\nthen put app.a 1\nthen put app.b 1\n' | dtkv txn",
@@ -61,6 +60,9 @@ async fn a_full_keyspace_takes_the_steps_that_do_not_grow_it() -> Result<()> {
         "printf 'when exists app\nthen put app.new 1\nelse rm ballast.k\n' | dtkv txn",
     ] {
         shell.fails(growing, 1, FULL).await?;
+    }
+    for address in cluster.endpoints() {
+        shell.fails(&format!("ADDRESS={address} sh http POST 'copy/app?to=copy&dry_run'"), 1, FULL).await?;
     }
     shell.fails("dtkv put app.new 1", 1, "dtkv: keyspace shrinking").await?;
     shell.run("dtkv batch items; dtkv get app.new").await?;

@@ -90,7 +90,7 @@ routes! {
     Get => router.get(request);
     List => router.list(request);
     Scan => router.scan(request);
-    Usage => router.sum_usage(request);
+    ShardUsage => router.sum_usage(request);
     ListOwned => router.list_owned(request);
     Apply => router.ask::<Self>(router.shard_of_edits(request)?, request.clone());
     ListChanges => router.list_changes(request);
@@ -127,7 +127,8 @@ impl Router<'_> {
     }
 
     async fn sum_usage(&self, request: &UsageRequest) -> Result<UsageResponse, Failure> {
-        let asked = (0..self.keyspace.shards).map(|shard| self.ask::<calls::Usage>(shard, request.clone()));
+        let asked =
+            (0..self.keyspace.shards).map(|shard| self.ask::<calls::ShardUsage>(shard, request.clone()));
         let parts = futures::future::try_join_all(asked).await?;
         Ok(UsageResponse { used_bytes: parts.iter().map(|part| part.used_bytes).sum(), ..Default::default() })
     }

@@ -110,7 +110,7 @@ impl Service {
             PROBE => Ok(Vec::new()),
             overview::METHOD => Ok(self.report().encode_to_vec()),
             load::METHOD => Ok(self.0.history.samples().encode_to_vec()),
-            method => {
+            method @ calls::any_method!() => {
                 let once = call.once[..].try_into().ok();
                 calls::answer_encoded(
                     self,
@@ -122,6 +122,7 @@ impl Service {
                 )
                 .await
             }
+            method => Err(calls::unknown_method(method)),
         };
         Ok(Body::ForwardedResponse(response?.into()))
     }

@@ -38,7 +38,7 @@ impl Transfer<'_> {
         else {
             return Ok(None);
         };
-        match exchange.call_as::<calls::Usage>(admitted(exchange), &UsageRequest::default()).await {
+        match exchange.call_as::<calls::ShardUsage>(admitted(exchange), &UsageRequest::default()).await {
             Ok(usage) => Ok(Some((keyspace, usage.used_bytes))),
             // A shard that is down, or led by an earlier release, does not stop a write to another one.
             Err(_) => Ok(None),
