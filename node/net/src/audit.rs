@@ -26,7 +26,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Keys and requests are cut to this length.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-/// One line. `node/docs/security.md` describes the fields.
+/// One line. `node/docs/reference/security.md` describes the fields.
 #[derive(Clone, Debug, Default, Serialize)]
 #[allow(missing_docs)]
 pub struct Line {
