@@ -1,4 +1,5 @@
 # Mirrors the keyspace default.config of another site into the cluster orders of this namespace. mirror.md describes it.
+# The rules keep other writers out only if the cluster has spec.access.mode: Enforce.
 # Both keyspaces must exist. The Secret has the CA of the source, and a token that may read there:
 #   kubectl create secret generic mirror-source --from-file=ca.crt --from-file=token
 apiVersion: v1
