@@ -3,7 +3,7 @@
 use super::sites::{Mirror, assert_equal, create, shell, tree, wait_equal, with_parents};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::{Error, Group};
+use dtkv_client::{Error, Group, RemoveOptions};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -182,6 +182,16 @@ async fn rights_for_the_directory_and_the_state_are_enough() -> Result<()> {
     let line = format!("{line} --to-credentials trust --to-token-command \"cat $DTKV_CREDENTIALS/token\"");
     shell.fails(&line, 1, "%mirror.app%2Edb").await?;
     cluster.set_rules(&(rules + &allow("to", "%mirror.app%2Edb", "['read', 'write']"))).await?;
+    shell.run(&line).await?;
+    assert_equal(&source, &target, "app.db").await?;
+
+    // The mirror cannot see that the directory above is temporary.
+    let recursive = RemoveOptions { recursive: true, ..RemoveOptions::default() };
+    source.remove_with("app", recursive).await?;
+    source.make_temp_dir("app", 10 * PATIENCE).await?;
+    source.put_with("app.db.pool.size", "9", with_parents()).await?;
+    shell.run(&format!("{line} --overwrite")).await?;
+    source.remove_with("app", recursive).await?;
     shell.run(&line).await?;
     assert_equal(&source, &target, "app.db").await?;
     cluster.finish()

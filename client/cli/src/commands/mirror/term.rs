@@ -10,7 +10,7 @@ use super::{Found, Mirror, OVERWRITE_ADVICE, Stop, Totals, units, unmarked};
 use crate::output::{count, log, show};
 use dtkv_cli::error::CommandError;
 use dtkv_client::feed::{Feed, Marked};
-use dtkv_client::{Compare, Event, Group, LockToken, TxnOp, WatchCursor};
+use dtkv_client::{Compare, Event, EventKind, Group, LockToken, TxnOp, WatchCursor};
 use futures::future::try_join_all;
 use jiff::Timestamp;
 use std::time::Duration;
@@ -154,7 +154,9 @@ impl<'a> Term<'a> {
     async fn follow(&mut self, totals: &mut Totals) -> Result<(), Stop> {
         match self.feed.as_mut().map(Feed::take) {
             Some(Ok(arrived)) => {
-                let entries: Option<Vec<_>> = arrived.writes.into_iter().map(mirrored).collect();
+                let dir = &self.mirror.source.dir;
+                let entries: Option<Vec<_>> =
+                    arrived.writes.into_iter().map(|events| mirrored(events, dir)).collect();
                 self.apply(entries.ok_or_else(|| unmarked("a node of the source"))?, totals).await?;
                 self.cursor = arrived.cursor;
             }
@@ -293,10 +295,12 @@ impl<'a> Term<'a> {
 }
 
 /// The events of permanent keys; `None` if one lacks its mark.
-fn mirrored(events: Vec<Marked>) -> Option<Vec<Event>> {
+fn mirrored(events: Vec<Marked>, dir: &[u8]) -> Option<Vec<Event>> {
     let mut kept = Vec::new();
     for Marked { event, is_temp, .. } in events {
-        if !is_temp? && !state::is_reserved(&event.key) {
+        // A comparison copies the directory if the rules hide a temporary one above it.
+        let removes_dir = event.dir && event.key == dir && event.kind != EventKind::Mkdir;
+        if (!is_temp? || removes_dir) && !state::is_reserved(&event.key) {
             kept.push(event);
         }
     }
