@@ -33,6 +33,7 @@ async fn start_proxy(cluster: &Cluster, keycloak: &Keycloak, address: SocketAddr
     command.arg("--config").arg(path).arg(format!("--http-address={address}"));
     command.args(["--cookie-secure=false", "--cookie-refresh=2s", "--request-logging=false"]);
     command.env("SSL_CERT_FILE", cluster.keys().path("anyone/ca.crt"));
+    command.env("GODEBUG", "http2client=0");
     command.env("OAUTH2_PROXY_CLIENT_SECRET", SECRET).env("OAUTH2_PROXY_COOKIE_SECRET", "0".repeat(32));
     let process = command.kill_on_drop(true).spawn()?;
     wait_until("oauth2-proxy", PATIENCE, async || Ok(TcpStream::connect(address).await.is_ok())).await?;

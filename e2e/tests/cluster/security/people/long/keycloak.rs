@@ -1,4 +1,5 @@
-//! Keycloak on loopback, with the realm `corp`. Ann is in the group `platform`, Bob in none, and Eve's address is unverified.
+//! Keycloak on loopback, with the realm `corp`. Ann is in `platform` and many other groups, Bob in none, and Eve's
+//! address is unverified.
 
 use anyhow::{Context, Result, ensure};
 use dtkv_credentials::names::Role;
@@ -31,7 +32,10 @@ impl Drop for Keycloak {
 }
 
 fn realm(callback: &str) -> Value {
-    let config = json!({"claim.name": "groups", "full.path": "false", "id.token.claim": "true"});
+    let config = json!({"claim.name": "groups", "full.path": "false", "id.token.claim": "true", "access.token.claim": "true"});
+    // Random, because the proxy compresses its cookies.
+    let names = Vec::from_iter((0..100).map(|_| format!("{:032x}", rand::random::<u128>())));
+    let many = Vec::from_iter(names.iter().map(String::as_str).chain(["platform"]));
     let groups = json!({"name": "groups", "protocol": "openid-connect", "protocolMapper": "oidc-group-membership-mapper", "config": config});
     let user = |name: &str, is_verified: bool, groups: &[&str]| {
         json!({
@@ -41,8 +45,8 @@ fn realm(callback: &str) -> Value {
         })
     };
     json!({
-        "realm": "corp", "enabled": true, "groups": [{"name": "platform"}],
-        "users": [user("ann", true, &["platform"]), user("bob", true, &[]), user("eve", false, &["platform"])],
+        "realm": "corp", "enabled": true, "groups": Vec::from_iter(many.iter().map(|name| json!({"name": name}))),
+        "users": [user("ann", true, &many), user("bob", true, &[]), user("eve", false, &["platform"])],
         "clients": [
             {"clientId": "dtkv-console", "secret": SECRET, "redirectUris": [callback], "protocolMappers": [groups]},
             {"clientId": "dtkv-cli", "publicClient": true, "directAccessGrantsEnabled": true, "protocolMappers": [groups]},
