@@ -11,9 +11,12 @@ import { banner } from "../ui/notice.js";
 
 /** How many keys a request can leave out. */
 const KEYS_MAX = 1000;
-const TOO_MANY =
-  `The history lacks the earlier values of more than ${number(KEYS_MAX)} keys. Restore the other keys and directories ` +
-  "one by one, or leave out a whole directory with `dtkv rollback --except`.";
+const ADVICE =
+  "Restore the other keys and directories one by one, or leave out a whole directory with `dtkv rollback --except`.";
+const TOO_MANY = `The history lacks the earlier values of more than ${number(KEYS_MAX)} keys. ${ADVICE}`;
+const TOO_LONG = `The names of the keys to leave out do not fit into one request. ${ADVICE}`;
+/** The keys are in the URL. A proxy may have a far lower limit for it than a node. */
+const URL_TOO_LONG = [414, 431];
 
 export class LeftOut {
   /** @type {Set<Key>} */
@@ -38,8 +41,10 @@ export class LeftOut {
 
   /** Takes the keys that a refusal names. Returns whether another preview can get further. @param {unknown} error */
   addMissing(error) {
+    if (!(error instanceof ApiError)) return false;
+    if (URL_TOO_LONG.includes(error.status) && this.keys.length > 0) throw new Error(TOO_LONG);
     const known = this.#missing.size;
-    for (const name of error instanceof ApiError ? error.missing : []) this.#missing.add(keyOf(name));
+    for (const name of error.missing) this.#missing.add(keyOf(name));
     if (this.#missing.size > KEYS_MAX) throw new Error(TOO_MANY);
     return this.#missing.size > known;
   }

@@ -148,6 +148,8 @@ test("a restore leaves out unchecked keys, and those whose values were erased", 
   assert.equal(await box("url").evaluate((input) => input.parentElement?.getClientRects().length), 1);
   await box("url").uncheck();
   await box("dir").uncheck();
+  const tint = box("dir").evaluate((input) => getComputedStyle(input.closest("tr") ?? input).backgroundColor);
+  assert.equal(await tint, "rgba(0, 0, 0, 0)");
   await box("pool").press("Space");
   await sees(dialog, "There is nothing to change");
   assert.deepEqual([await hasFocus(box("pool")), await box("dir.key").isChecked()], [true, false]);
@@ -170,6 +172,16 @@ test("a restore that lacks too many values says what works instead", async (page
   await openKey(page, "erased?show=history");
   await button(page.getByRole("row").filter({ hasText: "the release" }), "Restore directory").click();
   await sees(page.getByRole("dialog"), /more than 1,000 keys.*dtkv rollback --except/);
+});
+
+test("a restore that lacks the values of very long keys says the same", async (page) => {
+  await putAll(range(0, 20).map((at) => `lengthy.part.${"k".repeat(4000)}${at}`));
+  await change("PUT", "keys/lengthy.url?reason=the+release", "new");
+  await change("DELETE", "keys/lengthy.part?recursive");
+  await change("POST", "forget/lengthy?recursive");
+  await openKey(page, "lengthy?show=history");
+  await button(page.getByRole("row").filter({ hasText: "the release" }), "Restore directory").click();
+  await sees(page.getByRole("dialog"), /do not fit into one request.*dtkv rollback --except/);
 });
 
 test("a removed key is found beyond the first page, and restored", async (page) => {
