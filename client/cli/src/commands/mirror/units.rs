@@ -79,9 +79,10 @@ fn covered(write: &[Change]) -> Vec<bool> {
     for (at, change) in write.iter().enumerate().rev() {
         let is_removal = change.action == Action::Removed;
         let is_child = |next: &Change| next.action != Action::Removed && is_below(&next.key, &change.key);
-        is_covered[at] = match is_removal {
-            true => removed.is_some_and(|dir| covers(dir, &change.key)),
-            false => change.value.is_none() && write.get(at + 1).is_some_and(is_child),
+        is_covered[at] = if is_removal {
+            removed.is_some_and(|dir| covers(dir, &change.key))
+        } else {
+            change.value.is_none() && write.get(at + 1).is_some_and(is_child)
         };
         if !is_covered[at] {
             removed = (is_removal && change.old.is_none()).then_some(&change.key[..]);
