@@ -13,7 +13,7 @@ const SOURCE: &str = "console/src";
 fn main() -> Result<()> {
     println!("cargo:rerun-if-changed={SOURCE}");
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
-    let mut script = Script { text: "const $modules = {};\n".to_owned(), is_added: BTreeMap::new() };
+    let mut script = Script { text: "const $ = [];".to_owned(), indexes: BTreeMap::new(), added: 0 };
     script.add("main.js")?;
     std::fs::write(out.join("main.js"), script.text)?;
     Ok(std::fs::write(out.join("main.css"), styles("main.css")?)?)
@@ -63,17 +63,18 @@ fn resolve(from: &str, target: &str) -> String {
 
 struct Script {
     text: String,
-    /// False while a module waits for its imports.
-    is_added: BTreeMap<String, bool>,
+    /// Where each module is in the array `$` of exports. `None` while it waits for its imports.
+    indexes: BTreeMap<String, Option<usize>>,
+    added: usize,
 }
 
 impl Script {
-    /// Appends a module as a block, after the modules that it imports.
-    fn add(&mut self, path: &str) -> Result<()> {
-        match self.is_added.get(path) {
-            Some(true) => return Ok(()),
-            Some(false) => return Err(format!("{path} imports itself; break the cycle").into()),
-            None => self.is_added.insert(path.to_owned(), false),
+    /// Appends a module as a block, after the modules that it imports. Returns its index.
+    fn add(&mut self, path: &str) -> Result<usize> {
+        match self.indexes.get(path) {
+            Some(Some(index)) => return Ok(*index),
+            Some(None) => return Err(format!("{path} imports itself; break the cycle").into()),
+            None => self.indexes.insert(path.to_owned(), None),
         };
         let (mut body, mut exports, mut lines) = (String::new(), Vec::new(), code_lines(path)?.into_iter());
         while let Some(mut line) = lines.next() {
@@ -83,9 +84,8 @@ impl Script {
                 }
                 let parts = line.strip_prefix("import {").and_then(|rest| rest.split_once("} from "));
                 let (names, target) = parts.ok_or(format!("{path}: import only names in braces: {line}"))?;
-                let target = resolve(path, target);
-                self.add(&target)?;
-                writeln!(body, "const {{{}}} = $modules[{target:?}];", names.replace(" as ", ": "))?;
+                let index = self.add(&resolve(path, target))?;
+                writeln!(body, "const {{{}}} = $[{index}];", names.replace(" as ", ": "))?;
             } else if let Some(declaration) = line.strip_prefix("export ") {
                 let refusal = format!("{path}: export one const, function or class at a time: {line}");
                 exports.push(declared_name(declaration).ok_or(refusal)?.to_owned());
@@ -94,9 +94,29 @@ impl Script {
                 writeln!(body, "{line}")?;
             }
         }
-        self.is_added.insert(path.to_owned(), true);
-        Ok(writeln!(self.text, "{{\n{body}$modules[{path:?}] = {{ {} }};\n}}", exports.join(", "))?)
+        let index = self.added;
+        self.added += 1;
+        self.indexes.insert(path.to_owned(), Some(index));
+        let body: String = body.lines().map(minified).collect();
+        writeln!(self.text, "{{{body}$[{index}]={{{}}}}}", exports.join(","))?;
+        Ok(index)
     }
+}
+
+/// A line of the script without type annotations and needless white space. From the first character that may begin a
+/// string or a regular expression, the line stays as it is.
+fn minified(line: &str) -> String {
+    let (code, rest) = line.split_at(line.find(['"', '\'', '`', '/']).unwrap_or(line.len()));
+    if let Some((_, after)) = rest.strip_prefix("/**").and_then(|comment| comment.split_once("*/ ")) {
+        return minified(&format!("{code}{after}"));
+    }
+    let mut code = code.to_owned();
+    for mark in "=,:;?{}()<>|&".chars().map(String::from) {
+        code = code.replace(&format!(" {mark}"), &mark).replace(&format!("{mark} "), &mark);
+    }
+    let joins_next = line.ends_with([';', ',', '{', '}', '(', '[']) && !rest.contains("//");
+    let end = if joins_next { "" } else { "\n" };
+    format!("{code}{rest}{end}")
 }
 
 fn declared_name(declaration: &str) -> Option<&str> {

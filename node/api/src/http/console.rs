@@ -57,7 +57,7 @@ struct File {
 impl File {
     fn new(name: &'static str, content_type: &'static str, plain: &'static [u8]) -> File {
         let mut compressed = Vec::new();
-        GzEncoder::new(plain, Compression::default())
+        GzEncoder::new(plain, Compression::best())
             .read_to_end(&mut compressed)
             .expect("memory is readable");
         let tag = format!("\"{}\"", super::tree_node::hex(&dtkv_credentials::sha256(plain)[..16]));
