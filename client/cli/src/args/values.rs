@@ -169,11 +169,12 @@ mod tests {
         assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
         assert_eq!(parse_duration("1d1h30m"), Ok(Duration::from_secs(91_800)));
         assert_eq!(parse_duration("1h"), Ok(Duration::from_secs(3600)));
+        assert_eq!(parse_duration("2w"), Ok(Duration::from_secs(1_209_600)));
         assert_eq!(
             parse_duration(&write_duration(Duration::from_millis(1500))),
             Ok(Duration::from_millis(1500))
         );
-        for bad in ["", "5", "s", "5 s", "5w", "1h30", "-1s", "1.2.3s"] {
+        for bad in ["", "5", "s", "5 s", "5y", "1h30", "-1s", "1.2.3s"] {
             assert!(parse_duration(bad).is_err(), "{bad}");
         }
     }
